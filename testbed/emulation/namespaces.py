@@ -15,6 +15,7 @@ from contextlib import contextmanager
 CLONE_NEWNET, CLONE_NEWUTS = 0x40000000, 0x04000000
 _CLONE_NEWNS, _CLONE_NEWIPC, _CLONE_NEWPID = 0x00020000, 0x08000000, 0x20000000
 _MS_BIND, _MS_MOVE, _MS_REC, _MS_PRIVATE = 0x1000, 0x2000, 0x4000, 0x40000
+_MS_RDONLY, _MS_REMOUNT = 0x1, 0x20
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -57,6 +58,12 @@ def name_host(name: str) -> None:
 def bind(source: str, target: str) -> None:
     """Let `source`, with all that is mounted in it, also appear in the place of `target`, which exists."""
     mount(source, target, flags=_MS_BIND | _MS_REC)
+
+
+def bind_read_only(source: str, target: str) -> None:
+    """Bind-mount `source` on `target`, which exists, without its submounts and without write access."""
+    mount(source, target, flags=_MS_BIND)
+    mount("", target, flags=_MS_BIND | _MS_REMOUNT | _MS_RDONLY)
 
 
 def mount(source: str, target: str, kind: str = "", options: str = "", flags: int = 0) -> None:

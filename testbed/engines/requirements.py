@@ -44,7 +44,8 @@ def require_engines(runs: Sequence[RunSpec]) -> Path | None:
         return None
     kernel = require_kernel(of["virtual"])
     for name in {run.container.image for run in of["virtual"] if run.container and not run.algorithm.programs}:
-        _require_image(name)
+        if name:
+            _require_image(name)
     return kernel
 
 

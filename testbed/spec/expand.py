@@ -64,5 +64,26 @@ def _container(experiment: Experiment, choice: AlgorithmChoice) -> Container | N
     if experiment.workers is None or experiment.engine == "sim":
         return None
     container = Container(**experiment.workers.container.model_dump())
+    if not container.image:
+        return container if experiment.engine == "virtual" and not choice.programs else None
     wanted = experiment.engine == "live" or choice.programs or container.image.startswith("/")
     return container if wanted else None
+
+
+def container_warnings(experiment: Experiment) -> list[str]:
+    """Return a warning for each part of `workers.container` that has no effect on the experiment's engine."""
+    if experiment.workers is None:
+        return []
+    if experiment.engine == "sim":
+        return ["workers.container is ignored: the sim engine runs all workers in one process"]
+    container, warnings = experiment.workers.container, []
+    if labels := [choice.label for choice in experiment.algorithms if _container(experiment, choice) is None]:
+        hint = (
+            "on the virtual engine, give the image as a file (docker save) or write container: installed"
+            if container.image
+            else "programs and the live engine need an image, like container: {image: wan-testbed}"
+        )
+        warnings.append(f"workers.container is ignored for {', '.join(labels)}, which use plain processes; {hint}")
+    if container.cpus is not None and experiment.engine == "virtual" and len(labels) < len(experiment.algorithms):
+        warnings.append("workers.container.cpus is ignored on the virtual engine; use compute.slowdown")
+    return warnings

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo
+from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo
 
 from testbed.spec.catalogue import Context
 from testbed.spec.faults import shown
@@ -96,12 +96,24 @@ class TuneSection(Section):
 class ContainerSection(Section):
     """A container for each worker."""
 
-    image: Annotated[str, AfterValidator(_image), Field(examples=["wan-testbed"])]
+    image: Annotated[str, AfterValidator(_image), Field(examples=["wan-testbed"])] = ""
+    """Without an image, the root file system is assembled from the installed environment."""
     cpus: Annotated[float | None, Field(ge=0.01, le=1024, strict=False, examples=["0.5"])] = None
     memory: Annotated[Annotated[Size, AfterValidator(_enough)] | None, Field(examples=["1 GB"])] = None
+
+
+def _expand_installed(value: object) -> object:
+    """Read `container: installed` as a container without an image."""
+    if isinstance(value, str) and value != "installed":
+        raise ValueError(f'{shown(value)} is not a container; write "installed", or a mapping like "{{image: NAME}}".')
+    return {} if value == "installed" else value
 
 
 class WorkersSection(Section):
     """What workers run in; the `sim` engine ignores this section."""
 
-    container: Annotated[ContainerSection, Field(examples=["{image: wan-testbed, cpus: 0.5, memory: 1 GB}"])]
+    container: Annotated[
+        ContainerSection,
+        BeforeValidator(_expand_installed),
+        Field(examples=["{image: wan-testbed, cpus: 0.5, memory: 1 GB}"]),
+    ]

@@ -67,7 +67,7 @@ def compile_project() -> None:
 
 def _image(run: RunSpec) -> dict[str, Any] | None:
     """Return the image that the run's workers are in, if any, as a guest reads it."""
-    if run.container is None:
+    if run.container is None or not run.container.image:
         return None
     image = unpacked(run.container.image)
     return {"name": image.name, "root": str(image.root), "environment": dict(image.environment)}

@@ -11,6 +11,7 @@ from testbed.emulation.build import build, widen_tcp_memory
 from testbed.engines.emulated.participants import Child
 from testbed.engines.emulated.platform import Platform
 from testbed.engines.virtual.computing import GuestComputing
+from testbed.engines.virtual.installed_containers import InstalledContainers
 from testbed.engines.virtual.workers import start_workers
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext
@@ -18,11 +19,12 @@ from testbed.node.places import Place
 
 
 class GuestPlatform(GuestComputing, Platform):
-    """A run inside a guest, with its workers in containers if the order has an image for them."""
+    """A run inside a guest, with its workers in containers if the experiment asks for them."""
 
     def __init__(self, order: dict[str, Any]) -> None:
         self._order = order
         self._contained: dict[str, Child] = {}
+        self._installed: InstalledContainers | None = None
 
     def timestamps(self) -> dict[str, int]:
         held, now = host_clock()
@@ -36,8 +38,20 @@ class GuestPlatform(GuestComputing, Platform):
         return Doorbell(slots[-1])
 
     def start_participant(self, net: Any, context: RunContext, place: Place) -> Child:
-        if self._order.get("image") is None or place.role != "worker":
+        if context.run.container is None or place.role != "worker":
             return super().start_participant(net, context, place)
+        if not context.run.container.image:
+            self._installed = self._installed or InstalledContainers(net, context)
+            if self._installed.error:
+                return super().start_participant(net, context, place)
+            return self._installed.start(place)
         if not self._contained:
             self._contained = start_workers(net, self._order)
         return self._contained[place.name]
+
+    def verdict(self, slots: list[Slot]) -> dict[str, Any]:
+        if self._installed is None:
+            return {}
+        error = self._installed.error
+        warning = f"workers ran as plain processes, as the installed environment gives no container ({error})"
+        return {"containers": not error, "degraded": [warning] if error else []}

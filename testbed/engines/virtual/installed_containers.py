@@ -1,0 +1,138 @@
+"""In the guest: worker containers that are assembled from the installed environment and need no image.
+
+A worker is process 1 of its own PID namespace, and has its own mount, network, UTS and IPC namespaces. Its root file
+system is a tmpfs with read-only bind mounts of the system libraries, Python and this project. They keep their paths, so
+workers are forked from the guest's Python and import nothing again.
+"""
+
+from __future__ import annotations
+
+import os
+import resource
+import socket
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, NoReturn
+
+from testbed.compute.client import DOORBELL
+from testbed.emulation.build import namespace_fd
+from testbed.emulation.namespaces import bind, bind_read_only, change_root, enter, forking_apart, mount, separate
+from testbed.engines.emulated.participants import Child, fork
+from testbed.node.participant import Pipes, RunContext, live
+from testbed.node.places import Place
+from testbed.places import ALGORITHMS, IMPORTED_FROM, PACKAGE
+
+NEW_ROOT = "/run/container"
+"""Where each worker assembles its root file system, in its own mount namespace."""
+SYSTEM_PATHS = ("/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc/alternatives", "/etc/ld.so.cache", "/etc/passwd")
+PRIVATE_DIRS = ("/", "/tmp")
+"""Directories that stay writable and private even if the user's algorithm is in one of them."""
+DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", DOORBELL)
+WORKER_TABLES = ("spans", "messages", "notes", "connections")
+"""The tables that a worker writes. Its parts of them are the only host files that it can modify."""
+
+
+class InstalledContainers:
+    """Starts the workers of one run in containers."""
+
+    def __init__(self, net: Any, context: RunContext) -> None:
+        self._net, self._context = net, context
+        self._mounts = select_mounts(_environment_paths(context.run.algorithm.file))
+        self.error = self._probe(next(place for place in context.participants if place.role == "worker"))
+        """Why containers do not work in this environment; empty if they do."""
+
+    def start(self, place: Place) -> Child:
+        """Fork a worker into a new container."""
+
+        def main(pipes: Pipes) -> None:
+            live(self._context, place, pipes, enter=partial(self._enter, place, pipes))
+
+        with forking_apart():
+            return fork(place.name, main)
+
+    def _probe(self, place: Place) -> str:
+        """Start a container and check that it has all loaded packages. Return the error, if any."""
+        files = [vars(module).get("__file__") for name, module in sys.modules.items() if module and "." not in name]
+        required = [file for file in files if file and os.path.exists(file)]
+
+        def main(pipes: Pipes) -> NoReturn:
+            try:
+                self._enter(place, pipes)
+                for file in required:
+                    os.stat(file)
+            except OSError as error:
+                os.write(pipes.up, str(error).encode())
+            finally:
+                os._exit(0)
+
+        try:
+            with forking_apart():
+                child = fork(place.name, main)
+        except OSError as error:
+            return str(error)
+        child.cause()
+        os.close(child.down)
+        with open(child.up, encoding="utf-8") as pipe:
+            return pipe.read()
+
+    def _enter(self, place: Place, pipes: Pipes) -> None:
+        """Move this process into new namespaces and its own root file system."""
+        enter(namespace_fd(self._net[place.host]))
+        separate()
+        socket.sethostname(place.host)
+        records = [self._context.records / f"{place.name}-{table}.jsonl" for table in WORKER_TABLES]
+        for file in records:
+            file.touch()
+        _assemble_root(self._mounts, writable=[*DEVICES, *map(str, records)])
+        change_root(NEW_ROOT)
+        # The inherited descriptors lead to the namespaces and pipes of other hosts.
+        for descriptor in set(map(int, os.listdir("/proc/self/fd"))) - {0, 1, 2, pipes.up, pipes.down}:
+            with suppress(FileNotFoundError):
+                if os.readlink(f"/proc/self/fd/{descriptor}").startswith(("net:", "pipe:", "socket:")):
+                    os.close(descriptor)
+        container = self._context.run.container
+        if container is not None and container.memory is not None:
+            resource.setrlimit(resource.RLIMIT_DATA, (container.memory, container.memory))
+
+
+def select_mounts(paths: Iterable[str | Path]) -> list[str]:
+    """Return the fewest bind mounts that provide those `paths` that exist, and the targets of symbolic links."""
+    existing = [Path(os.path.abspath(path)) for path in paths if os.path.exists(path)]
+    wanted = {*existing, *(path.resolve() for path in existing)} - set(map(Path, PRIVATE_DIRS))
+    return sorted(str(path) for path in wanted if wanted.isdisjoint(path.parents))
+
+
+def _environment_paths(algorithm_file: str) -> Iterator[str | Path]:
+    """Yield what a worker may load: system libraries, Python, its packages, this project and a custom algorithm."""
+    yield from (*SYSTEM_PATHS, PACKAGE, ALGORITHMS, sys.base_prefix, sys.base_exec_prefix, sys.executable)
+    is_checkout = ALGORITHMS.parent == IMPORTED_FROM  # which also holds results
+    yield from (path for path in sys.path if path and not (is_checkout and Path(path) == IMPORTED_FROM))
+    if algorithm_file:
+        directory = Path(algorithm_file).parent
+        yield from directory.glob("*.py") if str(directory) in PRIVATE_DIRS else [directory]
+
+
+def _assemble_root(read_only: Iterable[str], writable: Iterable[str]) -> None:
+    os.makedirs(NEW_ROOT, exist_ok=True)
+    mount("tmpfs", NEW_ROOT, "tmpfs")
+    for directory in ("/tmp", "/dev/shm", "/proc", "/sys"):
+        os.makedirs(NEW_ROOT + directory)
+    mount("proc", f"{NEW_ROOT}/proc", "proc")
+    mount("sysfs", f"{NEW_ROOT}/sys", "sysfs")
+    for source in read_only:
+        bind_read_only(source, _create_mount_point(source))
+    for source in writable:
+        bind(source, _create_mount_point(source))
+
+
+def _create_mount_point(source: str) -> str:
+    target = Path(NEW_ROOT + source)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if os.path.isdir(source):
+        target.mkdir(exist_ok=True)
+    else:
+        target.touch()
+    return str(target)

@@ -1,0 +1,69 @@
+"""Worker containers that are assembled from the installed environment."""
+
+import json
+
+import pandas as pd
+import pytest
+
+from testbed.engines.virtual.installed_containers import select_mounts
+from testbed.spec.run import Container
+from tests.commands import command
+from tests.virtual.small import carry_out, scenes, small
+
+INSTALLED = Container("")
+
+
+def test_workers_are_isolated_from_each_other(kernel, tmp_path):
+    (folder,), _ = carry_out(kernel, tmp_path, [scenes("inspect_container", 5, container=INSTALLED)])
+    assert folder.failure is None
+    notes = pd.read_parquet(folder.table("notes"))
+    for kind in ("mnt", "pid", "net", "uts", "ipc"):
+        assert notes[notes["name"] == kind]["value"].nunique() == 3, kind
+    for worker in ("w1", "w2", "w3"):
+        by_name = notes[notes["node"] == worker].groupby("name")
+        texts, values = by_name["peer"].agg(set), by_name["value"].first()
+        assert texts["file"] == {f"{directory}/from-{worker}" for directory in ("", "/tmp", "/dev/shm")}
+        assert texts["record"] == texts["hostname"] == {worker}
+        assert list(values[["processes", "writable", "sees checkout", "factorial"]]) == [1, 0, 0, 24]
+    assert json.loads((folder.path / "fidelity.json").read_text())["containers"] is True
+
+
+def test_containers_do_not_change_training_and_runs_repeat(kernel, tmp_path):
+    plain, first, second = (
+        pd.read_parquet(
+            carry_out(kernel, tmp_path / name, [small("fedavg", container=container)])[0][0].table("metrics")
+        )
+        for name, container in (("plain", None), ("first", INSTALLED), ("second", INSTALLED))
+    )
+    assert len(first) > 3
+    assert first.equals(second)
+    assert list(first["loss"]) == list(plain["loss"])
+    assert list(first["time"]) == pytest.approx(list(plain["time"]), abs=1e-3)
+
+
+def test_falls_back_to_processes_with_a_warning(kernel, tmp_path):
+    """A package is loaded from a directory that is not on the module search path, so no container has it."""
+    (tmp_path / "elsewhere.py").write_text("")
+    study = tmp_path / "study"
+    study.mkdir()
+    (study / "idea.py").write_text(
+        f"import sys\nsys.path.append({str(tmp_path)!r})\nimport elsewhere\nsys.path.pop()\n"
+        "from algorithms.ssgd import SSGD\nclass Idea(SSGD): pass\n"
+    )
+    (study / "e.yaml").write_text(
+        "network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 10 ms}}\n"
+        "workload: {data: digits, model: softmax, batch: 32, lr: 0.1}\ncompute: {step: 20 ms}\n"
+        "algorithms: [./idea.py]\nhorizon: {time: 2 s, evaluate_every: 1 s, target: 50 %}\n"
+        "workers: {container: installed}\n"
+    )
+    done = command(study, "run", "e.yaml")
+    assert done.returncode == 0, done.stderr
+    assert "workers ran as plain processes" in " ".join(done.stdout.split())
+    assert "workers ran as plain processes" in (study / "results/e/report.html").read_text()
+
+
+def test_mounts_cover_symbolic_links_and_do_not_nest(tmp_path):
+    (tmp_path / "real/lib").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("real")
+    paths = ["/", "/tmp", tmp_path / "link/lib", tmp_path / "link", tmp_path / "missing"]
+    assert select_mounts(paths) == [str(tmp_path / "link"), str(tmp_path / "real")]
