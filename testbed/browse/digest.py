@@ -12,7 +12,7 @@ from typing import TypeAlias
 import numpy as np
 from joblib import Memory
 
-from testbed.analysis.measures.curves import mean_curve, score_steps
+from testbed.analysis.measures.curves import deciding_steps, mean_curve
 from testbed.analysis.measures.outcomes import lost_in_words
 from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.wording.answer import answer
@@ -84,7 +84,7 @@ def digest(folder: Path, state: State, version: str) -> Digest:
 
 def _curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
     """A curve for each algorithm, to the horizon or, where runs end at their target, to the last evaluated model."""
-    steps = score_steps(results.metrics, summary.horizon, summary.metric)
+    steps = deciding_steps(results)
     ends_early = any(spec.ends_early for spec in results.specs.values())
     curves = []
     for label, runs in steps.groupby("algorithm", sort=False):

@@ -63,10 +63,10 @@ class Spectator:
     def __init__(self, run: RunSpec, slots: Sequence[Slot], bell: Bell) -> None:
         self._run, self._slots, self._bell = run, slots, bell
 
-    def capture_replicas(self, time: float) -> None:
+    def capture_replicas(self, time: float, final: bool = False) -> None:
         """Have the current replicas kept and evaluated; a guest's clock is stopped until they are kept.
 
-        ComputeFailed if one holds numbers that are not finite.
+        `final` replicas are always evaluated one by one too. ComputeFailed if one holds numbers that are not finite.
         """
         replicas = [slot for slot in self._slots if slot.integers[Slot.KIND] == Job.REPLICA]
         dead = self._run.failed_hosts(time)
@@ -77,7 +77,7 @@ class Spectator:
             return
         self._bell.slot.floats[Slot.TIME] = time
         self._bell.slot.integers[Slot.SAMPLES] = processed(self._slots)
-        self._bell.ring(Job.REPLICAS, steps=self._run.evaluates_each_worker(time))
+        self._bell.ring(Job.REPLICAS, steps=self._run.evaluates_each_worker(self._run.horizon.time if final else time))
         self._bell.wait()
         self._bell.slot.integers[Slot.SHOWN] += 1
 
@@ -143,13 +143,13 @@ class SlotComputer:
         self._jobs.slot.integers[Slot.SAMPLES] += samples
         self._jobs.slot.floats[Slot.BUSY] += asyncio.get_running_loop().time() - self._begun
 
-    def submit_snapshot(self, node: str, time: float, version: int, model: Vector) -> None:
+    def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         slot = self._snapshots.slot
         slot.given[:] = model
         slot.text = node
         slot.floats[Slot.TIME] = time
         slot.integers[Slot.VERSION] = version
-        slot.integers[Slot.SAMPLES] = self.processed
+        slot.integers[Slot.SAMPLES] = self.processed if samples is None else samples
         self._snapshots.ring(Job.SNAPSHOT)
         self._snapshots.wait()
         slot.integers[Slot.SHOWN] += 1

@@ -45,8 +45,8 @@ class Computer(Protocol):
         """Add to the samples that this node has processed."""
         ...
 
-    def submit_snapshot(self, node: str, time: float, version: int, model: Vector) -> None:
-        """Keep a model to be evaluated."""
+    def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
+        """Queue a model for evaluation. `samples` defaults to the number that all workers have processed by now."""
         ...
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:

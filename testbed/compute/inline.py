@@ -64,10 +64,10 @@ class InlineComputer:
     def count(self, samples: int) -> None:
         self._counter.samples += samples
 
-    def submit_snapshot(self, node: str, time: float, version: int, model: Vector) -> None:
+    def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         if not np.isfinite(model).all():
             raise ComputeFailed("the model holds numbers that are not finite")
-        self._keep(Snapshot(node, time, version, self._counter.samples, model.copy()))
+        self._keep(Snapshot(node, time, version, self.processed if samples is None else samples, model.copy()))
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
         self._keep(Snapshot(node, time, version, self._counter.samples, model.copy(), replica=True))

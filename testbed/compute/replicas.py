@@ -1,7 +1,7 @@
 """The models of workers that each keep one of their own, evaluated together at one moment.
 
-Without a server no single node holds *the* model. Such a run is judged at each moment by the mean of all replicas; each
-replica by itself, and how far apart they are, show what the mean hides.
+Without a server no single node holds the model. Such a run is scored by the mean of all replicas (the consensus model)
+or by the mean of their scores, as `horizon.score` says.
 """
 
 from __future__ import annotations
@@ -86,8 +86,11 @@ class LatestReplicas:
         """Set the worker's replica."""
         self._newest[snapshot.node] = snapshot
 
-    def at(self, time: float, samples: int) -> Replicas | None:
-        """Return the replicas of all workers that are alive at that time, in rank order; None if there are none."""
+    def at(self, time: float, samples: int, final: bool = False) -> Replicas | None:
+        """Return the replicas of all workers that are alive at that time, in rank order; None if there are none.
+
+        `final` replicas are always evaluated one by one too.
+        """
         dead = self._run.failed_hosts(time)
         living = [worker for worker in self._run.network.workers if worker in self._newest and worker not in dead]
         shown = [self._newest[worker] for worker in living]
@@ -95,4 +98,5 @@ class LatestReplicas:
             return None
         names, versions = tuple(one.node for one in shown), tuple(one.version for one in shown)
         models = np.stack([one.model for one in shown])
-        return Replicas(time, samples, names, versions, models, self._run.evaluates_each_worker(time))
+        each = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
+        return Replicas(time, samples, names, versions, models, each)

@@ -60,6 +60,7 @@ class RunningNode(Sharing):
         self._taken = 0  # samples
         self._last_batch: tuple[int, int] | None = None  # its first sample and its size
         self._next_snapshot = 0.0
+        self._unevaluated: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
         self.samples = computer.samples
         self._set_up_sharing()
 
@@ -167,10 +168,19 @@ class RunningNode(Sharing):
             self._computer.set_replica(self.name, now, version, model)
             return
         if now < self._next_snapshot:
+            if version:
+                self._unevaluated = now, version, model.copy(), self._computer.processed
             return
+        self._unevaluated = None
         every = self._run.horizon.evaluate_every
         self._next_snapshot = (now // every + 1) * every
         self._computer.submit_snapshot(self.name, now, version, model)
+
+    def submit_final_snapshot(self) -> None:
+        """Submit the latest model for evaluation if it fell between two evaluations. Called when the run ends."""
+        if self._unevaluated is not None:
+            self._computer.submit_snapshot(self.name, *self._unevaluated)
+            self._unevaluated = None
 
     def note(self, name: str, value: float, peer: str = "") -> None:
         self._records.write("notes", time=self.now(), node=self.name, name=name, peer=peer, value=float(value))

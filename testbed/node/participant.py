@@ -100,6 +100,7 @@ async def _live(context: RunContext, place: Place, pipes: Pipes) -> None:
         await _run_to_horizon(context.run, place, node, pipes.down)
         for peer, sent in transport.sent().items():
             journal.write("connections", node=place.name, peer=peer, **asdict(sent - before.get(peer, Sent())))
+        node.submit_final_snapshot()
         _report(pipes, place, "ended", time=node.now())
     finally:
         journal.close()

@@ -110,7 +110,7 @@ def _relevant(run: RunSpec) -> RunSpec:
     The target matters only to a run that ends there; all others go on to the horizon. An algorithm's own learning
     rate is in the workload, too.
     """
-    horizon = run.horizon if run.horizon.until_target else replace(run.horizon, target=0.0, metric="")
+    horizon = run.horizon if run.horizon.until_target else replace(run.horizon, target=0.0, metric="", sustain=1)
     return replace(
         run,
         experiment="",

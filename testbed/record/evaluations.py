@@ -2,61 +2,92 @@
 
 from __future__ import annotations
 
+import math
+from bisect import bisect_left, insort
+from collections import defaultdict
 from typing import Any
 
 from testbed.record.tables import MEAN
+from testbed.spec.horizon import WORKERS
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 
 Row = dict[str, Any]
 
 
+class _Crossings:
+    """The times at which one model was evaluated, and those at which it met the target. They arrive in any order."""
+
+    def __init__(self) -> None:
+        self._times: list[float] = []
+        self._hits: list[float] = []
+
+    def record(self, time: float, hit: bool) -> None:
+        """Record an evaluation, replacing an earlier one of the same time."""
+        for times in (self._times, self._hits):
+            index = bisect_left(times, time)
+            if times[index : index + 1] == [time]:
+                del times[index]
+        insort(self._times, time)
+        if hit:
+            insort(self._hits, time)
+
+    def is_sustained(self, count: int) -> bool:
+        """Return whether `count` consecutive evaluations met the target."""
+        return any(
+            self._times[bisect_left(self._times, self._hits[index]) + count - 1] == self._hits[index + count - 1]
+            for index in range(len(self._hits) - count + 1)
+        )
+
+
 class Evaluations:
-    """Collects evaluations while the run is going."""
+    """Collects the evaluations of a run, and tracks whether it has reached its target."""
 
     def __init__(self, run: RunSpec) -> None:
-        self._workers, self._metric = run.network.workers, METRICS[run.horizon.metric]
-        self._target = run.horizon.target
+        self._workers, self._horizon, self._metric = run.network.workers, run.horizon, METRICS[run.horizon.metric]
         self.metrics: list[Row] = []
         self.by_worker: list[Row] = []
-        self._newest: Row = {}
-        self._trained: dict[str, bool] = {}
-        """Nodes that have shown a trained model, and whether one of theirs reached the target."""
+        self.score: float | None = None
+        """The latest score by the metric of the run's target; None before the first evaluation."""
+        self.scored = 0.0
+        """The virtual time of that score."""
+        self.reached = False
+        """Whether the target was sustained. False if several servers submit models, as their mean score counts."""
+        self._crossings: defaultdict[str, _Crossings] = defaultdict(_Crossings)
+        self._replica_scores: defaultdict[float, list[float]] = defaultdict(list)
 
     def add(self, evaluated: Row) -> None:
-        """Add a `testbed.compute.snapshot.Evaluation`, given as a dict."""
-        each = evaluated.pop("by_worker")
+        """Add a `testbed.compute.snapshot.Evaluation`, given as a dict, unless it repeats the previous one."""
+        by_worker = evaluated.pop("by_worker")
+        if self.metrics and all(self.metrics[-1][key] == evaluated[key] for key in ("time", "node", "version")):
+            return
         self.metrics.append(evaluated)
-        if evaluated["distance"] is not None and evaluated["node"] != MEAN:
-            return  # one replica of many; the run's model is their mean
-        if not self._newest or evaluated["time"] >= self._newest["time"]:
-            self._newest = evaluated
-        if evaluated["version"]:
-            hit = bool(self._metric.reached(self._metric.of(evaluated), self._target, 0.0))
-            self._trained[evaluated["node"]] = hit or self._trained.get(evaluated["node"], False)
+        time, node, score = evaluated["time"], evaluated["node"], float(self._metric.of(evaluated))
+        scores_workers = self._horizon.score == WORKERS
+        if evaluated["distance"] is not None and node != MEAN:  # one replica of several
+            if scores_workers:
+                scores = self._replica_scores[time]
+                scores.append(score)
+                self._record_score(MEAN, time, math.fsum(value / len(scores) for value in scores), trained=True)
+            return
+        if not (scores_workers and node == MEAN):
+            self._record_score(node, time, score, trained=bool(evaluated["version"]))
         self.by_worker += [
-            {"time": evaluated["time"], "node": evaluated["node"], "worker": worker, "loss": loss, "accuracy": accuracy}
-            for worker, (loss, accuracy) in zip(self._workers, each, strict=True)
+            {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy}
+            for worker, (loss, accuracy) in zip(self._workers, by_worker, strict=True)
         ]
+
+    def _record_score(self, node: str, time: float, score: float, trained: bool) -> None:
+        if time >= self.scored:
+            self.scored, self.score = time, score
+        if not trained:
+            return
+        self._crossings[node].record(time, bool(self._metric.reached(score, self._horizon.target, 0.0)))
+        # A fast worker's replica may have been evaluated before there was a mean.
+        deciding, *others = [self._crossings[MEAN]] if MEAN in self._crossings else self._crossings.values()
+        self.reached = not others and deciding.is_sustained(self._horizon.sustain)
 
     @property
     def tables(self) -> dict[str, list[Row]]:
         """Rows by table name."""
         return {"metrics": self.metrics, "by_worker": self.by_worker}
-
-    @property
-    def scored(self) -> float:
-        """Virtual time at which the newest model was shown."""
-        return float(self._newest.get("time", 0.0))
-
-    @property
-    def reached(self) -> bool:
-        """Whether a model reached the target; False where several nodes show models, as their mean score counts."""
-        if MEAN in self._trained:  # a fast worker's replica may have been evaluated before there was a mean
-            return self._trained[MEAN]
-        return list(self._trained.values()) == [True]
-
-    @property
-    def score(self) -> float | None:
-        """Score of the newest model by the metric of the run's target; None before the first evaluation."""
-        return None if not self._newest else float(self._metric.of(self._newest))

@@ -23,6 +23,7 @@ from testbed.record.energy import read_power
 from testbed.record.folder import RunFolder
 from testbed.record.found_run import FoundRun, read_table, relabel_unpoolable
 from testbed.record.tables import TABLES, schema
+from testbed.spec.horizon import Horizon
 from testbed.spec.power import Power
 from testbed.spec.run import RunSpec
 
@@ -73,6 +74,16 @@ class Results:
     def algorithms(self) -> list[str]:
         """All labels, in the order of `runs`."""
         return list(dict.fromkeys(self.runs["algorithm"]))
+
+    @property
+    def controls(self) -> list[str]:
+        """The labels of the control, which does not communicate and is never ranked."""
+        return list(dict.fromkeys(label for (label, _), run in self.specs.items() if run.algorithm.is_control))
+
+    @property
+    def horizon(self) -> Horizon:
+        """The horizon of the experiment. At least one run must have a spec."""
+        return next(iter(self.specs.values())).horizon
 
     @property
     def done(self) -> pd.DataFrame:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -75,7 +75,7 @@ def tuned(sweep: Sweep, results: Path) -> Sweep:
         if (tune := part.experiment.tune) is None:
             parts.append(part)
             continue
-        rates = _rates_of_finalists(outcomes[part.experiment.name], tune.finalists)
+        rates = _rates_of_finalists(outcomes[part.experiment.name], tune.finalists, part.experiment.controls)
         choices = tuple(
             replace(one, lr=rates.get(one.label))
             for one in part.experiment.algorithms
@@ -94,8 +94,8 @@ def as_many_as_go_on(sweep: Sweep) -> Sweep:
     for part in sweep.parts:
         tune, choices = part.experiment.tune, part.experiment.algorithms
         if tune is not None and tune.finalists is not None:
-            first = [choice for choice in choices if not choice.programs][: tune.finalists]
-            some = tuple(choice for choice in choices if choice.programs or choice in first)
+            first = [choice for choice in choices if not choice.programs and not choice.is_control][: tune.finalists]
+            some = tuple(choice for choice in choices if choice.programs or choice.is_control or choice in first)
             part = replace(part, experiment=part.experiment.model_copy(update={"algorithms": some}))
         parts.append(part)
     return replace(sweep, parts=tuple(parts))
@@ -114,17 +114,20 @@ def keep_rates(sweep: Sweep, results: Path) -> None:
             path.write_text(json.dumps(content, indent=1) + "\n")
 
 
-def _rates_of_finalists(outcomes: Mapping[str, Mapping[float, Tried]], number: int | None) -> dict[str, float]:
+def _rates_of_finalists(
+    outcomes: Mapping[str, Mapping[float, Tried]], number: int | None, controls: Sequence[str] = ()
+) -> dict[str, float]:
     """Return the best rate of each algorithm, or only of the `number` that were fastest with theirs.
 
-    Who diverges with every rate is not among these, unless all do.
+    Who diverges with every rate is not among these, unless all do. `controls` are kept and not counted.
     """
     rates = {label: best(of_rates) for label, of_rates in outcomes.items()}
     if number is None:
         return rates
-    able = [label for label in rates if outcomes[label][rates[label]] != NOWHERE] or list(rates)
+    candidates = [label for label in rates if label not in controls]
+    able = [label for label in candidates if outcomes[label][rates[label]] != NOWHERE] or candidates
     ranked = sorted(able, key=lambda label: outcomes[label][rates[label]].rank)
-    return {label: rates[label] for label in ranked[:number]}
+    return {label: rates[label] for label in (*ranked[:number], *controls)}
 
 
 def best(outcomes: Mapping[float, Tried]) -> float:

@@ -122,8 +122,9 @@ def so_far(sweep: Sweep, results: Path) -> tuple[float, Outcomes | None]:
         if missing(trial_runs(sweep, shares), results):
             return share, None
         outcomes = tried(sweep, results, shares)[experiment.name]
-        arrived = sum(any(math.isfinite(one.time) for one in rates.values()) for rates in outcomes.values())
-        if arrived >= min(experiment.tune.finalists, len(outcomes)):
+        ranked = [rates for label, rates in outcomes.items() if label not in experiment.controls]
+        arrived = sum(any(math.isfinite(one.time) for one in rates.values()) for rates in ranked)
+        if arrived >= min(experiment.tune.finalists, len(ranked)):
             return share, outcomes
     return whole, None
 
@@ -245,7 +246,7 @@ def _outcomes(found: Results, horizon: Horizon) -> dict[str, Tried]:
     from testbed.spec.metric import METRICS
 
     metric = METRICS[horizon.metric]
-    steps = score_steps(found.metrics, horizon.time, metric)
+    steps = score_steps(found.metrics, horizon.time, metric, horizon.score)
     times = run_times(found, steps, horizon.target, horizon.time, metric)
     arrivals = times.assign(time=times["time"].where(times["reached"], math.inf)).groupby("algorithm")
     scores = steps.groupby(["algorithm", "seed"])["score"].last().groupby("algorithm").mean()

@@ -32,7 +32,7 @@ from testbed.spec.faults import (
     unknown,
 )
 from testbed.spec.goal import Goal
-from testbed.spec.horizon import Horizon
+from testbed.spec.horizon import ROUNDING, Horizon
 from testbed.spec.hyper import choices
 from testbed.spec.located import Document, read, validated
 from testbed.spec.matrix import KEY as MATRIX
@@ -67,6 +67,10 @@ class HorizonSection(Section):
     """after how many rounds a run ends, as its algorithm counts them."""
     samples: Annotated[int | None, Field(ge=1, examples=["600000"])] = None
     """after how many samples of all workers together a run ends."""
+    score: Annotated[Literal["consensus", "workers"], Field(examples=["workers"])] = "consensus"
+    """How decentralised methods are scored: by the averaged model, or by the mean score of the workers' own models."""
+    sustain: Annotated[int, Field(ge=1, le=MOST_EVALUATIONS, examples=["3"])] = 1
+    """The number of consecutive evaluations that must meet the target."""
 
     @field_validator("time")
     @classmethod
@@ -86,10 +90,29 @@ class HorizonSection(Section):
             raise ValueError(f"{fault}; write {time / MOST_EVALUATIONS:g} s or more.")
         return every
 
+    @field_validator("sustain")
+    @classmethod
+    def _check_sustain(cls, sustain: int, info: ValidationInfo) -> int:
+        time, interval = info.data.get("time"), info.data.get("evaluate_every")
+        if time and interval and sustain > (evaluations := int(time / interval * (1 + ROUNDING))):
+            cause = f"{sustain} is more than the number of evaluations in a run"
+            raise ValueError(f"{cause}; write {evaluations} or less, or a shorter evaluate_every.")
+        return sustain
+
     def horizon(self) -> Horizon:
         """The horizon as a run holds it."""
         metric, target = self.target
-        return Horizon(self.time, self.evaluate_every, target, metric, self.until_target, self.rounds, self.samples)
+        return Horizon(
+            self.time,
+            self.evaluate_every,
+            target,
+            metric,
+            self.until_target,
+            self.rounds,
+            self.samples,
+            self.score,
+            self.sustain,
+        )
 
 
 def _topology(value: Any, info: ValidationInfo) -> Topology:
@@ -260,6 +283,11 @@ class Experiment(Section):
             what = "a role of an algorithm"
             raise refusals((("network", "roles", role), unknown(role, what, roles)) for role in unused)
         return self
+
+    @property
+    def controls(self) -> list[str]:
+        """The labels of the control, which does not communicate and is never ranked."""
+        return [choice.label for choice in self.algorithms if choice.is_control]
 
     @property
     def power(self) -> dict[str, Power]:

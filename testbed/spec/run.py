@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, transfers
 from testbed.network.weather import Event, changes
-from testbed.spec.horizon import Horizon
+from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.purpose import Purpose
 
 if TYPE_CHECKING:
@@ -30,6 +30,8 @@ skew with its parameter, {"dirichlet": 0.1}.
 """
 
 
+CONTROL = "local"
+"""The algorithm that trains without communicating."""
 ADAPTIVE = ("adam", "adamw")
 """Optimisers that scale each parameter's step; they have betas instead of momentum."""
 
@@ -198,6 +200,11 @@ class AlgorithmChoice:
     folder: str = ""
     """Where these run: that of their experiment file."""
 
+    @property
+    def is_control(self) -> bool:
+        """Whether this is the control, which does not communicate and is never ranked."""
+        return self.name == CONTROL and not self.file and not self.programs
+
 
 @dataclass(frozen=True)
 class Failure:
@@ -236,9 +243,10 @@ class Torch:
 
 @dataclass(frozen=True)
 class Container:
-    """The container that each worker of the live engine runs in, and its limits."""
+    """The container that each worker runs in, and its limits."""
 
     image: str
+    """The name or path of an image; empty for a root file system assembled from the installed environment."""
     cpus: float | None = None
     """processors; None for as many as there are."""
     memory: int | None = None
@@ -300,8 +308,10 @@ class RunSpec:
         return self.horizon.until_target and not self._goes_on
 
     def evaluates_each_worker(self, time: float) -> bool:
-        """Whether every worker's own model is evaluated too at that instant; never in trials, which go by the mean."""
-        return not self.workload.validation and self.horizon.evaluates_each_worker(time)
+        """Whether every worker's own model is evaluated at that time. Tuning trials do so only if it decides."""
+        return self.horizon.score == WORKERS or (
+            not self.workload.validation and self.horizon.evaluates_each_worker(time)
+        )
 
     @property
     def last_round(self) -> int | None:

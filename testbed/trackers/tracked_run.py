@@ -81,7 +81,8 @@ def tracked_runs(experiment: str, values: Mapping[str, str], found: Results, fig
 def _curves(found: Results) -> pd.DataFrame:
     """The curves of all runs, each over all AXES."""
     accuracy, loss = (
-        score_steps(found.metrics, metric=METRICS[name]).rename(columns={"score": name}) for name in CURVES
+        score_steps(found.metrics, metric=METRICS[name], score=found.horizon.score).rename(columns={"score": name})
+        for name in CURVES
     )
     both = accuracy.merge(loss, on=["algorithm", "seed", "time"])
     runs = pd.MultiIndex.from_frame(both[RUN])

@@ -24,7 +24,7 @@ from testbed.analysis.figures.scores import score_axis
 from testbed.analysis.figures.styles import GREY, INK, LOG_FROM, Style, plain, styles_of
 from testbed.analysis.figures.titled import titled_sheet
 from testbed.analysis.measures.crossing import crossing
-from testbed.analysis.measures.curves import EXACT, mean_curve, score_steps, with_payload
+from testbed.analysis.measures.curves import EXACT, deciding_steps, mean_curve, with_payload
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
 from testbed.analysis.wording.answer import answer, seconds, unit_of_bytes
 from testbed.analysis.wording.caption import replicas_in_words
@@ -76,7 +76,7 @@ def save(figure: Figure, folder: Path, name: str, vector: str = "pdf") -> list[P
 def time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure:
     """Return the figure, for notebooks: accuracy over time (left) and over megabytes sent (right)."""
     summary = summary or summarise(results)
-    steps = score_steps(results.metrics, summary.horizon, summary.metric)
+    steps = deciding_steps(results)
     if steps.empty:
         raise ValueError(f"{results.experiment} has no evaluated snapshot to draw")
     steps = with_payload(steps, crossing(results))

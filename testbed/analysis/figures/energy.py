@@ -13,7 +13,7 @@ from testbed.analysis.figures.scores import score_axis
 from testbed.analysis.figures.sheet import LABEL, PAGE, Room, Sheet, legend, panels, sheet
 from testbed.analysis.figures.styles import Style, styles_of
 from testbed.analysis.figures.titled import titled_sheet
-from testbed.analysis.measures.curves import score_steps
+from testbed.analysis.measures.curves import deciding_steps
 from testbed.analysis.measures.energy import with_energy
 from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.wording.answer import energy_unit, joules, least_energy
@@ -56,7 +56,7 @@ def _finding(summary: Summary) -> str:
 
 
 def _score_over_energy(room: Room, results: Results, summary: Summary) -> None:
-    steps = with_energy(score_steps(results.metrics, summary.horizon, summary.metric), results)
+    steps = with_energy(deciding_steps(results), results)
     size, unit = energy_unit(float(steps["energy"].max()))
     styles = styles_of(results.algorithms)
     (axes,) = panels(room, 1, 1)

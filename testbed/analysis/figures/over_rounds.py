@@ -9,7 +9,7 @@ from testbed.analysis.figures.over_time import curves, mark_curves, score_lines,
 from testbed.analysis.figures.scores import outside_in_words, score_axis
 from testbed.analysis.figures.sheet import LABEL, PAGE, Sheet, legend, panels, sheet
 from testbed.analysis.figures.styles import styles_of
-from testbed.analysis.measures.curves import score_steps, with_progress
+from testbed.analysis.measures.curves import deciding_steps, with_progress
 from testbed.analysis.measures.milestones import milestones
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
@@ -55,15 +55,13 @@ def counted(results: Results) -> pd.DataFrame:
 
     Columns algorithm, seed, time, score, rounds, samples.
     """
-    horizon = next(iter(results.specs.values())).horizon
-    steps = score_steps(results.metrics, horizon.time, METRICS[horizon.metric])
-    return with_progress(steps, results.metrics)
+    return with_progress(deciding_steps(results), results.metrics)
 
 
 def _finding(results: Results, goal: str) -> str:
     """Name the algorithms that need the fewest rounds and samples to the target; medians over seeds."""
     medians = milestones(results).groupby("algorithm", sort=False)[list(OVER)].median()
-    taken = medians.loc[np.isfinite(medians["rounds"])]
+    taken = medians.loc[np.isfinite(medians["rounds"]) & ~medians.index.isin(results.controls)]
     if taken.empty:
         return f"Rounds and samples: no algorithm reaches {goal}"
     fewest = [f"{taken[over].min():,.0f} {over} ({taken[over].idxmin()})" for over in OVER]

@@ -15,7 +15,7 @@ from testbed.analysis.figures.scores import outside_in_words, score_axis
 from testbed.analysis.figures.sheet import LABEL, PAGE, Sheet, legend, panels, sheet
 from testbed.analysis.figures.styles import INK, LOG_FROM, Style, styles_of
 from testbed.analysis.measures.crossing import crossing
-from testbed.analysis.measures.curves import mean_curve, score_steps, with_payload
+from testbed.analysis.measures.curves import deciding_steps, mean_curve, with_payload
 from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.wording.answer import answer, unit_of_bytes
 from testbed.analysis.wording.caption import replicas_in_words
@@ -32,7 +32,7 @@ def over_time(results: Results, width: float = PAGE) -> Sheet | None:
     if results.metrics.empty:
         return None
     summary = summarise(results)
-    steps = score_steps(results.metrics, summary.horizon, summary.metric)
+    steps = deciding_steps(results)
     if steps.empty:
         return None
     steps = with_payload(steps, crossing(results))

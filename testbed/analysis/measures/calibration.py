@@ -71,7 +71,7 @@ def compared_probes(sim: Results, virtual: Results, seed: int) -> list[Compared]
 
 def _to_target(run: Results, horizon: Horizon) -> float | None:
     metric = METRICS[horizon.metric]
-    steps = score_steps(run.metrics, horizon.time, metric)
+    steps = score_steps(run.metrics, horizon.time, metric, horizon.score)
     times = run_times(run, steps, horizon.target, horizon.time, metric)
     return float(times["time"].iloc[0]) if bool(times["reached"].iloc[0]) else None
 

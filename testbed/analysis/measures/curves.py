@@ -1,10 +1,10 @@
 """Scores over time: one curve per run, and one per algorithm over its seeds.
 
 The score is the metric of the target, mostly accuracy. A run's score is a step function: it holds from one
-evaluated snapshot to the next, and after the last. Where every worker keeps a replica, the run's model is the mean of
-all replicas. Where several other nodes show models, the run's score is the mean over these nodes, so that many nodes
-do not get many chances at the target. The initial model, which one node publishes for all, counts as every node's
-until it publishes its own.
+evaluated snapshot to the next, and after the last. Where every worker keeps a replica, the run is scored as
+`horizon.score` says. Where several other nodes submit models, the run's score is the mean over these nodes, so that
+many nodes do not get many chances at the target. The initial model, which one node publishes for all, counts as every
+node's until it publishes its own.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import pandas as pd
 
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
+from testbed.spec.horizon import CONSENSUS, WORKERS
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 
 EXACT = 1e-9
@@ -26,29 +27,41 @@ EXACT = 1e-9
 RUN = ["algorithm", "seed"]
 
 
-def score_steps(metrics: pd.DataFrame, horizon: float = math.inf, metric: Metric = ACCURACY) -> pd.DataFrame:
+def score_steps(
+    metrics: pd.DataFrame, horizon: float = math.inf, metric: Metric = ACCURACY, score: str = CONSENSUS
+) -> pd.DataFrame:
     """Return every run's step function: columns algorithm, seed, time, score.
 
     One row per time at which a snapshot was evaluated, in the order of time, up to `horizon` seconds.
-    A NaN score counts as the worst possible one.
+    A NaN score counts as the worst possible one. `score` selects how replicas are scored; see `Horizon.score`.
     """
     kept = metrics[metrics["time"] <= horizon]
     kept = kept.assign(score=metric.of(kept).fillna(metric.if_missing))
     pieces = []
     for _, run in kept.groupby(RUN, sort=False):
-        pieces.append(_steps_of_run(run).assign(algorithm=run["algorithm"].iloc[0], seed=run["seed"].iloc[0]))
+        pieces.append(_steps_of_run(run, score).assign(algorithm=run["algorithm"].iloc[0], seed=run["seed"].iloc[0]))
     columns = [*RUN, "time", "score"]
     if not pieces:
         return pd.DataFrame({name: kept[name] for name in columns})
     return pd.concat(pieces, ignore_index=True)[columns]
 
 
-def _steps_of_run(run: pd.DataFrame) -> pd.DataFrame:
+def deciding_steps(results: Results) -> pd.DataFrame:
+    """Return `score_steps` for the horizon, metric and score of the experiment."""
+    horizon = results.horizon
+    return score_steps(results.metrics, horizon.time, METRICS[horizon.metric], horizon.score)
+
+
+def _steps_of_run(run: pd.DataFrame, score: str = CONSENSUS) -> pd.DataFrame:
     """Time and score of one run."""
     means = run["node"] == MEAN
     if means.any() and not means.all():
         before = run["time"] < run["time"][means].min()
-        return pd.concat([_steps_of_run(run[rows]) for rows in (before, means) if rows.any()], ignore_index=True)
+        if score == WORKERS:
+            later = run[run["distance"].notna() & ~means].groupby("time")["score"].mean().reset_index()
+        else:
+            later = _steps_of_run(run[means])
+        return pd.concat([_steps_of_run(run[before]), later], ignore_index=True) if before.any() else later
     ordered = run.sort_values(["time", "version"], kind="stable")
     # Of two snapshots of one node at the same time, the later version counts.
     last = ordered.drop_duplicates(["time", "node"], keep="last")
@@ -75,15 +88,18 @@ def reject_harder_targets(results: Results, targets: Sequence[float]) -> None:
                 raise ValueError(f"{fault}; run it without until_target")
 
 
-def time_to_target(steps: pd.DataFrame, target: float, horizon: float, metric: Metric = ACCURACY) -> pd.DataFrame:
+def time_to_target(
+    steps: pd.DataFrame, target: float, horizon: float, metric: Metric = ACCURACY, sustain: int = 1
+) -> pd.DataFrame:
     """Return when every run of `steps` reached `target`: columns algorithm, seed, time, reached.
 
-    `time` is the time of the first evaluated snapshot that is as good as the target, never an
+    `time` is the time of the first of `sustain` consecutive evaluations that meet the target, never an
     interpolation. A run that does not get there is censored: `reached` is false and `time` the horizon.
     """
     rows = []
     for (label, seed), run in steps.groupby(RUN, sort=False):
-        hits = run["time"][metric.reached(run["score"], target, EXACT) & (run["time"] <= horizon)]
+        met = metric.reached(run["score"], target, EXACT) & (run["time"] <= horizon)
+        hits = run["time"][met.rolling(sustain).sum().shift(1 - sustain) == sustain]
         reached = len(hits) > 0
         time = float(hits.min()) if reached else float(horizon)
         rows.append({"algorithm": label, "seed": seed, "time": time, "reached": reached})

@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.measures.crossing import crossing
-from testbed.analysis.measures.curves import RUN, reject_harder_targets, score_steps, sent_until, time_to_target
+from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets, sent_until, time_to_target
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.epochs import epoch_seconds
 from testbed.record.results import Results
@@ -42,7 +42,7 @@ def milestones(results: Results, targets: Sequence[float] = (), steps: pd.DataFr
     reject_harder_targets(results, targets)
     horizon = next(iter(results.specs.values())).horizon
     metric = METRICS[horizon.metric]
-    steps = score_steps(results.metrics, horizon.time, metric) if steps is None else steps
+    steps = deciding_steps(results) if steps is None else steps
     paces, evaluated = epoch_seconds(results), dict(iter(results.metrics.groupby(RUN)))
     messages = crossing(results)
     sent = dict.fromkeys(results.messages.groupby(RUN).groups, messages.iloc[:0]) | dict(iter(messages.groupby(RUN)))
@@ -63,7 +63,8 @@ def run_times(
     results: Results, steps: pd.DataFrame, target: float, horizon: float, metric: Metric = ACCURACY
 ) -> pd.DataFrame:
     """Return `time_to_target` of every finished run, including those without an evaluated snapshot."""
-    times = results.done[RUN].merge(time_to_target(steps, target, horizon, metric), on=RUN, how="left")
+    sustain = results.horizon.sustain if results.specs else 1
+    times = results.done[RUN].merge(time_to_target(steps, target, horizon, metric, sustain), on=RUN, how="left")
     return times.assign(time=times["time"].fillna(horizon), reached=times["reached"].eq(True))
 
 

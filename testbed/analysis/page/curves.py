@@ -12,7 +12,7 @@ import plotly.graph_objects as go
 from testbed.analysis.figures.scores import outside_in_words, score_limits
 from testbed.analysis.figures.styles import LOG_FROM
 from testbed.analysis.measures.crossing import crossing
-from testbed.analysis.measures.curves import mean_curve, score_steps, with_payload, with_progress
+from testbed.analysis.measures.curves import deciding_steps, mean_curve, with_payload, with_progress
 from testbed.analysis.measures.energy import with_energy
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.page.traces import Chart, chart, colours, escaped, thinned
@@ -30,7 +30,7 @@ AXES = {
 
 def score_charts(results: Results, summary: Summary) -> list[Chart]:
     """Return a chart for each axis; none if no model was evaluated."""
-    steps = score_steps(results.metrics, summary.horizon, summary.metric)
+    steps = deciding_steps(results)
     if steps.empty:
         return []
     steps = with_progress(with_payload(steps, crossing(results)), results.metrics)

@@ -40,6 +40,8 @@ class Watch:
         self._run, self._spectator = run, spectator
         self._start, self._journal, self._tick = start, journal, tick
         self._end = run.horizon.time
+        self._captured = 0.0
+        """When the replicas were last captured for evaluation."""
         self._ports = PortRecorder(net, plan, journal, self.now)
 
     def now(self) -> float:
@@ -62,19 +64,25 @@ class Watch:
         self._listen(participants, math.inf, STAGE_LIMIT)
         if running := [child.name for child in participants.children if not child.ended]:
             raise RunFailed(f"still running after the horizon: {', '.join(running)}")
+        if not math.isclose(self._captured, self._end):
+            self._spectator.capture_replicas(self._end, final=True)
         self._journal.close()
 
     def _schedule(self, participants: Participants) -> Iterator[tuple[float, Callable[[float], None]]]:
         """Return everything that is due, in order of time; links change first among things due at the same time."""
         horizon = self._run.horizon
         changes = ((event.time, partial(self._change, event.link)) for event in self._run.changes)
-        snapshots = zip(horizon.instants(), repeat(self._spectator.capture_replicas))
+        snapshots = zip(horizon.instants(), repeat(self._capture))
         checks = zip(horizon.instants() if self._run.ends_at_target else (), repeat(partial(self._check, participants)))
         samples = zip(sample_times(horizon), repeat(self._sample))
         needed = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._run.engine == "live" else 0
         count = max(HEARTBEATS_PER_RUN, needed)
         heartbeats = ((horizon.time * i / count, self._heartbeat) for i in range(count + 1))
         return merge(changes, snapshots, checks, samples, heartbeats, key=itemgetter(0))
+
+    def _capture(self, due: float) -> None:
+        self._spectator.capture_replicas(due)
+        self._captured = due
 
     def _check(self, participants: Participants, due: float) -> None:
         """Once a model reaches the target, end all together, at a time that every participant has been told by then."""

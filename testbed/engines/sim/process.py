@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import select
 import signal
@@ -62,6 +63,7 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
         objective.warm_up()
     evaluations = Evaluations(run)
     latest = LatestReplicas(run)
+    captured: Replicas | None = None
 
     def evaluate(shown: Snapshot | Replicas) -> None:
         for row in evaluate_shown(objective, shown):
@@ -75,7 +77,16 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
             evaluate(snapshot)
 
     def evaluate_replicas(now: float, samples: int) -> None:
-        if (replicas := latest.at(now, samples)) is not None:
+        nonlocal captured
+        if (captured := latest.at(now, samples)) is not None:
+            evaluate(captured)
+
+    def evaluate_final_replicas(end: float, samples: int) -> None:
+        if captured is not None and (end < captured.time or math.isclose(end, captured.time)):
+            if captured.each:
+                return
+            end = captured.time  # the same models, of which only the mean has been evaluated
+        if (replicas := latest.at(end, samples, final=True)) is not None:
             evaluate(replicas)
 
     def write(simulated: Simulated) -> None:
@@ -92,4 +103,8 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
     def finished() -> bool:
         return run.ends_at_target and evaluations.reached
 
-    write(simulate(run, lambda: make_algorithm(run.algorithm), objective, keep, report, evaluate_replicas, finished))
+    simulated = simulate(
+        run, lambda: make_algorithm(run.algorithm), objective, keep, report, evaluate_replicas, finished
+    )
+    evaluate_final_replicas(simulated.end, simulated.samples)
+    write(simulated)

@@ -52,6 +52,10 @@ class Simulated:
     """ends of flows and arrivals of messages."""
     seen: dict[str, dict[str, Any]] = field(default_factory=dict)
     """`samples`, `computing` and `fullest`, as in `testbed.record.progress.Progress`."""
+    end: float = 0.0
+    """The time at which the run ended, in seconds."""
+    samples: int = 0
+    """The number of samples that all workers had processed when the run ended."""
 
     def write(self, table: str, **row: Any) -> None:
         """Add a row to a table."""
@@ -121,6 +125,9 @@ class _Simulation:
             self._end()
         if self._error is not None:
             raise self._error
+        for node in self._nodes.values():
+            node.submit_final_snapshot()
+        self._results.end, self._results.samples = loop.time(), self._counter.samples
         return self._results
 
     async def _begin(self) -> None:
