@@ -18,6 +18,7 @@ from testbed.engines.leftovers import without_leftovers
 from testbed.engines.machine import cores
 from testbed.engines.requirements import require_kernel, require_workload
 from testbed.engines.sim.engine import SimEngine
+from testbed.engines.virtual.capacity import require_memory
 from testbed.engines.virtual.engine import VirtualEngine, how_many_at_once
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.folder import RunFolder
@@ -51,6 +52,7 @@ def describe(order: dict[str, Any], report: Report) -> dict[str, Any]:
             require_workload([run])
             if run.engine == "virtual":
                 require_kernel([run])
+                require_memory([run])
                 answer["at_once"] = min(answer["at_once"], how_many_at_once([run] * cores()))
             if content(run.workload.data) != data:
                 remedy = "the files that it reads must be the same on every machine"

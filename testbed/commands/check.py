@@ -17,6 +17,7 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     Nothing is written.
     """
     from testbed.engines.requirements import require_programs, require_workload
+    from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.learning_rates import as_many_as_go_on, with_earlier_rates
     from testbed.runner.missing_runs import missing_runs
     from testbed.runner.reading import read_experiment
@@ -46,6 +47,7 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
         say("Steps take what they really take on this machine, so no run will repeat.")
     try:
         require_workload(runs)
+        require_memory(runs)
         missing_runs(with_earlier_rates(sweep, results), results)
     except UserError as fault:  # the file itself is right
         print(fault, file=sys.stderr)

@@ -44,6 +44,7 @@ def execute(
     from testbed.engines.programs.prepare import prepare
     from testbed.engines.programs.running import run_programs
     from testbed.engines.requirements import require_kernel
+    from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_programs
     from testbed.spec.run import OwnProgram
     from testbed.terminal.program_output import ending, printer
@@ -59,11 +60,14 @@ def execute(
         unpack_image(run.container.image)
     if command:
         hosts = tuple(name.strip() for name in on.split(",")) if on else ()
-        programs = prepare([OwnProgram(shlex.join(command), hosts)], run, folder := os.getcwd(), env or ())
+        chosen = replace(run.algorithm, programs=(OwnProgram(shlex.join(command), hosts),))
+        programs = prepare(chosen.programs, run, folder := os.getcwd(), env or ())
     else:
         chosen = _chosen(named, only, on, file)
         programs = prepare(chosen.programs, run, folder := chosen.folder, env or (), str(file))
     names = [process.name for program in programs for process in program.processes]
+    run = replace(run, algorithm=chosen, engine="virtual")
+    require_memory([run])
     outcome = run_programs(require_kernel([run]), run, programs, folder, limit=limit, show=printer(names))
     print(ending(outcome), file=sys.stderr)
     raise typer.Exit(int(bool(outcome.running or outcome.fault or any(outcome.codes.values()))))

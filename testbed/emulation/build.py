@@ -20,6 +20,7 @@ from testbed.emulation.netlink import attribute
 from testbed.emulation.nodes import NlHost, NlNode, NlRouter
 from testbed.emulation.stock import Mininet
 from testbed.network.plan import End, Plan
+from testbed.network.settings import TCP_MEMORY_FRACTION
 
 _RTA_DST, _RTA_GATEWAY, _RTA_PREFSRC = 1, 5, 7
 _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST = 254, 4, 0, 1
@@ -28,6 +29,8 @@ _NUD_PERMANENT = 0x80
 _UP_TIMEOUT = 30.0
 """seconds; the kernel updates the state of new interfaces once a second."""
 _UP_POLL_INTERVAL = 0.05
+_MAX_BACKLOG = 1_000_000
+"""Packets. All interfaces share one backlog, and on a virtual clock many links deliver at the same instant."""
 
 
 class NlMininet(Mininet):  # type: ignore[misc]
@@ -92,16 +95,17 @@ def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> N
 
 
 def widen_tcp_memory() -> None:
-    """Let all TCP sockets together use half of the machine's memory instead of the default tenth.
+    """Raise the global limits that Linux sizes for a single host: TCP memory and the CPU's packet backlog.
 
-    Only for a dedicated machine such as a guest, because the setting is global. A few full windows of
-    high-bandwidth links exceed the default, and the kernel then silently shrinks them.
+    Only for a dedicated machine such as a guest. The first two thresholds of `tcp_mem` are equal, because between them
+    the kernel stops growing buffers without counting it as memory pressure.
     """
-    with open("/proc/meminfo") as file:
-        kilobytes = int(file.readline().split()[1])
-    pages = kilobytes * 1024 // os.sysconf("SC_PAGE_SIZE") // 2
+    pages = os.sysconf("SC_PHYS_PAGES")
+    pressure = int(pages * TCP_MEMORY_FRACTION)
     with open("/proc/sys/net/ipv4/tcp_mem", "w") as file:
-        file.write(f"{pages // 2} {pages * 3 // 4} {pages}")
+        file.write(f"{pressure} {pressure} {(pressure + pages) // 2}")
+    with open("/proc/sys/net/core/netdev_max_backlog", "w") as file:
+        file.write(str(_MAX_BACKLOG))
 
 
 def address(host: NlNode) -> str:

@@ -40,8 +40,8 @@ _TAIL = 20 * SEGMENT
 _PACING_MARGIN = 0.1
 """The most by which a sender is faster than the link, as a share: it keeps the link full and its queue short."""
 _MAX_IN_FLIGHT = 300_000_000
-"""bytes; the largest bandwidth-delay product that is filled. Sockets need twice as much, and may use half of a guest's
-gigabyte."""
+"""bytes; the largest bandwidth-delay product that is filled. Sockets need twice as much, which the smallest guest
+provides."""
 _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_MAX_PACING_RATE, _TCP_WINDOW_CLAMP = 32, 33, 47, 10
 
 

@@ -184,3 +184,5 @@ class Tcp:
     """largest socket buffer in bytes; None means four times the largest bandwidth-delay product."""
     streams: int = 1
     """connections from one node to another that share each vector."""
+    send_buffer: int | None = None
+    """With `buffer: default`, the bytes up to which Linux autotunes a send buffer; None fixes it at `buffer`."""

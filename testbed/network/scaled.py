@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from testbed.network.model import SMALLEST_QUEUE, Channel, Link, Network
+from testbed.network.model import SMALLEST_QUEUE, Channel, Link, Network, Tcp
 from testbed.network.traffic import Traffic
 from testbed.network.weather import Event
 
@@ -33,6 +33,12 @@ def _channel(channel: Channel, share: float) -> Channel:
 def scaled_buffer(size: int, share: float) -> int:
     """Return the scaled size of a queue or buffer in bytes: at least twenty packets, but never more than before."""
     return max(min(size, SMALLEST_QUEUE), round(size * share))
+
+
+def scale_tcp(tcp: Tcp, factor: float) -> Tcp:
+    """Return the settings with explicit buffer limits multiplied by `factor`."""
+    receive, send = (size and scaled_buffer(size, factor) for size in (tcp.buffer, tcp.send_buffer))
+    return replace(tcp, buffer=receive, send_buffer=send)
 
 
 def scaled_event(event: Event, share: float) -> Event:

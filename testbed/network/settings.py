@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 from itertools import permutations
 
 from testbed.network import routes
@@ -12,8 +13,10 @@ from testbed.network.events import with_peak_links
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.plan import Sysctl
 
-_SMALLEST_BUFFER = 6 * 1024 * 1024
-"""bytes; the default of Linux."""
+STOCK_RECEIVE_BUFFER, STOCK_SEND_BUFFER = 6 * 2**20, 4 * 2**20
+"""Default maxima of `tcp_rmem` and `tcp_wmem` in Linux 6.1, in bytes."""
+TCP_MEMORY_FRACTION = 3 / 4
+"""Fraction of a guest's memory that all TCP sockets together may use without memory pressure."""
 _LARGEST_BUFFER = 2**31 - 1
 """bytes; the setting is an int. A window is half of it, and TCP allows none above 1 GiB (RFC 7323)."""
 
@@ -23,6 +26,11 @@ def largest_bdp(network: Network, changes: Sequence[Change]) -> float:
 
     With switches, this includes the detours around a link that is down.
     """
+    return _largest_bdp(network, tuple(changes))
+
+
+@lru_cache(maxsize=16)
+def _largest_bdp(network: Network, changes: tuple[Change, ...]) -> float:
     peak, topologies = with_peak_links(network, changes), [network]
     if network.forwarding == "sdn":
         down = {(change.link.a, change.link.b) for change in changes if change.link.forward.loss == 1}
@@ -39,18 +47,24 @@ def largest_bdp(network: Network, changes: Sequence[Change]) -> float:
     return max(products)
 
 
+def socket_buffer(tcp: Tcp, bdp: float) -> int:
+    """Return the maximum size of a socket buffer, given the largest bandwidth-delay product; both in bytes."""
+    # A window is half of the buffer, and a full queue holds as much again as the path.
+    return min(_LARGEST_BUFFER, tcp.buffer or max(STOCK_RECEIVE_BUFFER, math.ceil(4 * bdp)))
+
+
 def sysctls(tcp: Tcp, bdp: float) -> tuple[Sysctl, ...]:
     """Return all sysctls. `bdp` is the largest bandwidth-delay product between two hosts, in bytes."""
-    # A window is half of the buffer, and a full queue holds as much again as the path.
-    buffer = min(_LARGEST_BUFFER, tcp.buffer or max(_SMALLEST_BUFFER, math.ceil(4 * bdp)))
+    buffer = socket_buffer(tcp, bdp)
+    # Unless the kernel autotunes it, a whole message fits from the start, so sending is a single non-blocking call.
+    initial, maximum = (min(16_384, tcp.send_buffer), tcp.send_buffer) if tcp.send_buffer else (buffer, buffer)
     return (
         # Delays may differ by direction, so replies may take another path than requests.
         Sysctl("net/ipv4/conf/all/rp_filter", "0", hosts=False, routers=True),
         Sysctl("net/ipv4/conf/default/rp_filter", "0", hosts=False, routers=True),
         Sysctl("net/ipv4/ip_forward", "1", hosts=False, routers=True),
         Sysctl("net/ipv4/tcp_rmem", f"4096 {min(131_072, buffer)} {buffer}", hosts=True, routers=False),
-        # A whole message fits from the start, so that sending takes a single call that does not block.
-        Sysctl("net/ipv4/tcp_wmem", f"4096 {buffer} {buffer}", hosts=True, routers=False),
+        Sysctl("net/ipv4/tcp_wmem", f"4096 {initial} {maximum}", hosts=True, routers=False),
         # Outside a guest, a kernel may allow some congestion controls only to privileged processes.
         Sysctl("net/ipv4/tcp_congestion_control", tcp.congestion, hosts=True, routers=False, convenient=True),
         Sysctl(

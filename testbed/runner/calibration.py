@@ -39,6 +39,7 @@ def calibrate(file: Path, results: Path, at_once: int | None, limit: float, list
     """Carry out an experiment's first seed and probes on its network on both engines, and compare their times."""
     from testbed.calibration.plan import first_seed, probes
     from testbed.engines.requirements import require_kernel, require_workload
+    from testbed.engines.virtual.capacity import require_memory
     from testbed.record.calibration import PROBES
     from testbed.record.folder import experiment_lock
     from testbed.workload.layout import model_bytes
@@ -46,6 +47,7 @@ def calibrate(file: Path, results: Path, at_once: int | None, limit: float, list
     experiments = {engine: _read(file, engine, results) for engine in ("virtual", "sim")}
     simulated, runs = experiments["sim"]
     require_workload(runs)
+    require_memory(experiments["virtual"][1], at_once)
     executor = ThisMachine(require_kernel(experiments["virtual"][1]), at_once, limit)
     try_own_algorithms(runs)
     load = simulated.workload.workload()

@@ -84,6 +84,7 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
     """
     from testbed.cluster.address import require_repeatable
     from testbed.engines.requirements import require_one_at_a_time, require_programs, require_workload
+    from testbed.engines.virtual.capacity import require_memory
 
     require_workload(sweep.runs)
     require_programs(sweep.runs)
@@ -94,6 +95,8 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
     planned = Plan(trials, missing_or_outdated(runs, results, options.again), sweep)
     require_repeatable(options.cluster, planned.specs)
     require_one_at_a_time(planned.specs, options.at_once)
+    if not options.cluster:
+        require_memory(planned.specs, options.at_once)
     return planned
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from testbed.network.scaled import scaled_buffer, scaled_event, scaled_network, scaled_traffic
+from testbed.network.scaled import scale_tcp, scaled_event, scaled_network, scaled_traffic
 from testbed.spec.experiment import Experiment
 from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Torch
 
@@ -24,8 +24,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
     workload, topology = experiment.workload.workload(), experiment.network
     network, tcp, events, traffic = topology.network, topology.tcp, topology.events, topology.traffic
     if workload.scale != 1:
-        if tcp.buffer is not None:
-            tcp = replace(tcp, buffer=scaled_buffer(tcp.buffer, workload.scale))
+        tcp = scale_tcp(tcp, workload.scale)
         network = scaled_network(network, workload.scale)
         events = tuple(scaled_event(event, workload.scale) for event in events)
         traffic = tuple(scaled_traffic(sender, workload.scale) for sender in traffic)

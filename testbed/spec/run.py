@@ -225,6 +225,8 @@ class Fidelity:
     """fraction by which a bulk transfer may be off."""
     flows: int = 20
     """bulk transfers at most; a large mesh has a hundred ports, and one transfer costs some 20 ms."""
+    memory: int | None = None
+    """Size of the guest in bytes; None derives it from the experiment."""
 
 
 REAL_TIME = Fidelity(round_trip=1e-3, goodput=0.05)

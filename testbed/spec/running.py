@@ -19,6 +19,8 @@ from testbed.spec.units import Duration, Percent, Size
 
 SMALLEST_MEMORY = 300_000_000
 """bytes; PyTorch alone takes most of it."""
+MIN_GUEST_MEMORY = 256_000_000
+"""Bytes that the guest kernel and the session need."""
 LearningRate = Annotated[float, Field(gt=0, le=MOST_LR, strict=False)]
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*")
 
@@ -48,6 +50,12 @@ def _enough(memory: int) -> int:
     return memory
 
 
+def _check_guest_memory(memory: int) -> int:
+    if memory < MIN_GUEST_MEMORY:
+        raise ValueError(f"is too small for a guest; write {MIN_GUEST_MEMORY / 1e6:g} MB or more.")
+    return memory
+
+
 class TorchSection(Section):
     """What computes the gradients."""
 
@@ -72,6 +80,8 @@ class FidelitySection(Section):
     goodput: Annotated[Percent | None, Field(gt=0, examples=["1 %"])] = None
     flows: Annotated[int | None, Field(ge=0, examples=["20"])] = None
     """bulk transfers at most, a random selection if more ports than that limit traffic."""
+    memory: Annotated[Annotated[Size, AfterValidator(_check_guest_memory)] | None, Field(examples=["8 GB"])] = None
+    """Size of a guest of the virtual engine, instead of the size derived from the experiment."""
 
     def fidelity(self, engine: str) -> Fidelity:
         """The limits of a run on that engine; defaults are wider if other programs use the processor too."""

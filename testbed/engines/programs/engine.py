@@ -16,6 +16,7 @@ from testbed.engines.programs.prepare import prepare
 from testbed.engines.programs.records import ProgramRecords
 from testbed.engines.programs.running import TICK, RunningPrograms
 from testbed.engines.signals import defer_signals
+from testbed.engines.virtual.capacity import max_parallel_runs
 from testbed.engines.virtual.guest import compile_project
 from testbed.record.environment import environment
 from testbed.record.folder import RunFolder
@@ -54,9 +55,10 @@ class ProgramEngine:
     def _carry_out(self, work: Sequence[tuple[RunSpec, RunFolder]]) -> int:
         waiting, running, pauses = deque(work), list[_Run](), Pauses()
         pauses.since_last_turn()
+        jobs = min(self._at_once, max_parallel_runs([run for run, _ in work])) if work else 1
         try:
             while waiting or running:
-                while waiting and len(running) < self._at_once:
+                while waiting and len(running) < jobs:
                     taken = [one.programs.guest.core for one in running]
                     running.append(_Run(*waiting.popleft(), self._kernel, self._limit, self._show, taken))
                     running[-1].start(self._keep_going)

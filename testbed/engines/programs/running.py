@@ -31,7 +31,6 @@ class ProgramGuest(PinnedGuest):
         "time-travel-start=1790000000000000000",  # 2026: certificates and some programs refuse another decade
         "patience=10",  # milliseconds; see guest.patch
     )
-    memory = 4096
 
 
 @dataclass(frozen=True)
@@ -92,6 +91,8 @@ class RunningPrograms:
             "recorded": results is not None, "keep_going": keep_going,
             "image": None if run.container is None else str(unpacked(run.container.image).root),
         }  # fmt: skip
+        if isinstance(self.guest, ProgramGuest):
+            self.guest.size_for(run)
         self.guest.boot("programs", order, run.seed)
         self._pidfd = self.guest.pidfd()
 

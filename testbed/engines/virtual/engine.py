@@ -10,7 +10,7 @@ from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import DEFAULT_LIMITS, EmulatingEngine, Limits
 from testbed.engines.emulated.folders import refuse_spaces
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.virtual.capacity import max_guests, memory_for_guests
+from testbed.engines.virtual.capacity import max_guests, max_parallel_runs, memory_for_guests
 from testbed.engines.virtual.cores import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
 from testbed.record.folder import RunFolder
@@ -23,7 +23,7 @@ from testbed.workload.net import slow_imports
 def how_many_at_once(runs: Sequence[RunSpec]) -> int:
     """Return how many guests run side by side: at most one per run, and as many of the largest as fit into memory."""
     models = max(model_bytes(run.workload.model, run.workload.data) * (len(run.network.workers) + 1) for run in runs)
-    return min(max_guests(memory_for_guests(), models), len(runs))
+    return min(max_guests(memory_for_guests(), models), max_parallel_runs(runs), len(runs))
 
 
 def compute_processes(torch: Torch) -> int:

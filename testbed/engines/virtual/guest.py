@@ -16,16 +16,11 @@ import numpy as np
 from testbed.compute.service import ServiceHandles
 from testbed.compute.slots import Slots
 from testbed.engines.emulated.run_process import RunProcess
+from testbed.engines.virtual.sizing import MEMORY, MODELS_IN_HAND, PARTICIPANT_MEMORY, guest_size
 from testbed.images.image import unpacked
 from testbed.places import ALGORITHMS, IMPORTED_FROM, PACKAGE
 from testbed.spec.run import RunSpec
 
-MEMORY = 1024
-"""MiB of a guest; more where many participants share it."""
-PARTICIPANT_MEMORY = 48
-"""MiB that a participant's process does not share with the others, with its connections."""
-MODELS_IN_HAND = 8
-"""models in a participant's memory, on average; a server that gathers has one of each worker, and they have fewer."""
 MOST_MODELS = 500_000_000
 """bytes of a model times nodes. With twice as much, copying into fresh memory alone takes minutes."""
 SEED = 20_230_811
@@ -79,7 +74,7 @@ class Guest(RunProcess):
     clock: tuple[str, ...] = ("time-travel=inf-cpu", "time-travel-start=1000000000000000000")
     """Options of its kernel for the clock."""
     memory = MEMORY
-    """MiB if the participants are not known."""
+    """Size in MiB; `size_for` adapts it to a run."""
     settings: Mapping[str, str] = FIXED
     """The environment of its first process."""
 
@@ -87,8 +82,15 @@ class Guest(RunProcess):
         super().__init__(name)
         self.kernel, self.core = kernel, core
 
+    def size_for(self, run: RunSpec, slots: Slots | None = None) -> None:
+        """Set the guest's size for a run, before it boots. `slots` counts the nodes of all roles."""
+        self.memory = guest_size(run)
+        if slots is not None and run.fidelity.memory is None:
+            self.memory = max(self.memory, guest_memory(slots))
+
     def start(self, run: RunSpec, order: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
-        self.boot("run", {**order, "image": _image(run)}, run.seed, handles, slots)
+        self.size_for(run, slots)
+        self.boot("run", {**order, "image": _image(run)}, run.seed, handles)
 
     def boot(
         self,

@@ -1,0 +1,83 @@
+"""Memory sizing of a guest, from the processes, messages and socket buffers of its run.
+
+Guest memory is a sparse file, so only the pages in use take host memory. `guest_size` is therefore an upper bound for
+any communication pattern, while `expected_memory` decides whether a run fits on a machine. Neither depends on the
+machine, which keeps runs reproducible.
+"""
+
+from __future__ import annotations
+
+import math
+
+from testbed.network.settings import STOCK_RECEIVE_BUFFER, TCP_MEMORY_FRACTION, largest_bdp, socket_buffer
+from testbed.spec.run import RunSpec
+from testbed.workload.layout import model_bytes
+
+MIB, GIB = 2**20, 2**30
+MEMORY = 1024
+"""Minimum size of a guest, in MiB."""
+PARTICIPANT_MEMORY = 48
+"""Upper bound on the private memory of a node's process, in MiB."""
+MODELS_IN_HAND = 8
+"""Upper bound on the mean number of model copies per node."""
+MIN_PROGRAM_MEMORY, PROGRAM_MEMORY_PER_HOST = 4 * GIB, 512 * MIB
+"""Bytes for the processes of user programs, whose needs are unknown."""
+MAX_SPARE_TCP_MEMORY = 16 * GIB
+"""Cap on the allowance for all-to-all traffic. Page descriptors cost 1.6% of a guest's size even if it is unused."""
+EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODELS = 256 * MIB, 16 * MIB, 3
+"""Typical use: bytes for the kernel and the session, bytes per node, and model copies per node."""
+
+
+def guest_size(run: RunSpec) -> int:
+    """Return the size of the run's guest in MiB: `fidelity.memory` if set, else enough for all-to-all traffic."""
+    if run.fidelity.memory is not None:
+        return math.ceil(run.fidelity.memory / MIB)
+    nodes = _count_nodes(run)
+    both_ends = 2 * _buffer_per_peer(run)
+    if run.algorithm.programs:
+        processes, per_pair = max(MIN_PROGRAM_MEMORY, nodes * PROGRAM_MEMORY_PER_HOST), both_ends
+    else:
+        processes = MEMORY // 2 * MIB + nodes * (PARTICIPANT_MEMORY * MIB + MODELS_IN_HAND * _model_size(run))
+        # One message is unsent, one is unacknowledged, and the receiver holds that one while a loss is repaired.
+        per_pair = min(both_ends, 3 * message_size(run))
+    # A sender that never waits for a reply fills its buffer, however small its messages are.
+    streaming = (nodes + len(run.traffic)) * both_ends
+    sockets = min(nodes * (nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _expected_socket_memory(run))
+    return max(MEMORY, math.ceil((processes + sockets / TCP_MEMORY_FRACTION) / MIB))
+
+
+def expected_memory(run: RunSpec) -> int:
+    """Return the bytes of host memory that the run's guest needs with one message in flight for every worker."""
+    if run.fidelity.memory is not None:
+        return run.fidelity.memory
+    models = 0 if run.algorithm.programs else EXPECTED_MODELS * _model_size(run)
+    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + models) + _expected_socket_memory(run)
+
+
+def message_size(run: RunSpec) -> int:
+    """Return the bytes of a message that carries a whole model, after padding and scaling."""
+    load = run.workload
+    return max(_model_size(run), round((load.payload or 0) * load.scale))
+
+
+def _expected_socket_memory(run: RunSpec) -> int:
+    if run.algorithm.programs:
+        return 0
+    queued = message_size(run)
+    if queued > STOCK_RECEIVE_BUFFER:  # finding the buffer size visits all paths, which small messages do not justify
+        queued = min(queued, _buffer_per_peer(run))
+    return len(run.network.workers) * queued * 5 // 4  # a quarter more for packet metadata
+
+
+def _buffer_per_peer(run: RunSpec) -> int:
+    return run.tcp.streams * socket_buffer(run.tcp, largest_bdp(run.network, run.changes))
+
+
+def _model_size(run: RunSpec) -> int:
+    return model_bytes(run.workload.model, run.workload.data)
+
+
+def _count_nodes(run: RunSpec) -> int:
+    if run.algorithm.programs:
+        return len(run.network.hosts)
+    return len(run.network.workers) + 1 + sum(len(placement.hosts) for placement in run.network.roles)
