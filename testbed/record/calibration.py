@@ -12,6 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from testbed.record.legacy import translate_digest
+from testbed.record.revisions import FLOW_MODEL
 from testbed.spec.plain import from_plain, to_plain
 from testbed.spec.run import AlgorithmChoice, RunSpec, Torch
 
@@ -57,7 +59,7 @@ class Calibration:
     settings: str
     """`settings_digest` of the runs: several if algorithms have learning rates of their own."""
     flow_model: str
-    """digest of the simulated network's code."""
+    """Revision of the flow model; a source digest in files of versions up to 0.2.637."""
     rows: tuple[Compared, ...]
 
     @property
@@ -76,7 +78,7 @@ class Calibration:
         """Why this calibration does not apply to the given runs; empty if it does."""
         if any(settings_digest(run) not in self.settings.split() for run in runs):
             return "the calibration was made with other settings"
-        if any(model != self.flow_model for model in flow_models):
+        if len({translate_digest(FLOW_MODEL, model) for model in (self.flow_model, *flow_models)}) > 1:
             return "the calibration was made with another version of the model"
         missing = sorted({run.algorithm.label for run in runs} - set(self.labels))
         return f"the calibration does not cover {', '.join(missing)}" if missing else ""

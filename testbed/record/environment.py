@@ -10,16 +10,12 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from testbed.places import ALGORITHMS, PACKAGE
-from testbed.record.sense import combined_digest
+from testbed.places import ALGORITHMS
+from testbed.record.project_code import hash_package
+from testbed.record.revisions import FLOW_MODEL, get_revision
 from testbed.spec.run import AlgorithmChoice
 from testbed.version import version as project_version
 
-FLOW_MODEL = (
-    "avoidance", "background", "carrier", "connection", "departure", "flight", "fluid", "losses", "paths", "window",
-    "wires",
-)  # fmt: skip
-"""modules of the sim engine that decide how long messages take"""
 _PACKAGES = ("torch", "numpy", "scipy", "mininet", "scikit-learn", "pandas", "pyarrow", "os-ken")
 
 
@@ -45,9 +41,8 @@ def algorithm_digest(choice: AlgorithmChoice) -> str:
 
 
 def flow_model_digest() -> str:
-    """Digest of the code that decides how long simulated messages take, comments excluded."""
-    folder = PACKAGE / "engines" / "sim"
-    return combined_digest(folder / f"{name}.py" for name in FLOW_MODEL)
+    """Return the revision of the model that decides how long simulated messages take."""
+    return str(get_revision(FLOW_MODEL))
 
 
 def environment(kernel: Path | None, choice: AlgorithmChoice) -> dict[str, Any]:
@@ -64,6 +59,7 @@ def _machine(kernel: Path | None) -> dict[str, Any]:
     """
     return {
         "testbed": project_version(),
+        "package_digest": hash_package(),
         "kernel": kernel and {"path": str(kernel), "sha256": hashlib.sha256(kernel.read_bytes()).hexdigest()},
         "python": platform.python_version(),
         "packages": {package: _version(package) for package in _PACKAGES},

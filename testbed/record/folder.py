@@ -2,7 +2,7 @@
 
     results/<experiment>/<label>/seed=<n>/
         spec.yaml          the frozen run
-        env.json           versions, kernel, machine, and digests of the code
+        env.json           versions, kernel, machine, component revisions, and digests of user code
         algorithm.py, data.py, model.py    copies of the user's own code, if the run used any
         fidelity.json      the network as measured before training
         profile.json       where wall-clock time was spent
@@ -37,9 +37,11 @@ from typing import Any
 from testbed.errors import UserError
 from testbed.record.json_file import read_json
 from testbed.record.kept_spec import KeptSpec, fingerprint
+from testbed.record.legacy import translate_digest
 from testbed.record.own_code import own_files
 from testbed.record.project_code import reading_digest
-from testbed.record.provenance import Provenance, provenance, recorded_provenance
+from testbed.record.provenance import Provenance, recorded_provenance, serialise_provenance
+from testbed.record.revisions import FLOW_MODEL, PARSER
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.whole_file import write_whole
@@ -134,7 +136,8 @@ class RunFolder:
     @property
     def spec(self) -> KeptSpec:
         """The stored spec, for comparison with other runs."""
-        return KeptSpec(self.path / "spec.yaml", self._environment("spec"), self._environment("reading"))
+        parser = translate_digest(PARSER, self._environment("reading"))
+        return KeptSpec(self.path / "spec.yaml", self._environment("spec"), parser)
 
     def same_spec(self, run: RunSpec) -> bool:
         """Whether these results come from the same run spec; True if there are none."""
@@ -153,15 +156,15 @@ class RunFolder:
             return (self.path / "DONE").stat().st_mtime if self.done else 0.0
 
     def flow_model(self) -> str:
-        """Digest of the simulated network's code; empty if not recorded."""
-        return self._environment("flow_model")
+        """Return the revision of the flow model; empty if not recorded."""
+        return translate_digest(FLOW_MODEL, self._environment("flow_model"))
 
     def _environment(self, key: str) -> str:
         return str(read_json(self.path / "env.json").get(key, ""))
 
     def begin(self, run: RunSpec, environment: dict[str, Any]) -> None:
         """Clear what an unfinished run left behind, and write the files that describe the new one."""
-        made_with = {**environment, "code": provenance(run, environment), "reading": reading_digest()}
+        made_with = {**environment, **serialise_provenance(run, environment), "reading": reading_digest()}
         files = spec_and_environment(run, made_with)
         files |= {kept: file.read_bytes() for kept, file in own_files(run).items()}
         if self.path.exists():

@@ -1,12 +1,13 @@
 """The provenance of results: code, the user's own data, libraries, and the guests' kernel.
 
-Runs with different provenance are never pooled. It is stored in a run's `env.json`, under `code`.
+Runs with different provenance are never pooled. It is stored in a run's `env.json`, under `revisions` and `code`.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
+import re
 import sys
 from collections.abc import Iterable, Mapping
 from functools import cache
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from testbed.places import ALGORITHMS
+from testbed.record.legacy import translate_code
 from testbed.record.own_code import (
     EVERYWHERE,
     code_of_function,
@@ -24,29 +26,44 @@ from testbed.record.own_code import (
     program_files,
     with_imports,
 )
-from testbed.record.project_code import PROJECT, project_digests
+from testbed.record.revisions import CORE, find_algorithm_component, get_revision, list_components
 from testbed.record.sense import code_digest
 from testbed.spec.outside import is_user_code
 from testbed.spec.run import RunSpec
 
 Provenance: TypeAlias = Mapping[str, str]
-"""Version or digest of each item, by its name as shown in messages."""
-KERNEL = "the guests' kernel"
+"""Revision, version or digest of each item, by a stable identifier. `format_key` gives its name in messages."""
+KERNEL = "guest.kernel"
 _CHECKS = "annotated_types"
 """Not counted, as it only declares the limits of hyper-parameters."""
-_GIVES = " gives"
-"""Ends the name of the digest of data that the user's function returned."""
+DATA = "data:"
+"""Prefix of the key for the digest of a custom dataset's arrays."""
 _UNRECORDED = "not recorded"
+_LABELS = {CORE: "the testbed's own code", KERNEL: "the guest kernel"}
 
 
 def provenance(run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
     """Provenance of a run started now. `environment` is the content of `env.json`, with the digest of the data."""
+    return _deserialise(serialise_provenance(run, environment), run)
+
+
+def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entries of `env.json` that hold the provenance of a run started now."""
     sources = _algorithm(run)
     if is_user_code(run.workload.model):
         sources |= {name: text for name, text in code_of_function(run.workload.model).items() if name not in sources}
-    digests = {name: code_digest(text) for name, text in sources.items()}
-    digests |= project_digests(run) | _libraries(sources.values())
-    return digests | _versions(run, environment)
+    components = [*list_components(run), *filter(None, map(find_algorithm_component, sources))]
+    digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
+    return {
+        "revisions": {component: get_revision(component) for component in components},
+        "code": digests | _libraries(sources.values()) | _versions(run, environment),
+    }
+
+
+def _deserialise(environment: Mapping[str, Any], run: RunSpec) -> Provenance:
+    """Read provenance from the content of an `env.json`. Components that were defined later count as revision 1."""
+    revisions = dict.fromkeys(list_components(run), 1) | dict(environment.get("revisions", {}))
+    return {name: str(revision) for name, revision in revisions.items()} | translate_code(dict(environment["code"]))
 
 
 def own_part(run: RunSpec) -> Provenance:
@@ -57,14 +74,14 @@ def own_part(run: RunSpec) -> Provenance:
     named, sources = run.workload.model.rpartition(":")[0], _algorithm(run)
     if named.endswith(".py") and Path(named).is_file():
         sources = with_imports(Path(named)) | sources
-    return {name: code_digest(text) for name, text in sources.items() if not name.startswith(f"{ALGORITHMS.name}/")}
+    return {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
 
 
 def _algorithm(run: RunSpec) -> dict[str, bytes]:
     """The algorithm's source, with what it imports from its own folder or from the project's algorithms."""
     own, file = Path(run.algorithm.file), ALGORITHMS / f"{run.algorithm.name}.py"
     sources = with_imports(own) if own.is_file() else {}
-    if not run.algorithm.file and file.is_file():
+    if not run.algorithm.file and not run.algorithm.programs and file.is_file():
         sources = {f"{ALGORITHMS.name}/{file.name}": file.read_bytes()}
     for program in program_files(run.algorithm):
         sources |= with_imports(program) if program.suffix == ".py" else {program.name: program.read_bytes()}
@@ -103,15 +120,15 @@ def recorded_provenance(path: Path, run: RunSpec) -> Provenance:
     try:
         environment = json.loads((path / "env.json").read_text())
         if "code" in environment:
-            return dict(environment["code"])
+            return _deserialise(environment, run)
     except (OSError, ValueError, TypeError):
-        return {PROJECT: _UNRECORDED}
+        return {CORE: _UNRECORDED}
     return _reconstructed(path, run, environment)
 
 
 def _reconstructed(path: Path, run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
     """Provenance of a run by an earlier version of the project, which did not record its own code."""
-    known = {PROJECT: f"{_UNRECORDED} {environment.get('flow_model', '')}".strip()}
+    known = {CORE: f"{_UNRECORDED} {environment.get('flow_model', '')}".strip()}
     for kept, file in own_files(run).items():
         if kept != "data.py" and (path / kept).exists():
             known[file.name] = code_digest((path / kept).read_bytes())
@@ -119,26 +136,39 @@ def _reconstructed(path: Path, run: RunSpec, environment: Mapping[str, Any]) -> 
         file = ALGORITHMS / f"{run.algorithm.name}.py"
         text = file.read_bytes() if file.is_file() else b""
         whole = str(environment.get("algorithm", ""))  # SHA-256 of the file, comments included
-        known[f"{ALGORITHMS.name}/{file.name}"] = (
-            code_digest(text) if hashlib.sha256(text).hexdigest() == whole else whole
-        )
+        name = f"{ALGORITHMS.name}/{file.name}"
+        component = find_algorithm_component(name)
+        current = str(get_revision(component)) if component else code_digest(text)
+        known[component or name] = current if hashlib.sha256(text).hexdigest() == whole else whole
     return known | _versions(run, environment)
 
 
-def provenance_differences(old: Provenance, new: Provenance) -> list[str]:
-    """List what differs, like ["algorithms/fedavg.py", "torch 2.12.0 -> 2.13.0"].
+def find_changed_keys(old: Provenance, new: Provenance) -> list[str]:
+    """Return the keys whose values differ.
 
     Only items recorded for both are compared. A file that is no longer imported shows as a change of the file that
     imported it.
     """
-    return [_change(name, old[name], new[name]) for name in new if old.get(name, new[name]) != new[name]]
+    return [key for key in new if old.get(key, new[key]) != new[key]]
 
 
-def _change(name: str, old: str, new: str) -> str:
-    if name == PROJECT and _UNRECORDED in (old + new):
+def provenance_differences(old: Provenance, new: Provenance) -> list[str]:
+    """Describe what differs, like ["idea.py", "algorithm.fedavg 1 -> 2", "torch 2.12.0 -> 2.13.0"]."""
+    return [_format_change(key, old[key], new[key]) for key in find_changed_keys(old, new)]
+
+
+def format_key(key: str) -> str:
+    """Return the name of a provenance key in messages."""
+    kind, colon, name = key.partition(":")
+    return f"the {kind} {name}" if colon else _LABELS.get(key, key)
+
+
+def _format_change(key: str, old: str, new: str) -> str:
+    name = format_key(key)
+    if key == CORE and _UNRECORDED in (old + new):
         return f"{name}, which was not recorded then"
-    digest = name.startswith("the ") or name.endswith((".py", _GIVES))
-    return name if digest else f"{name} {old} -> {new}"
+    are_versions = all(re.fullmatch(r"\d{1,8}(\..+)?", value) for value in (old, new))
+    return f"{name} {old} -> {new}" if are_versions else name
 
 
 def _versions(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
@@ -152,5 +182,5 @@ def _versions(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
         versions["os-ken"] = packages.get("os-ken")
     versions[KERNEL] = str(kernel.get("sha256", ""))[:12]
     if is_user_code(run.workload.data):
-        versions[f"what {Path(run.workload.data).name}{_GIVES}"] = environment.get("data")
+        versions[f"{DATA}{Path(run.workload.data).name}"] = environment.get("data")
     return {name: str(value) for name, value in versions.items() if value}

@@ -1,23 +1,15 @@
-"""Digests of Python code that ignore comments, docstrings and formatting, as these cannot affect results.
-
-Computing one takes some milliseconds a file, so those of the project are kept in the cache folder.
-"""
+"""Digests of Python code that ignore comments, docstrings and formatting, as these cannot affect results."""
 
 from __future__ import annotations
 
 import ast
 import hashlib
-import json
 import os
 import warnings
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
-
-from testbed.places import cache_folder
-from testbed.whole_file import write_whole
 
 LENGTH = 16
 """hexadecimal digits of a digest; the probability of a collision among a million digests is below 1e-7."""
@@ -39,14 +31,9 @@ def code_digest(text: bytes) -> str:
 
 def combined_digest(files: Iterable[Path]) -> str:
     """One digest of many files, including their paths relative to their common folder."""
-    texts = {str(file): file.read_bytes() for file in files}
-    known = _known()
-    raw = {name: _digest(text) for name, text in texts.items()}
-    digests = {raw[name]: known.get(raw[name]) or code_digest(text) for name, text in texts.items()}
-    if digests.keys() - known.keys():
-        _keep(known | digests)
-    root = os.path.commonpath(texts) if texts else ""
-    return _digest("".join(f"{os.path.relpath(name, root)} {digests[raw[name]]}\n" for name in sorted(texts)).encode())
+    digests = {str(file): code_digest(file.read_bytes()) for file in files}
+    root = os.path.commonpath(digests) if digests else ""
+    return _digest("".join(f"{os.path.relpath(name, root)} {digests[name]}\n" for name in sorted(digests)).encode())
 
 
 def _digest(text: bytes) -> str:
@@ -75,22 +62,3 @@ def _does_nothing(statement: Any) -> bool:
     """Whether a statement is a docstring, any other lone string, or `pass`, which a docstring may replace."""
     is_text = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
     return isinstance(statement, ast.Pass) or (is_text and isinstance(statement.value.value, str))
-
-
-def _cache_file() -> Path:
-    return cache_folder() / "sense.json"
-
-
-def _known() -> dict[str, str]:
-    """Cached code digests, by the digest of the file's bytes."""
-    try:
-        digests = json.loads(_cache_file().read_bytes())
-    except (OSError, ValueError):
-        return {}
-    return digests if isinstance(digests, dict) else {}
-
-
-def _keep(digests: dict[str, str]) -> None:
-    """Store digests for later commands. If the cache folder cannot be written, these compute them again."""
-    with suppress(OSError):
-        write_whole(_cache_file(), json.dumps(digests))

@@ -100,16 +100,17 @@ class _CurrentCode:
 
     def __init__(self) -> None:
         self._known: dict[tuple[object, ...], Provenance] = {}
-        self._own: dict[tuple[str, ...], Provenance] = {}
+        self._own: dict[tuple[object, ...], Provenance] = {}
 
     def provenance(self, run: RunSpec) -> Provenance:
         """Return the provenance of a run; it is computed once for all runs that share it."""
         from testbed.record.environment import environment
         from testbed.record.provenance import provenance
+        from testbed.record.revisions import list_components
         from testbed.workload.datasets import content
 
         load, choice = run.workload, run.algorithm
-        key = run.engine, run.network.forwarding, load.data, load.model, choice.name, choice.file
+        key = *list_components(run), load.data, load.model, choice.name, choice.file, choice.programs
         if key not in self._known:
             made_with = environment(_kernel() if run.engine == "virtual" else None, choice)
             self._known[key] = provenance(run, {**made_with, "data": content(load.data)})
@@ -123,7 +124,7 @@ class _CurrentCode:
         if rates := folder.spec.differences_from(run):
             return f"an earlier choice of learning rates ({summary(rates)})", True
         changed = [*provenance_differences(made, self.provenance(run)), *folder.spec.naming_differences(run)]
-        if own := [name for name in changed if name in self.own_files(run)]:
+        if own := provenance_differences(made, self.own_files(run)):
             return f"an earlier version of {summary(own)}", True
         return f"other code than today's ({summary(changed)})" if changed else "", False
 
@@ -131,7 +132,7 @@ class _CurrentCode:
         """Return the part of it that is the user's own files."""
         from testbed.record.provenance import own_part
 
-        key = run.algorithm.name, run.algorithm.file, run.workload.model
+        key = run.algorithm.name, run.algorithm.file, run.algorithm.programs, run.workload.model
         if key not in self._own:
             self._own[key] = own_part(run)
         return self._own[key]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
@@ -62,9 +61,7 @@ def test_what_is_no_python_counts_letter_by_letter() -> None:
     assert code_digest(b"x = '\\d'  # an odd escape") == code_digest(b"x = '\\d'")
 
 
-def test_many_files_count_with_their_names_and_are_remembered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-
+def test_many_files_count_with_their_names(tmp_path: Path) -> None:
     def written(place: str, **texts: str) -> str:
         for name, text in texts.items():
             (tmp_path / place).mkdir(exist_ok=True)
@@ -74,7 +71,3 @@ def test_many_files_count_with_their_names_and_are_remembered(tmp_path: Path, mo
     first = written("first", a="x = 1", b="y = 2")
     assert written("second", a="x = 1  # one", b="y = 2") == first
     assert written("third", a="y = 2", b="x = 1") != first
-    kept = json.loads((tmp_path / "cache" / "wan-testbed" / "sense.json").read_text())
-    assert code_digest(b"x = 1") in kept.values() and len(kept) == 3  # texts; two of them say the same
-    (tmp_path / "cache" / "wan-testbed" / "sense.json").write_text("[")
-    assert written("first") == first

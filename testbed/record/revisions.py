@@ -1,0 +1,88 @@
+"""Component revisions: which changes to the testbed make stored runs stale.
+
+Every run records the revision of each component that it uses, and only runs with equal revisions are pooled. All
+components start at revision 1, the behaviour of version 0.2.637. If a change alters results, append a line to
+`INCREMENTS` and run `python -m tests.regression.update`. Refactoring needs neither.
+
+Components:
+    core: every run.
+    engine.sim, engine.virtual, engine.live: runs on that engine.
+    algorithm.NAME: runs of one of `VERSIONED_ALGORITHMS`, or of code that imports it.
+    model.NAME, dataset.NAME, optimiser.NAME, partition.NAME: runs that use it. NAME is `custom` for the code that
+        loads user-defined models and datasets.
+    parser: how bandwidth and step traces are read. Other parser changes show in the spec, which is compared itself.
+    Each key of `FEATURES`: the runs that its predicate selects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from testbed.spec.outside import is_user_code
+from testbed.spec.run import RunSpec
+
+INCREMENTS: list[tuple[str, str]] = [
+]  # fmt: skip
+"""The component and the reason of every increment, oldest first. Entries are never removed."""
+
+FEATURES: dict[str, Callable[[RunSpec], object]] = {
+    "flow_model": lambda run: run.engine == "sim",
+    "engine.programs": lambda run: run.algorithm.programs,
+    "network.sdn": lambda run: run.network.forwarding == "sdn" and run.engine != "sim",
+    "network.events": lambda run: run.events,
+    "network.traffic": lambda run: run.traffic,
+    "network.streams": lambda run: run.tcp.streams > 1,
+    "compute.jitter": lambda run: run.compute.jitter.kind != "none",
+    "compute.stragglers": lambda run: run.compute.stragglers or run.compute.changes,
+    "compute.failures": lambda run: run.failures,
+    "workload.clip": lambda run: run.workload.clip is not None,
+    "workload.weight_decay": lambda run: run.workload.weight_decay,
+    "workload.lr_schedule": lambda run: run.workload.lr_drops or run.workload.lr_warm_up or run.workload.lr_cosine,
+    "workload.payload": lambda run: run.workload.payload is not None,
+    "workload.scale": lambda run: run.workload.scale != 1,
+    "workload.validation": lambda run: run.workload.validation,
+}
+"""Components that a run uses if the predicate is true for its spec.
+
+Add a narrower one whenever a fix affects only some runs. Stored runs that predate a component count as its revision 1,
+so the predicate must also select their specs, in which newer fields have their defaults.
+"""
+
+VERSIONED_ALGORITHMS = (
+    "acco", "adpsgd", "adpsgd_pull", "allreduce", "asgd", "async_diloco", "colearning", "decoupled_diloco", "demo",
+    "dga", "dgc", "diloco", "divshare", "dpsgd", "dse_sgd", "esync", "fair_asgd", "fedasync", "fedavg", "fedbuff",
+    "fedprox", "groups_in_turn", "gssp", "halos", "hermes", "hips", "hop", "lb_bsp", "nbsync", "netmax", "noloco",
+    "overlap_fedavg", "overlap_local_sgd", "powersgd", "prague", "scaffold", "sgp", "sharded_ssgd", "slim_dp",
+    "sparseloco", "ssgd", "ssp", "streaming_diloco",
+)  # fmt: skip
+"""The built-in algorithms. Any other file in `algorithms/` is user code, which is compared by its syntax tree."""
+
+CORE, FLOW_MODEL, PARSER = "core", "flow_model", "parser"
+
+
+def get_revision(component: str) -> int:
+    """Return the current revision of a component."""
+    return 1 + sum(name == component for name, _ in INCREMENTS)
+
+
+def list_components(run: RunSpec) -> list[str]:
+    """Return the components that a run uses according to its spec."""
+    components = [CORE, f"engine.{run.engine}"]
+    algorithm, workload = run.algorithm, run.workload
+    if not algorithm.programs:
+        if not algorithm.file and algorithm.name in VERSIONED_ALGORITHMS:
+            components.append(f"algorithm.{algorithm.name}")
+        partition = workload.partition if isinstance(workload.partition, str) else next(iter(workload.partition))
+        components += [
+            f"model.{'custom' if is_user_code(workload.model) else workload.model}",
+            f"dataset.{'custom' if is_user_code(workload.data) else workload.data}",
+            f"optimiser.{workload.optimiser}",
+            f"partition.{partition}",
+        ]
+    return components + [name for name, applies in FEATURES.items() if applies(run)]
+
+
+def find_algorithm_component(file: str) -> str | None:
+    """Return the component of a file such as `algorithms/fedavg.py`, or None if the file is user code."""
+    folder, _, name = file.removesuffix(".py").partition("/")
+    return f"algorithm.{name}" if folder == "algorithms" and name in VERSIONED_ALGORITHMS else None

@@ -1,0 +1,163 @@
+"""The reference runs, as changes to one short experiment. To change a case, give it a new name."""
+
+from __future__ import annotations
+
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from testbed.record.revisions import VERSIONED_ALGORITHMS
+from testbed.runner.reading import read_document
+from testbed.runner.trials import trial_runs
+from testbed.spec.located import Document
+from testbed.spec.run import RunSpec
+from testbed.workload.data import Kind
+from testbed.workload.datasets import DATASETS
+from testbed.workload.models import MODELS
+
+Case = dict[str, Any]
+
+LINK = {"rate": "10 Mbit/s", "delay": "7 ms"}
+BASE: Case = {
+    "engine": "sim",
+    "network": {
+        "preset": "star",
+        "workers": 4,
+        "links": [{"rate": f"{rate} Mbit/s", "delay": f"{ms} ms"} for rate, ms in ((50, 2), (23, 3), (17, 5), (11, 7))],
+    },
+    "workload": {"data": "digits", "model": "mlp", "batch": 16, "lr": 0.05},
+    "compute": {"step": "21 ms", "slowdown": [1, 1.13, 1.37, 2.11]},
+    "algorithms": [{"fedavg": {"local_steps": 3}}],
+    "horizon": {"time": "2 s", "evaluate_every": "0.5 s", "target": {"loss": 0.01}},
+}
+SHORT_ROUNDS: dict[str, dict[str, Any]] = {
+    **{name: {"local_steps": 4} for name in ("async_diloco", "diloco", "noloco", "sparseloco")},
+    "decoupled_diloco": {"local_steps": 4, "fragments": 2, "under_way": 1},
+    "halos": {"local_steps": 4, "merge_after": 2, "region_every": 2},
+    "hermes": {"local_steps": 2, "window": 3},
+    "netmax": {"period": 0.7, "grid": 4},
+    "sharded_ssgd": {"every": 4},
+    "slim_dp": {"every": 4},
+    "streaming_diloco": {"local_steps": 6, "delay": 2},
+}
+"""Hyperparameters for algorithms whose defaults would complete too few rounds."""
+VARIANTS = [
+    ("adpsgd", "graph", "exponential"), ("allreduce", "bits", 8), ("allreduce", "ring", "measured"),
+    ("dgc", "momentum", "global"), ("diloco", "bits", 4), ("diloco", "eager", True), ("diloco", "synchronous_steps", 4),
+    ("dpsgd", "momentum", "tracking"), ("dpsgd", "momentum", "quasi-global"), ("dse_sgd", "variance_reduction", True),
+    ("esync", "query", "pipelined"), ("fedavg", "fraction", 0.5), ("fedprox", "normalise", True),
+    ("hips", "asynchronous", True), ("hop", "skip", 10), ("nbsync", "n_max", 3), ("prague", "generator", "random"),
+    ("sgp", "overlap", 1), ("ssp", "extra", 3),
+]  # fmt: skip
+UNGUARDED = {"engine.live", "dataset.cifar10", "dataset.cifar100", "dataset.tiny-shakespeare"}
+"""Components without a reference: real time is not reproducible, and `make setup` does not install these datasets."""
+LOSS_TOLERANCES: dict[str, float] = {}
+"""Relative tolerances for cases that amplify rounding errors."""
+TRACE_CASES = {"network.trace", "compute.trace"}
+"""Cases that also depend on the component `parser`."""
+
+
+def use_algorithm(name: str, **hyper: Any) -> Case:
+    return {"algorithms": [{"use": name, **SHORT_ROUNDS.get(name, {}), **hyper}]}
+
+
+def use_model(model: str, data: str) -> Case:
+    """Return a case with one step of two workers and two evaluations."""
+    return {
+        "network": {"workers": 2, "links": {"rate": "10 Gbit/s", "delay": "1 ms"}},
+        "workload": {"model": model, "data": data, "batch": 4, "lr": 0.01},
+        "compute": {"step": "1.1 s", "slowdown": 1},
+        "horizon": {"evaluate_every": "1 s"},
+        **use_algorithm("ssgd"),
+    }
+
+
+ADAMW = {"workload": {"optimiser": "adamw", "lr": 0.003, "weight_decay": 0.5}}
+CLIP = {"workload": {"clip": 0.3}}
+DECAY = {"workload": {"weight_decay": 0.05}}
+PAYLOAD = {"workload": {"payload": "resnet18"}, "network": {"links": {"rate": "10 Gbit/s", "delay": "1 ms"}}}
+SLOW_LINK = {"network": {"events": [{"at": "0.2 s", "site": "site4", "slow": 5, "lasts": "1 s"}]}}
+VIRTUAL = {"engine": "virtual"}
+
+CASES: dict[str, Case] = {
+    **{f"algorithm.{name}": use_algorithm(name) for name in VERSIONED_ALGORITHMS},
+    **{f"algorithm.{name}.{key}={value}": use_algorithm(name, **{key: value}) for name, key, value in VARIANTS},
+    **{
+        f"model.{name}": use_model(name, "./custom.py:text" if Kind.TEXT in model.takes else "./custom.py:images")
+        for name, model in MODELS.items()
+    },
+    "model.lenet.numpy": use_model("lenet", "fashion-mnist"),
+    **{
+        f"dataset.{name}": use_model("./custom.py:bigram" if data.kind is Kind.TEXT else "softmax", name)
+        for name, data in DATASETS.items()
+        if f"dataset.{name}" not in UNGUARDED
+    },
+    "optimiser.momentum": {"workload": {"momentum": 0.9}},
+    "optimiser.nesterov": {"workload": {"optimiser": "nesterov", "momentum": 0.9}},
+    "optimiser.adam": {"workload": {"optimiser": "adam", "lr": 0.003}},
+    **{
+        f"optimiser.adamw.{name}": ADAMW | use_algorithm(name) for name in ("fedavg", "ssgd", "demo", "dgc", "scaffold")
+    },
+    "optimiser.adamw.warm_up": ADAMW | use_algorithm("diloco", synchronous_steps=4),
+    **{f"workload.clip.{name}": CLIP | use_algorithm(name) for name in ("fedavg", "ssgd", "allreduce", "powersgd")},
+    **{f"workload.weight_decay.{name}": DECAY | use_algorithm(name) for name in ("fedavg", "ssgd", "demo")},
+    **{
+        f"workload.payload.{name}": PAYLOAD | use_algorithm(name)
+        for name in ("fedavg", "allreduce", "powersgd", "dgc", "demo", "streaming_diloco", "decoupled_diloco")
+    },
+    "workload.scale": PAYLOAD | {"workload": {"payload": "40 MB", "scale": "1/100"}},
+    "workload.lr_drops": {"workload": {"lr_warm_up": 400, "lr_drops": {"800": 0.1}}},
+    "workload.lr_cosine": {"workload": {"lr_cosine": 1500}},
+    "workload.validation": {"tune": {"lr": [0.05, 0.1]}},
+    **{
+        f"partition.{kind}": {"workload": {"partition": {kind: value}}}
+        for kind, value in {"dirichlet": 0.3, "shards": 2, "classes": 3, "quantity": 1.0}.items()
+    },
+    "partition.contiguous": {"workload": {"partition": "contiguous"}},
+    "partition.natural": {"workload": {"data": "linear", "model": "softmax", "partition": "natural"}},
+    "compute.lognormal": {"compute": {"jitter": {"lognormal": 0.3}}},
+    "compute.pareto": {"compute": {"jitter": {"pareto": 2}}},
+    "compute.trace": {"compute": {"jitter": {"trace": "./steps.csv"}}},
+    "compute.stragglers": {"compute": {"stragglers": {"slow": 3, "on": "0.2 s", "off": "0.5 s"}}},
+    "compute.changes": {"compute": {"changes": [{"at": "0.5 s", "worker": "w1", "slow": 4}]}},
+    "compute.failures": {"failures": {"w2": "0.7 s"}, **use_algorithm("asgd")},
+    **{
+        f"network.{preset}": {"network": {"preset": preset, "links": None, "link": LINK}}
+        for preset in ("ring", "mesh", "two-racks")
+    },
+    "network.lan": {"network": {"lan": {"rate": "20 Mbit/s", "delay": "1 ms"}}},
+    "network.loss": {"network": {"links": LINK | {"loss": "3 %"}}},
+    "network.events": SLOW_LINK,
+    "network.cut": {"network": {"events": [{"at": "0.3 s", "site": "site1", "cut": True, "lasts": "0.5 s"}]}},
+    "network.random_events": {"network": {"events": [{"every": "0.4 s", "slow": [2, 10]}]}},
+    "network.trace": {"network": {"events": [{"trace": "./rates.csv", "site": "site4"}]}},
+    "network.traffic": {"network": {"traffic": [{"between": ["w1", "w4"], "rate": "6 Mbit/s"}]}},
+    "network.streams": {"network": {"tcp": {"streams": 3}}},
+    "network.reno": {"network": {"tcp": {"congestion": "reno"}, "links": LINK | {"loss": "3 %"}}},
+    "network.no_slow_start": {"sim": {"slow_start": False}},
+    "virtual.fedavg": VIRTUAL,
+    "virtual.events": VIRTUAL | SLOW_LINK,
+    "virtual.fq_codel": VIRTUAL | {"network": {"links": LINK | {"discipline": "fq_codel"}}},
+    "virtual.sdn": VIRTUAL | {"network": {"forwarding": "sdn"}},
+    "virtual.programs": {
+        **VIRTUAL,
+        "algorithms": None,
+        "programs": {"program": [{"run": "sh program.sh", "on": "w1"}]},
+        "horizon": {"time": "5 s"},
+    },
+}
+
+
+def merge(base: Case, changes: Case) -> Case:
+    """Merge mappings recursively; None removes a key."""
+    merged = dict(base)
+    for key, value in changes.items():
+        merged[key] = merge(base[key], value) if isinstance(value, dict) and isinstance(base.get(key), dict) else value
+    return {key: value for key, value in merged.items() if value is not None}
+
+
+@cache
+def build_run(name: str) -> RunSpec:
+    """Return the run of a case, or its first tuning trial."""
+    sweep = read_document(Document(name, merge(BASE, CASES[name])), Path(__file__).parent / "inputs" / "reference.yaml")
+    return (trial_runs(sweep) or sweep.runs)[0]

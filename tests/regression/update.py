@@ -1,0 +1,53 @@
+"""Update the reference runs. Nothing is written if results changed without an increment of a component."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from testbed.engines.sim.server import start_server
+from testbed.whole_file import write_whole
+from tests.regression import reference
+from tests.regression.cases import CASES, build_run
+
+
+def update_references(names: Sequence[str], file: Path = reference.FILE) -> list[str]:
+    """Rerun cases and store those that are new or have a new revision. Return the errors that prevented it."""
+    stored, errors, updated = reference.load_references(file), [], []
+    start_server(map(build_run, names))
+    for name in names:
+        if missing := reference.find_missing_requirement(name):
+            print(f"skipped {name}: {missing}")
+            continue
+        with tempfile.TemporaryDirectory() as results:
+            output = reference.run_case(name, Path(results))
+        revisions = reference.collect_revisions(name)
+        if name in stored and (error := reference.find_unversioned_change(name, stored[name], output)):
+            errors.append(error)
+        elif name not in stored or stored[name]["revisions"] != revisions:
+            stored[name] = {"revisions": revisions, "output": output}
+            updated.append(name)
+    if not errors:
+        entries = [f' "{name}":\n  {json.dumps(stored[name])}' for name in sorted(stored) if name in CASES]
+        write_whole(file, "{\n" + ",\n".join(entries) + "\n}\n")
+        print(f"updated: {', '.join(updated) or 'nothing'}")
+    return errors
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog=reference.UPDATE, description=__doc__)
+    parser.add_argument("words", nargs="*", help="run only the cases whose names contain one of these words")
+    words = parser.parse_args().words or [""]
+    for word in words:
+        if not any(word in name for name in CASES):
+            parser.error(f"no case has {word!r} in its name; see tests/regression/cases.py")
+    if errors := update_references([name for name in CASES if any(word in name for word in words)]):
+        sys.exit("\n".join([*errors, "no reference was updated"]))
+
+
+if __name__ == "__main__":
+    main()
