@@ -119,7 +119,7 @@ test: test-fast test-guests test-alone test-long
 SIDE_BY_SIDE := $(BIN)/pytest -n auto --dist worksteal
 
 test-fast: setup check
-	@$(SIDE_BY_SIDE) tests/pure tests/sim tests/browser $(PYTEST) || [ $$? -eq 5 ]
+	@$(SIDE_BY_SIDE) tests/pure tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
 
 # Tests that measure this machine, or want its cores.
 ALONE := tests/virtual/test_real_time.py tests/virtual/test_cluster.py tests/virtual/test_doctor.py tests/live

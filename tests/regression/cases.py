@@ -33,6 +33,7 @@ BASE: Case = {
 SHORT_ROUNDS: dict[str, dict[str, Any]] = {
     **{name: {"local_steps": 4} for name in ("async_diloco", "diloco", "noloco", "sparseloco")},
     "decoupled_diloco": {"local_steps": 4, "fragments": 2, "under_way": 1},
+    "dse_sgd": {"first_batch": 32},
     "halos": {"local_steps": 4, "merge_after": 2, "region_every": 2},
     "hermes": {"local_steps": 2, "window": 3},
     "netmax": {"period": 0.7, "grid": 4},
@@ -42,7 +43,7 @@ SHORT_ROUNDS: dict[str, dict[str, Any]] = {
 }
 """Hyperparameters for algorithms whose defaults would complete too few rounds."""
 VARIANTS = [
-    ("adpsgd", "graph", "exponential"), ("allreduce", "bits", 8), ("allreduce", "ring", "measured"),
+    ("adpsgd", "paced", "all"), ("allreduce", "bits", 8), ("allreduce", "ring", "measured"),
     ("dgc", "momentum", "global"), ("diloco", "bits", 4), ("diloco", "eager", True), ("diloco", "synchronous_steps", 4),
     ("dpsgd", "momentum", "tracking"), ("dpsgd", "momentum", "quasi-global"), ("dse_sgd", "variance_reduction", True),
     ("esync", "query", "pipelined"), ("fedavg", "fraction", 0.5), ("fedprox", "normalise", True),
@@ -63,9 +64,10 @@ def use_algorithm(name: str, **hyper: Any) -> Case:
 
 def use_model(model: str, data: str) -> Case:
     """Return a case with one step of two workers and two evaluations."""
+    lr = 1.0 if model in ("lenet", "lstm", "./custom.py:bigram") else 0.01  # the step must move the loss measurably
     return {
         "network": {"workers": 2, "links": {"rate": "10 Gbit/s", "delay": "1 ms"}},
-        "workload": {"model": model, "data": data, "batch": 4, "lr": 0.01},
+        "workload": {"model": model, "data": data, "batch": 4, "lr": lr},
         "compute": {"step": "1.1 s", "slowdown": 1},
         "horizon": {"evaluate_every": "1 s"},
         **use_algorithm("ssgd"),
