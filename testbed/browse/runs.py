@@ -12,6 +12,7 @@ from testbed.analysis.durations import in_words
 from testbed.analysis.measures.outcomes import outcome
 from testbed.record.folder import RunFolder, run_folders
 from testbed.record.reports import FILE, Command, Report, read_report
+from testbed.record.superseded import get_rerun_path
 from testbed.runner.trials import TRIALS
 from testbed.spec.metric import METRICS
 from testbed.terminal.live_runs import plain_line
@@ -62,6 +63,8 @@ class Run:
         """done, failed, stopped, under way, or unfinished: not begun, or killed without a last word."""
         if not self.ended:
             return "under way" if self.goes_on else "unfinished"
+        if RunFolder(self.folder).done and not RunFolder(self.folder).intact:
+            return "failed"
         if self.report is None or self.report.progress.state not in ENDED:
             return "done" if RunFolder(self.folder).done else "failed"
         return outcome(self.report.progress.state, self.report.progress.detail)[0]
@@ -100,6 +103,8 @@ class Runs:
                 continue
             if (run := self._look(path)) is None:
                 continue
+            if (rerun := self._look(get_rerun_path(path))) is not None and rerun.goes_on:
+                run = rerun
             if experiment.parent.name == TRIALS and experiment.parents[1].is_relative_to(folder):
                 found[experiment.parents[1]].trials.append(run)
             else:

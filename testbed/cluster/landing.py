@@ -24,7 +24,7 @@ def land(run: RunSpec, folder: RunFolder, files: Mapping[str, bytes]) -> None:
             (incoming / name).parent.mkdir(parents=True, exist_ok=True)
             (incoming / name).write_bytes(content)
         with defer_signals():
-            shutil.rmtree(folder.path, ignore_errors=True)
+            folder.clear()
             incoming.rename(folder.path)
     finally:
         shutil.rmtree(incoming, ignore_errors=True)

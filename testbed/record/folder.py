@@ -18,6 +18,8 @@
         notes.parquet      time, node, name, peer, value: values that an algorithm recorded
         DONE | FAILED      marks the end of the run; FAILED holds the reason
 
+`testbed.record.superseded` describes how a finished run is replaced.
+
 Times in all tables are virtual seconds since training began.
 """
 
@@ -42,6 +44,8 @@ from testbed.record.own_code import own_files
 from testbed.record.project_code import reading_digest
 from testbed.record.provenance import Provenance, recorded_provenance, serialise_provenance
 from testbed.record.revisions import FLOW_MODEL, PARSER
+from testbed.record.superseded import is_rerun, supersede
+from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.whole_file import write_whole
@@ -64,7 +68,7 @@ def experiment_lock(folder: Path) -> Iterator[None]:
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        lock = (folder / ".lock").open("w")
+        lock = (folder / ".lock").open("a")
     except OSError as error:
         raise NoResultsFolder(f"{folder}: {error.strerror}; use another --results folder") from None
     with lock:
@@ -77,14 +81,15 @@ def experiment_lock(folder: Path) -> Iterator[None]:
         yield
 
 
-def run_folders(folder: Path) -> Iterator[Path]:
+def run_folders(folder: Path, reruns: bool = False) -> Iterator[Path]:
     """The folder of every run at or below `folder`, in the order of their paths, without hidden ones.
 
+    With `reruns`, the replacements of finished runs are included.
     Runs may go on meanwhile: `os.walk` passes over folders that vanish, where `Path.rglob` raises on Python 3.11.
     """
     for place, folders, _ in os.walk(folder):
         folders[:] = sorted(name for name in folders if not name.startswith("."))
-        if re.fullmatch(r"seed=-?\d+", Path(place).name):
+        if re.fullmatch(r"seed=-?\d+", Path(place).name) or (reruns and is_rerun(Path(place))):
             folders.clear()  # a run's own records
             yield Path(place)
 
@@ -94,6 +99,15 @@ def spec_and_environment(run: RunSpec, environment: dict[str, Any]) -> dict[str,
     spec = write_spec_yaml(run)
     made_with = json.dumps({**environment, "spec": fingerprint(spec, run)}, indent=1)
     return {"spec.yaml": spec.encode(), "env.json": f"{made_with}\n".encode()}
+
+
+def _is_truncated(table: Path) -> bool:
+    """Return whether a Parquet file lacks its last 8 bytes: the footer's length and the magic number."""
+    with table.open("rb") as file:
+        size = file.seek(0, os.SEEK_END)
+        file.seek(max(0, size - 8))
+        tail = file.read()
+    return tail[4:] != b"PAR1" or int.from_bytes(tail[:4], "little") > size - 12
 
 
 @dataclass(frozen=True)
@@ -110,6 +124,20 @@ class RunFolder:
     @property
     def done(self) -> bool:
         return (self.path / "DONE").exists()
+
+    @property
+    def intact(self) -> bool:
+        """Whether the run is done and its files are complete."""
+        return self.done and not self.find_damage()
+
+    def find_damage(self) -> str:
+        """Describe the first truncated table or missing file; empty if there is none. Only `metrics` is required."""
+        for table in map(self.table, TABLES):
+            with suppress(FileNotFoundError):
+                if _is_truncated(table):
+                    return f"{table} is damaged: the file is truncated"
+        required = self.table("metrics"), self.path / "spec.yaml"
+        return next((f"{file} is missing" for file in required if not file.exists()), "")
 
     @property
     def outcome(self) -> str:
@@ -162,13 +190,19 @@ class RunFolder:
     def _environment(self, key: str) -> str:
         return str(read_json(self.path / "env.json").get(key, ""))
 
+    def clear(self) -> None:
+        """Free the folder's path. A finished run is kept as superseded; an unfinished one is deleted."""
+        if self.done:
+            supersede(self.path)
+        elif self.path.exists():
+            shutil.rmtree(self.path)
+
     def begin(self, run: RunSpec, environment: dict[str, Any]) -> None:
-        """Clear what an unfinished run left behind, and write the files that describe the new one."""
+        """Clear the folder, and write the files that describe the new run."""
         made_with = {**environment, **serialise_provenance(run, environment), "reading": reading_digest()}
         files = spec_and_environment(run, made_with)
         files |= {kept: file.read_bytes() for kept, file in own_files(run).items()}
-        if self.path.exists():
-            shutil.rmtree(self.path)
+        self.clear()
         self.records.mkdir(parents=True)
         for kept, content in files.items():
             (self.path / kept).write_bytes(content)

@@ -29,8 +29,6 @@ class FoundRun:
             self.state, self.reason, self.degraded = _state(self.folder)
             if (spec := path / "spec.yaml").exists():
                 self.spec = read_spec_yaml(spec.read_text(), str(spec))
-            elif self.done:
-                raise ValueError(f"{spec} is missing")
         except (ValueError, OSError, SpecError) as error:
             self.mark_damaged(error)
 
@@ -84,6 +82,8 @@ def _state(folder: RunFolder) -> tuple[str, str, str]:
         state, reason = "missing", "there is no such run"
     elif folder.done and not folder.table("metrics").exists():
         state, reason = "failed", "marked as done, but it has no metrics.parquet"
+    elif folder.done and (damage := folder.find_damage()):
+        raise ValueError(damage)
     elif folder.done:
         degraded = _degraded(folder.path / "fidelity.json")
     elif folder.failure is not None:

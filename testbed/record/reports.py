@@ -102,7 +102,7 @@ def read_report(path: Path) -> Report | None:
 
 def reports_below(folder: Path) -> Iterator[tuple[Path, Report]]:
     """The folder of every run below `folder` that has a readable report, with it."""
-    for path in run_folders(folder):
+    for path in run_folders(folder, reruns=True):
         if (report := read_report(path / FILE)) is not None:
             yield path, report
 

@@ -42,6 +42,7 @@ def calibrate(file: Path, results: Path, at_once: int | None, limit: float, list
     from testbed.engines.virtual.capacity import require_memory
     from testbed.record.calibration import PROBES
     from testbed.record.folder import experiment_lock
+    from testbed.runner.reruns import complete_swaps
     from testbed.workload.layout import model_bytes
 
     experiments = {engine: _read(file, engine, results) for engine in ("virtual", "sim")}
@@ -54,7 +55,8 @@ def calibrate(file: Path, results: Path, at_once: int | None, limit: float, list
     size = model_bytes(load.model, load.data)
     size += load.padding(size, size)
     batches = []
-    for _, runs in experiments.values():
+    for named, runs in experiments.values():
+        complete_swaps(results / named.name)
         chosen = first_seed(runs)
         batches.append(missing_runs(chosen, results, again=True))
         batches.append(missing_runs(probes(chosen[0], size), results / simulated.name / PROBES, again=True))

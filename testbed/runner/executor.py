@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -118,14 +118,16 @@ def carry_out(
     forecast: Forecast | None = None,
     longest_first: bool = False,
     keep_going: bool = False,
+    has_result: Callable[[RunFolder], bool] = lambda folder: folder.done,
 ) -> int:
     """Carry out runs, pass their progress to the listener, and return how many failed.
 
     They start in the order given, so that comparisons are complete early. A long sweep ends sooner if the longest runs
-    start first.
+    start first. A folder that `has_result` is replaced only by another that has; any other run counts as failed.
     """
     from testbed.engines.cost import Forecast
     from testbed.record.reports import Reporter
+    from testbed.runner.reruns import Reruns
 
     if not work:
         return 0
@@ -134,6 +136,8 @@ def carry_out(
         work = sorted(work, key=lambda one: forecast.seconds(one[0]), reverse=True)
     runs = tuple(run for run, _ in work)
     countdown = Countdown(runs, forecast, executor.side_by_side(runs[0].engine))
-    reporter = Reporter(work, left=countdown.seconds)
+    reruns = Reruns(work, has_result)
+    reporter = Reporter(reruns.work, left=countdown.seconds)
     with listener.running(Batch(runs, countdown.seconds)) as show:
-        return executor.run(work, countdown.before(reporter.before(show)), keep_going)
+        executor.run(reruns.work, countdown.before(reporter.before(reruns.before(show))), keep_going)
+    return reruns.finish()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import importlib
 import logging
+import shlex
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event, Thread
@@ -11,12 +13,13 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.places import cache_folder, owned_by_caller
+from testbed.record.invocation import choose_other_results, read_command, write_command
 from testbed.runner.comparison import Comparison, aim_at, compare, write_report
 from testbed.runner.events import Listener
 from testbed.runner.executor import carry_out, executor_for
 from testbed.runner.forecast import beyond_limit, forecast_of
 from testbed.runner.learning_rates import as_many_as_go_on, keep_rates, refuse_foreign, tuned, with_earlier_rates
-from testbed.runner.missing_runs import missing_or_outdated, refuse_other
+from testbed.runner.missing_runs import missing_or_outdated
 from testbed.runner.reading import holds_runs, no_results, read_experiment
 from testbed.runner.trials import missing_trials, try_out
 from testbed.runner.tryout import try_own_algorithms
@@ -45,6 +48,8 @@ class Options:
     """Repeat finished runs that other code than today's has made."""
     cluster: str = ""
     """The address of a Dask scheduler whose workers do the runs; empty: this machine does."""
+    command: str = ""
+    """The command or Python call that repeats an experiment which has no file of its own."""
 
     def __post_init__(self) -> None:
         for name, value in (("at_once", self.at_once), ("limit", self.limit)):
@@ -108,7 +113,10 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     """
     from testbed.engines.requirements import require_engines
     from testbed.record.folder import experiment_lock
+    from testbed.runner.reruns import complete_swaps
 
+    for name in {sweep.name, sweep.trials or sweep.name}:
+        complete_swaps(results / name)
     planned = plan(sweep, results, options)
     kernel = require_engines(planned.specs)
     try_own_algorithms(planned.specs)
@@ -132,11 +140,26 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
             if warning := beyond_limit([run for run, _ in work], forecast, options.limit):
                 log.warning(warning)
             with experiment_lock(folder):
+                _record_command(sweep, results, options)
                 failed = carry_out(work, executor, listener, forecast, sweep.swept, options.keep_going)
             ended.set()
         else:
             log.info("every run of %s is done already", sweep.name)
+            if not read_command(folder):
+                _record_command(sweep, results, options)
         return Outcome(failed, conclude(sweep, results, listener))
+
+
+def _record_command(sweep: Sweep, results: Path, options: Options) -> None:
+    """Record how to repeat the experiment, with the options that decide whether its runs succeed."""
+    command = options.command
+    if sweep.arguments:
+        words = ["testbed", "run", *sweep.arguments]
+        words += ["--keep-going"] if options.keep_going else []
+        words += ["--limit", f"{options.limit:g}"] if options.limit != Options.limit else []
+        command = shlex.join([*words, "--results", choose_other_results(results)])
+    with suppress(OSError):  # the runs and the report give the error for a folder that cannot be written
+        write_command(results / sweep.name, command)
 
 
 def begun(file: Path, engine: str | None, results: Path) -> Sweep:
@@ -148,7 +171,7 @@ def begun(file: Path, engine: str | None, results: Path) -> Sweep:
     if not holds_runs(results / sweep.name):
         raise no_results(sweep, file, engine, results)
     sweep = tuned(sweep, results)
-    refuse_other(sweep.runs, results)
+    refuse_foreign(sweep, results)
     return sweep
 
 

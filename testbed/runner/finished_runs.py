@@ -62,12 +62,15 @@ def with_changes_since(found: Results, runs: Sequence[RunSpec] = ()) -> Results:
 
     today = {run.algorithm.label: run for run in runs}
     folders = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in found.done.itertuples()}
+    rates = {label: found.specs[label, seed].workload.lr for label, seed in found.done[["algorithm", "seed"]].values}
     lines = []
     for label, folder in folders.items():  # all runs with the same label were made alike
         if folder.path.parent.name == label:  # others are called earlier ones already
             run = today.get(label) or next(spec for (name, _), spec in found.specs.items() if name == label)
             if changed := provenance_differences(folder.provenance(run), own_part(run)):
                 lines.append(f"{label}: made by an earlier version of {', '.join(changed)}")
+            if label in today and (before := rates[label]) != run.workload.lr:
+                lines.append(f"{label}: ran with learning rate {before:g}; tuning now selects {run.workload.lr:g}")
     return replace(found, unlike=(*found.unlike, *lines))
 
 

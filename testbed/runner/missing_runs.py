@@ -33,7 +33,7 @@ def missing_runs(runs: Sequence[RunSpec], results: Path, again: bool = False, on
     """
     refuse_other(runs, results)
     if only_read:
-        return [(run, folder) for run, folder in _places(runs, results) if not folder.done]
+        return [(run, folder) for run, folder in _places(runs, results) if not folder.intact]
     return missing_or_outdated(runs, results, again)
 
 
@@ -74,10 +74,12 @@ def missing_or_outdated(runs: Sequence[RunSpec], results: Path, again: bool = Fa
     said: dict[str, list[Path]] = {}
     now = _CurrentCode()
     for curve in curves.values():
-        made = {folder.path: folder.provenance(run) for run, folder in curve if folder.done}
+        made = {folder.path: folder.provenance(run) for run, folder in curve if folder.intact}
         keep = not again and may_keep([*made.values()], more=len(made) < len(curve))
         for run, folder in curve:
             if folder.path not in made:
+                if folder.done:
+                    _say(f"{folder.find_damage()}; that run will be repeated")
                 wanted.add(folder.path)
                 continue
             what, own = now.difference(run, folder, made[folder.path])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,7 +24,8 @@ def read_experiment(file: Path, engine: str | None = None) -> Sweep:
     """
     from testbed.spec.located import read
 
-    return read_document(read(file), file, engine)
+    arguments = (str(file), "--engine", str(engine)) if engine else (str(file),)
+    return replace(read_document(read(file), file, engine), arguments=arguments)
 
 
 def read_document(document: Document, file: Path, engine: str | None = None) -> Sweep:

@@ -190,11 +190,20 @@ def _diverged(run: RunSpec, results: Path) -> bool:
     from testbed.record.folder import RunFolder
 
     folder = RunFolder.of(results, run)
+    return _failed_by_divergence(folder) and folder.same_spec(run)
+
+
+def _has_result(folder: RunFolder) -> bool:
+    """Return whether a trial has finished or diverged; either tells how good its learning rate is."""
+    return folder.done or _failed_by_divergence(folder)
+
+
+def _failed_by_divergence(folder: RunFolder) -> bool:
     if (reason := folder.failure) is None:
         return False
     from testbed.workload.objective import DIVERGED  # imports much
 
-    return bool(DIVERGED.search(reason)) and folder.same_spec(run)
+    return bool(DIVERGED.search(reason))
 
 
 def _is_outdated(run: RunSpec, results: Path) -> bool:
@@ -217,9 +226,7 @@ def try_out(trials: Work, results: Path, executor: Executor, listener: Listener,
     """Carry out trials. UserError if one fails, as the choice needs all of them; to diverge is no failure."""
     for engine in dict.fromkeys(run.engine for run, _ in trials):
         of_engine = [one for one in trials if one[0].engine == engine]
-        if carry_out(of_engine, executor, listener, longest_first=True, keep_going=keep_going) and any(
-            not folder.done and not _diverged(run, results) for run, folder in of_engine
-        ):
+        if carry_out(of_engine, executor, listener, longest_first=True, keep_going=keep_going, has_result=_has_result):
             raise UserError("a trial of a learning rate failed; run it again, or remove that rate from `tune`")
 
 

@@ -47,14 +47,20 @@ def run(
         UserError: The experiment or this machine cannot be used; the message says why, and how to fix it.
         RuntimeError: All runs failed.
     """
+    from testbed.record.invocation import choose_other_results
     from testbed.runner.events import Listener
     from testbed.runner.experiment import Options, run_experiment
     from testbed.scripting.progress import default_listener
 
     sweep = read(experiment, engine)
     listener = progress if isinstance(progress, Listener) else default_listener() if progress else Listener()
-    outcome = run_experiment(sweep, Path(results), Options(at_once, limit, keep_going, again, cluster), listener)
-    if outcome.comparison is None:
+    options = Options(at_once, limit, keep_going, again, cluster)
+    if not isinstance(experiment, (str, Path)):
+        document = experiment.document() if isinstance(experiment, Experiment) else document_of(experiment)
+        settings = f"{engine=}, {limit=}, {keep_going=}, results={choose_other_results(Path(results))!r}"
+        options = replace(options, command=f"testbed.run({document.value!r}, {settings})")
+    outcome = run_experiment(sweep, Path(results), options, listener)
+    if outcome.comparison is None or outcome.failed == len(sweep.runs):
         raise RuntimeError(f"all runs of {sweep.name} failed; the files FAILED in {Path(results) / sweep.name} say why")
     return Results(outcome.comparison)
 

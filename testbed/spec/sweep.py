@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -33,6 +33,8 @@ class Sweep:
     parts: tuple[Part, ...]
     trials: str = ""
     """of the folder with its trials of learning rates, which have their own engine, whatever runs the rest."""
+    arguments: tuple[str, ...] = field(default=(), compare=False)
+    """The file and engine as arguments of `testbed run`; empty if the experiment was not read from a file."""
 
     @property
     def first(self) -> Experiment:

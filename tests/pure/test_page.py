@@ -159,7 +159,7 @@ def test_errors_of_the_network_and_versions_are_shown(tmp_path: Path) -> None:
         "at most 0.04 ms (0.1 ms allowed)" in words and "0.5 % (1 % allowed)" in words for words in page.texts["p"]
     )
     assert page.texts["dd"] == ["3.11.2", "2.13.0"]
-    assert page.texts["code"] == ["testbed run demo.yaml --results again"]
+    assert not page.texts.get("code")  # no command was recorded, and none is guessed
 
 
 LOSSY = {

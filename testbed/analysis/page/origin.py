@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from testbed.places import EXPERIMENTS
+from testbed.record.invocation import read_command
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 
@@ -29,18 +29,15 @@ def _named(environment: dict[str, Any]) -> dict[str, Any]:
 
 
 def command(results: Results) -> str:
-    """Return the command that repeats the experiment without touching these results; empty if no run has a spec.
+    """Return the command that repeats the experiment without touching these results; empty if none was recorded.
 
     For one combination of a sweep, this runs the whole sweep.
     """
     if not results.specs:
         return ""
     run = next(iter(results.specs.values()))
-    name, engine = run.experiment.partition("/")[0], run.engine
-    stem = name.removesuffix(f"-{engine}")
-    shipped = next(EXPERIMENTS.rglob(f"{stem}.yaml"), None)
-    file = f"{stem}.yaml" if shipped is None else shipped.relative_to(EXPERIMENTS.parent)
-    return f"testbed run {file}" + (f" --engine {engine}" if stem != name else "") + " --results again"
+    folder = Path(results.runs["path"].iloc[0]).parents[1]
+    return read_command(folder.parent if "/" in run.experiment else folder)
 
 
 def frozen_run(results: Results) -> tuple[str, str]:

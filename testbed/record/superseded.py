@@ -1,0 +1,61 @@
+"""Replacing a finished run without losing it.
+
+    <label>/seed=1/                              the current run
+    <label>/rerun-seed1/                         its replacement, while it runs or after it has failed
+    <label>/superseded/seed1-20260102T030405Z/   a run that was replaced at that time
+
+The swap consists of two renames. If the process is killed before or between them, both runs are intact, and the
+finished `rerun-seed1` tells the next command to complete the swap.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from itertools import count
+from pathlib import Path
+
+SUPERSEDED = "superseded"
+_CURRENT, _RERUN = "seed=", "rerun-seed"
+
+
+def get_rerun_path(current: Path) -> Path:
+    """Return the folder in which the replacement of a run is written."""
+    return current.with_name(current.name.replace(_CURRENT, _RERUN))
+
+
+def get_current_path(rerun: Path) -> Path:
+    """Return the folder that a rerun replaces."""
+    return rerun.with_name(rerun.name.replace(_RERUN, _CURRENT))
+
+
+def is_rerun(path: Path) -> bool:
+    """Return whether a folder holds the replacement of a run."""
+    return bool(re.fullmatch(rf"{_RERUN}-?\d+", path.name)) and (path / "spec.yaml").exists()
+
+
+def supersede(path: Path) -> Path:
+    """Move a run into the `superseded` folder beside it, and return its new path."""
+    folder = path.with_name(SUPERSEDED)
+    folder.mkdir(exist_ok=True)
+    name = f"{get_current_path(path).name.replace('=', '')}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    candidates = (folder / (name if number == 1 else f"{name}-{number}") for number in count(1))
+    return path.rename(next(candidate for candidate in candidates if not os.path.lexists(candidate)))
+
+
+def swap_in(rerun: Path) -> None:
+    """Make a rerun the current run, and keep the previous one as superseded."""
+    current = get_current_path(rerun)
+    if current.exists():
+        supersede(current)
+    rerun.rename(current)
+
+
+def find_superseded(folder: Path) -> Iterator[Path]:
+    """Yield the superseded runs below a folder."""
+    for parent, names, _ in os.walk(folder):
+        names[:] = sorted(name for name in names if not name.startswith((".", _CURRENT)))
+        if Path(parent).resolve().name == SUPERSEDED:
+            yield from (Path(parent, name) for name in names if re.fullmatch(r"seed-?\d+-\d{8}T\d{6}Z(-\d+)?", name))

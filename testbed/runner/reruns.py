@@ -1,0 +1,90 @@
+"""Reruns of finished runs. Engines write them to a separate folder, which is swapped in once the run has succeeded."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from testbed.engines.signals import defer_signals
+from testbed.errors import writing
+from testbed.record.folder import RunFolder, experiment_lock, run_folders
+from testbed.record.progress import Progress
+from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
+from testbed.runner.events import Show
+from testbed.spec.run import RunSpec
+
+log = logging.getLogger(__name__)
+
+
+class Reruns:
+    """Redirects the runs of a batch that would overwrite a result.
+
+    Args:
+        work: The runs, each with its final folder.
+        has_result: Whether a folder holds a result, which is worth keeping and may replace another.
+
+    Attributes:
+        work: The runs, each with the folder that the engine writes to.
+    """
+
+    def __init__(self, work: Sequence[tuple[RunSpec, RunFolder]], has_result: Callable[[RunFolder], bool]) -> None:
+        self.work: list[tuple[RunSpec, RunFolder]] = []
+        self._has_result = has_result
+        self._final = {(run.title, run.seed): folder for run, folder in work}
+        self._pending: dict[tuple[str, int], RunFolder] = {}
+        self._swapped = 0
+        for run, folder in work:
+            rerun = RunFolder(get_rerun_path(folder.path))
+            with writing():
+                rerun.clear()
+            if has_result(folder):
+                folder = self._pending[run.title, run.seed] = rerun
+            self.work.append((run, folder))
+
+    def before(self, show: Show) -> Show:
+        """Wrap a progress callback so that each rerun is swapped in as soon as it ends with a result."""
+
+        def swap_and_show(progress: Progress) -> None:
+            if progress.state in ("done", "failed"):
+                self._swap((progress.label, progress.seed))
+            show(progress)
+
+        return swap_and_show
+
+    def _swap(self, key: tuple[str, int]) -> None:
+        if key in self._pending and self._has_result(self._pending[key]):
+            try:
+                with defer_signals():
+                    swap_in(self._pending[key].path)
+                    del self._pending[key]
+                    self._swapped += 1
+            except OSError as error:
+                log.warning("%s cannot be moved into place: %s", self._pending[key].path, error)
+
+    def finish(self) -> int:
+        """Log what was replaced and what was not, and return the number of runs that produced no result."""
+        if self._swapped:
+            runs = "the replaced run" if self._swapped == 1 else f"the {self._swapped} replaced runs"
+            log.info("kept %s in <algorithm>/%s; to delete: testbed clean --superseded", runs, SUPERSEDED)
+        for rerun in self._pending.values():
+            if not rerun.done:
+                current = get_current_path(rerun.path)
+                log.warning("%s still holds the previous run, as its rerun failed; see %s/FAILED", current, rerun.path)
+        return sum(key in self._pending or not self._has_result(folder) for key, folder in self._final.items())
+
+
+def complete_swaps(folder: Path) -> None:
+    """Swap in the finished reruns that a killed command has left in an experiment's folder.
+
+    Raises:
+        UserError: There are some, and the folder is in use or cannot be written.
+    """
+
+    def find_finished() -> list[Path]:
+        return [path for path in run_folders(folder, reruns=True) if is_rerun(path) and RunFolder(path).intact]
+
+    if find_finished():
+        with experiment_lock(folder), writing(), defer_signals():
+            for path in find_finished():
+                swap_in(path)
