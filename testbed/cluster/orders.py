@@ -25,7 +25,7 @@ from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
 from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets import content
+from testbed.workload.datasets import content, refresh_dataset
 from testbed.workload.net import slow_imports
 
 REPORT_INTERVAL = 1.0
@@ -49,6 +49,7 @@ def describe(order: dict[str, Any], report: Report) -> dict[str, Any]:
         answer["traits"] = traits(scope, find_kernel() if scope.guests else None)
         for plain, lots, data in order["runs"]:
             run = _unpacked(plain, lots)
+            refresh_dataset(run.workload.data)
             require_workload([run])
             if run.engine == "virtual":
                 require_kernel([run])

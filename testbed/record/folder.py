@@ -37,6 +37,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.errors import UserError
+from testbed.record.input_files import drop_outputs, stamp_inputs
 from testbed.record.json_file import read_json
 from testbed.record.kept_spec import KeptSpec, fingerprint
 from testbed.record.legacy import translate_digest
@@ -200,6 +201,8 @@ class RunFolder:
     def begin(self, run: RunSpec, environment: dict[str, Any]) -> None:
         """Clear the folder, and write the files that describe the new run."""
         made_with = {**environment, **serialise_provenance(run, environment), "reading": reading_digest()}
+        if stamps := stamp_inputs(run):
+            made_with["input_stamps"] = stamps
         files = spec_and_environment(run, made_with)
         files |= {kept: file.read_bytes() for kept, file in own_files(run).items()}
         self.clear()
@@ -209,6 +212,8 @@ class RunFolder:
 
     def finish(self) -> None:
         """Mark the run as done."""
+        if "input_stamps" in (environment := read_json(self.path / "env.json")):
+            write_whole(self.path / "env.json", json.dumps(drop_outputs(environment), indent=1) + "\n")
         (self.path / "DONE").write_text("")
 
     def fail(self, reason: str) -> None:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from testbed.places import ALGORITHMS
+from testbed.record.input_files import hash_inputs
 from testbed.record.legacy import translate_code
 from testbed.record.own_code import (
     EVERYWHERE,
@@ -36,8 +37,6 @@ Provenance: TypeAlias = Mapping[str, str]
 KERNEL = "guest.kernel"
 _CHECKS = "annotated_types"
 """Not counted, as it only declares the limits of hyper-parameters."""
-DATA = "data:"
-"""Prefix of the key for the digest of a custom dataset's arrays."""
 _UNRECORDED = "not recorded"
 _LABELS = {CORE: "the testbed's own code", KERNEL: "the guest kernel"}
 
@@ -56,7 +55,8 @@ def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
     digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return {
         "revisions": {component: get_revision(component) for component in components},
-        "code": digests | _libraries(sources.values()) | _versions(run, environment),
+        "code": digests | hash_inputs(run) | _libraries(sources.values()) | _versions(run, environment),
+        "built_in_sources": hash_built_in_algorithms(run),
     }
 
 
@@ -67,14 +67,28 @@ def _deserialise(environment: Mapping[str, Any], run: RunSpec) -> Provenance:
 
 
 def own_part(run: RunSpec) -> Provenance:
-    """The user's own files in the provenance of a run started now: its algorithm's and its model's.
+    """The user's own files in the provenance of a run started now: its algorithm, model and input files.
 
     Other than a change of the project or a library, one of these is meant to change the results.
     """
     named, sources = run.workload.model.rpartition(":")[0], _algorithm(run)
     if named.endswith(".py") and Path(named).is_file():
         sources = with_imports(Path(named)) | sources
-    return {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
+    digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
+    return digests | hash_inputs(run)
+
+
+def hash_built_in_algorithms(run: RunSpec) -> Provenance:
+    """Return source digests of the built-in algorithms that a run uses. They do not affect pooling."""
+    return {name: code_digest(text) for name, text in _algorithm(run).items() if find_algorithm_component(name)}
+
+
+def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
+    """Return the provenance entries of a run's custom dataset and container image, as far as they are known."""
+    digests = {f"data:{Path(run.workload.data).name}": environment.get("data")}
+    if run.container is not None:
+        digests[f"image:{Path(run.container.image).name}"] = environment.get("image")
+    return {key: str(digest) for key, digest in digests.items() if digest}
 
 
 def _algorithm(run: RunSpec) -> dict[str, bytes]:
@@ -181,6 +195,5 @@ def _versions(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
     if run.network.forwarding == "sdn" and run.engine != "sim":
         versions["os-ken"] = packages.get("os-ken")
     versions[KERNEL] = str(kernel.get("sha256", ""))[:12]
-    if is_user_code(run.workload.data):
-        versions[f"{DATA}{Path(run.workload.data).name}"] = environment.get("data")
-    return {name: str(value) for name, value in versions.items() if value}
+    versions[f"dataset:{run.workload.data}"] = environment.get("installed_data")
+    return {name: str(value) for name, value in versions.items() if value} | list_content_digests(run, environment)

@@ -129,7 +129,10 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
             with experiment_lock(trials):
                 while left:
                     try_out(left, results, executor, listener, options.keep_going)
-                    left = missing_trials(sweep, results)
+                    before, left = left, missing_trials(sweep, results)
+                    if left == before:
+                        problem = f"{trials}: the tuning trials are stale as soon as they finish"
+                        raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
         sweep = tuned(sweep, results) if planned.trials else planned.sweep
         keep_rates(sweep, results)
         failed = 0

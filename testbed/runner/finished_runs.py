@@ -57,6 +57,7 @@ def with_changes_since(found: Results, runs: Sequence[RunSpec] = ()) -> Results:
 
     `runs` are those of the experiment's file. Without them the user's files are looked for where they were then.
     """
+    from testbed.engines.inputs import collect_user_inputs
     from testbed.record.folder import RunFolder
     from testbed.record.provenance import own_part, provenance_differences
 
@@ -67,7 +68,8 @@ def with_changes_since(found: Results, runs: Sequence[RunSpec] = ()) -> Results:
     for label, folder in folders.items():  # all runs with the same label were made alike
         if folder.path.parent.name == label:  # others are called earlier ones already
             run = today.get(label) or next(spec for (name, _), spec in found.specs.items() if name == label)
-            if changed := provenance_differences(folder.provenance(run), own_part(run)):
+            current = collect_user_inputs(run) if label in today else own_part(run)
+            if changed := provenance_differences(folder.provenance(run), current):
                 lines.append(f"{label}: made by an earlier version of {', '.join(changed)}")
             if label in today and (before := rates[label]) != run.workload.lr:
                 lines.append(f"{label}: ran with learning rate {before:g}; tuning now selects {run.workload.lr:g}")

@@ -62,8 +62,8 @@ def missing_or_outdated(runs: Sequence[RunSpec], results: Path, again: bool = Fa
     """As `missing_runs`, for runs whose finished ones are known to be of the same experiment.
 
     Finished runs are repeated if trials have chosen another learning rate since, or if the user has changed the
-    algorithm or the model. Those of otherwise different code are kept until new ones would be averaged with them, as a
-    curve only has runs of the same code. The log says which.
+    algorithm, model, data or image. Those of otherwise different code are kept until new ones would be averaged with
+    them, as a curve only has runs of the same code. The log says which.
     """
     from testbed.record.pooling import may_keep
 
@@ -83,6 +83,12 @@ def missing_or_outdated(runs: Sequence[RunSpec], results: Path, again: bool = Fa
                 wanted.add(folder.path)
                 continue
             what, own = now.difference(run, folder, made[folder.path])
+            if not what and (edited := now.find_local_edits(run, folder)):
+                what = f"an earlier text of {edited} with the same revision"
+                if not again:
+                    hint = "if the edit changes results, use --again, or increment it in testbed/record/revisions.py"
+                    said.setdefault(f"{what}, and will stay; {hint}", []).append(folder.path)
+                    continue
             if not what:
                 continue
             if own or not keep:
@@ -103,19 +109,20 @@ class _CurrentCode:
     def __init__(self) -> None:
         self._known: dict[tuple[object, ...], Provenance] = {}
         self._own: dict[tuple[object, ...], Provenance] = {}
+        self._built_in: dict[tuple[str, str], Provenance] = {}
 
     def provenance(self, run: RunSpec) -> Provenance:
         """Return the provenance of a run; it is computed once for all runs that share it."""
+        from testbed.engines.inputs import describe_inputs
         from testbed.record.environment import environment
         from testbed.record.provenance import provenance
         from testbed.record.revisions import list_components
-        from testbed.workload.datasets import content
 
         load, choice = run.workload, run.algorithm
-        key = *list_components(run), load.data, load.model, choice.name, choice.file, choice.programs
+        key = *list_components(run), load.data, load.model, choice.name, choice.file, choice.programs, run.container
         if key not in self._known:
             made_with = environment(_kernel() if run.engine == "virtual" else None, choice)
-            self._known[key] = provenance(run, {**made_with, "data": content(load.data)})
+            self._known[key] = provenance(run, made_with | describe_inputs(run))
         return self._known[key]
 
     def difference(self, run: RunSpec, folder: RunFolder, made: Provenance) -> tuple[str, bool]:
@@ -130,13 +137,30 @@ class _CurrentCode:
             return f"an earlier version of {summary(own)}", True
         return f"other code than today's ({summary(changed)})" if changed else "", False
 
-    def own_files(self, run: RunSpec) -> Provenance:
-        """Return the part of it that is the user's own files."""
-        from testbed.record.provenance import own_part
+    def find_local_edits(self, run: RunSpec, folder: RunFolder) -> str:
+        """Name the built-in algorithms that were edited since a run although the testbed's version is the same.
 
-        key = run.algorithm.name, run.algorithm.file, run.algorithm.programs, run.workload.model
+        Between versions, the reference runs vouch for a revision. Nothing does for an edit in the user's checkout.
+        """
+        from testbed.record.environment import environment
+        from testbed.record.json_file import read_json
+        from testbed.record.provenance import find_changed_keys, hash_built_in_algorithms
+
+        key, stored = (run.algorithm.name, run.algorithm.file), read_json(folder.path / "env.json")
+        if key not in self._built_in:
+            self._built_in[key] = hash_built_in_algorithms(run)
+        edited = find_changed_keys(stored.get("built_in_sources") or {}, self._built_in[key])
+        same_version = edited and stored.get("testbed") == environment(None, run.algorithm)["testbed"]
+        return ", ".join(edited) if same_version else ""
+
+    def own_files(self, run: RunSpec) -> Provenance:
+        """Return the part of it that the user supplies: code, data and image."""
+        from testbed.engines.inputs import collect_user_inputs
+
+        load, choice = run.workload, run.algorithm
+        key = choice.name, choice.file, choice.programs, load.model, load.data, run.engine, run.container
         if key not in self._own:
-            self._own[key] = own_part(run)
+            self._own[key] = collect_user_inputs(run)
         return self._own[key]
 
 

@@ -207,11 +207,12 @@ def _failed_by_divergence(folder: RunFolder) -> bool:
 
 
 def _is_outdated(run: RunSpec, results: Path) -> bool:
-    """Whether the user has changed the algorithm or the model since."""
+    """Whether the user has changed the algorithm, model, data or image since."""
+    from testbed.engines.inputs import collect_user_inputs
     from testbed.record.folder import RunFolder
-    from testbed.record.provenance import own_part, provenance_differences
+    from testbed.record.provenance import provenance_differences
 
-    return bool(provenance_differences(RunFolder.of(results, run).provenance(run), own_part(run)))
+    return bool(provenance_differences(RunFolder.of(results, run).provenance(run), collect_user_inputs(run)))
 
 
 def judged_by_tests(folder: RunFolder) -> bool:

@@ -12,8 +12,9 @@ from testbed.workload.sources.digits import digits
 from testbed.workload.sources.idx import fashion_missing, fashion_mnist
 from testbed.workload.sources.linear import linear
 from testbed.workload.sources.mnist import MNIST, mnist
-from testbed.workload.sources.own import get_own, own_content, own_source
+from testbed.workload.sources.own import get_own, own_content, own_source, refresh_own
 from testbed.workload.sources.shakespeare import SHAKESPEARE, shakespeare
+from testbed.workload.store import load_facts
 
 DATASETS: dict[str, Source] = {
     "fashion-mnist": Source(
@@ -60,9 +61,12 @@ def source(name: str) -> Source:
 
 
 def data_fault(name: str) -> str:
-    """What is wrong with a function of the user's own that should return a data set; empty if nothing is."""
+    """What is wrong with a function of the user's own that should return a data set; empty if nothing is.
+
+    The cached arrays are refreshed first, so that every experiment starts from the current data.
+    """
     try:
-        own_source(name)
+        refresh_own(name)
     except (CannotUse, DataMissing) as error:
         return str(error)
     return ""
@@ -76,6 +80,17 @@ def load(name: str) -> Data:
 def content(name: str) -> str:
     """Digest of the arrays of a data set of the user's own; empty for those of the project."""
     return own_content(name) if is_user_code(name) else ""
+
+
+def refresh_dataset(name: str) -> None:
+    """Rebuild a custom dataset if a file that it was read from has changed."""
+    if is_user_code(name):
+        refresh_own(name)
+
+
+def get_installed_digest(name: str) -> str:
+    """Return the digest recorded when one of `ORIGINS` was installed; empty if there is none."""
+    return str((load_facts(name) or {}).get("content", "")) if name in ORIGINS else ""
 
 
 def get(name: str, place: Path | None = None) -> None:

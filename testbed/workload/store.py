@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -38,6 +39,14 @@ def stamp(source: Path) -> str:
     """Identify a version of a file by its size and modification time in seconds."""
     status = source.stat()
     return f"{status.st_size}-{int(status.st_mtime)}"
+
+
+def hash_arrays(arrays: Mapping[str, Array]) -> str:
+    """Return the SHA-256 of a dataset's values."""
+    digest = hashlib.sha256()
+    for array in arrays.values():
+        digest.update(np.ascontiguousarray(array).data)
+    return digest.hexdigest()
 
 
 def save_arrays(name: str, arrays: Mapping[str, Array], facts: Mapping[str, Any]) -> None:

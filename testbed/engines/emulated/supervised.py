@@ -16,6 +16,7 @@ from testbed.compute.service import ComputeService, ServiceDied
 from testbed.compute.slots import Slots
 from testbed.engines.emulated.reconciliation import reconcile
 from testbed.engines.emulated.run_process import RunProcess
+from testbed.engines.inputs import describe_inputs
 from testbed.engines.pauses import beyond_limit
 from testbed.node.finder import find_algorithm
 from testbed.node.places import Place, places
@@ -26,7 +27,6 @@ from testbed.record.progress import Progress, State
 from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_rows
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets import content
 from testbed.workload.holdings import holdings
 from testbed.workload.layout import tensors
 
@@ -64,7 +64,7 @@ class SupervisedRun:
     def start(self, service: ComputeService, *, keep_going: bool) -> None:
         """Prepare the run's folder and the shared memory, and start its process."""
         run, folder, private = self._run, self._folder, self.process.folder
-        folder.begin(run, {**environment(self.process.kernel, run.algorithm), "data": content(run.workload.data)})
+        folder.begin(run, {**environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
         layout = tensors(run.workload.model, run.workload.data)
         slots = Slots(len(self._places), layout[-1].stop, run.workload.has_state)
         memory, planned = private / "slots", self.process.plan(run)

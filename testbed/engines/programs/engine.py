@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from testbed.engines.emulated.folders import refuse_spaces
+from testbed.engines.inputs import describe_inputs
 from testbed.engines.live.engine import alone_in_real_time
 from testbed.engines.machine import cores
 from testbed.engines.pauses import Pauses
@@ -90,7 +91,7 @@ class _Run:
     def start(self, keep_going: bool) -> None:
         """Start the run."""
         run = self._run
-        self._folder.begin(run, environment(self._kernel, run.algorithm))
+        self._folder.begin(run, environment(self._kernel, run.algorithm) | describe_inputs(run))
         programs = prepare(run.algorithm.programs, run, run.algorithm.folder)
         self.programs.start(run, programs, run.algorithm.folder, self._folder.path.resolve(), keep_going)
         self._tell("booting")

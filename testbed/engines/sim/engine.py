@@ -19,6 +19,7 @@ from types import ModuleType
 from typing import Any
 
 from testbed.calibration.omissions import KEY, left_out
+from testbed.engines.inputs import describe_inputs
 from testbed.engines.pauses import Pauses, beyond_limit
 from testbed.engines.signals import defer_signals
 from testbed.engines.sim.process import carry_out
@@ -27,7 +28,6 @@ from testbed.record.environment import environment
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress, State
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets import content
 
 TICK = 0.2
 """seconds between checks of the time limit."""
@@ -103,7 +103,7 @@ class SimEngine:
 
     def _begin(self, running: dict[Connection, _Running], run: RunSpec, folder: RunFolder) -> None:
         first = Progress(run.title, run.seed, "starting")
-        provenance = {**environment(None, run.algorithm), "data": content(run.workload.data), KEY: left_out(run)}
+        provenance = {**environment(None, run.algorithm), **describe_inputs(run), KEY: left_out(run)}
         with defer_signals():  # every process needs its entry in `running`, and every folder its DONE or FAILED
             folder.begin(run, provenance)
             ours, theirs = FORKED.Pipe(duplex=False)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.workload.data import Array, DataMissing
-from testbed.workload.store import cache_fault, load_arrays, load_facts, save_arrays
+from testbed.workload.store import cache_fault, hash_arrays, load_arrays, load_facts, save_arrays
 
 LIMIT = 600.0
 """timeout of a client in seconds."""
@@ -65,7 +65,7 @@ class Origin:
                     raise ValueError(f"it holds {count:,} training samples, not {samples:,}")
             except ValueError as error:
                 raise DataMissing(f"{place or self.name}: {error}; get {self.archive} again ({self.offered})") from None
-        save_arrays(self.name, arrays, {})
+        save_arrays(self.name, arrays, {"content": hash_arrays(dict(sorted(arrays.items())))})
 
     def _fetched(self, folder: Path) -> Path:
         try:

@@ -16,20 +16,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from testbed.spec.outside import CannotUse, call, code_files, text_of
 from testbed.spec.plain import from_plain, to_plain
 from testbed.workload.data import Array, Data, Kind, Source
 from testbed.workload.sources.characters import read_characters
+from testbed.workload.sources.dependencies import have_changed, track_dependencies
 from testbed.workload.sources.given import Facts, check_arrays
-from testbed.workload.store import build_lock, cache_fault, load_arrays, load_facts, save_arrays
+from testbed.workload.store import build_lock, cache_fault, hash_arrays, load_arrays, load_facts, save_arrays
 
 
 def own_source(name: str) -> Source:
     """The data set returned by `file.py:function` or `module:function`; CannotUse if it is none.
 
-    The function is called again if its file has changed, or by `get_own`.
+    The function is called again if its file has changed, or by `refresh_own` and `get_own`.
     """
     cache_name = _cache_name(name)
     if (stored := _cached(name)) is None:
@@ -40,6 +39,19 @@ def own_source(name: str) -> Source:
         Kind(facts.kind), facts.shape, facts.classes, facts.samples, partial(_read, cache_name, remedy, facts),
         partial(cache_fault, cache_name, remedy), rarest=facts.rarest, groups=facts.groups, about="your own",
     )  # fmt: skip
+
+
+def refresh_own(name: str) -> None:
+    """Call the function unless its cached arrays are up to date with its code and with the files that it read."""
+
+    def is_current() -> bool:
+        facts = _cached(name) or {}
+        return "dependencies" in facts and not have_changed(facts["dependencies"])
+
+    if not is_current():
+        with build_lock(_cache_name(name)):
+            if not is_current():
+                _build(name)
 
 
 def get_own(name: str) -> None:
@@ -88,14 +100,12 @@ def _characters(where: str, reading: str) -> dict[str, Array]:
 
 def _build(name: str) -> dict[str, Any]:
     where, _, function = name.rpartition(":")
-    text, given = _source_digest(name), _characters(where, function) if where.endswith(".txt") else _called(name)
+    with track_dependencies(name) as dependencies:
+        text, given = _source_digest(name), _characters(where, function) if where.endswith(".txt") else _called(name)
     try:
         arrays, facts = check_arrays(given)
     except ValueError as error:
         raise CannotUse(f"{name}: {error}") from None
-    content = hashlib.sha256()
-    for array in arrays.values():
-        content.update(np.ascontiguousarray(array).data)
-    record = {"facts": to_plain(facts), "text": text, "content": content.hexdigest()}
+    record = {"facts": to_plain(facts), "text": text, "content": hash_arrays(arrays), "dependencies": dependencies}
     save_arrays(_cache_name(name), arrays, record)
     return record

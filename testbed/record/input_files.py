@@ -1,0 +1,97 @@
+"""Digests of the data files that a run's programs or custom model name."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from testbed.record.own_code import program_files, with_imports
+from testbed.record.sense import LENGTH, code_digest
+from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
+from testbed.spec.run import RunSpec
+
+INPUT = "input:"
+"""Prefix of an input's provenance key."""
+
+
+def find_inputs(run: RunSpec) -> dict[str, Path]:
+    """Return the files and subfolders in the programs' commands, and the files named in scripts, by provenance key."""
+    model = Path(run.workload.model.rpartition(":")[0])
+    if run.algorithm.programs:
+        folder, scripts = Path(run.algorithm.folder), program_files(run.algorithm)
+    else:
+        folder, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
+    arguments = [word for program in run.algorithm.programs for word in program.words]
+    literals = [
+        text for script in scripts for source in with_imports(script).items() for text in list_literals(*source)
+    ]
+    inputs = {}
+    for word in (*arguments, *literals):
+        for name in (word, word.partition("=")[2]):
+            path = Path(os.path.normpath(folder / name))
+            is_data_file = os.path.isfile(path) and not (path in scripts and path.suffix in (".py", ".sh"))
+            is_data_folder = word in arguments and folder in path.parents and os.path.isdir(path)
+            if (is_data_file or is_data_folder) and not str(path).startswith(SYSTEM_FOLDERS):
+                inputs[f"{INPUT}{os.path.normpath(name)}"] = path
+    return inputs
+
+
+def hash_inputs(run: RunSpec) -> dict[str, str]:
+    """Return the digest of each readable input, by provenance key."""
+    digests = {}
+    for key, path in find_inputs(run).items():
+        with suppress(OSError):
+            files = [(str(file.relative_to(path)), _hash_file(file, stamp_file(file))) for file in _list_files(path)]
+            digests[key] = _hash_value(files)
+    return digests
+
+
+def stamp_inputs(run: RunSpec) -> dict[str, dict[str, str]]:
+    """Return the path and state of each input at the start of a run, for `drop_outputs`."""
+    return {key: {"path": str(path), "stamp": _stamp(path)} for key, path in find_inputs(run).items()}
+
+
+def drop_outputs(environment: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the content of `env.json` without the supposed inputs that were written during the run.
+
+    They are outputs, such as checkpoints and logs, and would otherwise make every run stale.
+    """
+    code = dict(environment["code"])
+    for key, state in environment["input_stamps"].items():
+        path = Path(state["path"])
+        if path.suffix != ".py" and _stamp(path) != state["stamp"]:
+            code.pop(key, None)
+            code.pop(path.name, None)  # small files in a command are also recorded as its source
+    return {key: value for key, value in environment.items() if key != "input_stamps"} | {"code": code}
+
+
+def _list_files(path: Path) -> list[Path]:
+    if not path.is_dir():
+        return [path]
+    files = []
+    for parent, folders, names in os.walk(path):
+        folders[:] = [name for name in folders if not name.startswith((".", "__pycache__"))]
+        files += [Path(parent, name) for name in names if not name.startswith(".")]
+    return sorted(filter(os.path.isfile, files))
+
+
+def _stamp(path: Path) -> str:
+    return _hash_value([stamp_file(file) for file in _list_files(path)])
+
+
+def _hash_value(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:LENGTH]
+
+
+@cache
+def _hash_file(file: Path, stamp: str) -> str:
+    """Hash a file's content. `stamp` only serves as the cache key."""
+    if file.suffix == ".py":
+        return code_digest(file.read_bytes())
+    with file.open("rb") as content:
+        return hashlib.file_digest(content, "sha256").hexdigest()

@@ -1,0 +1,33 @@
+"""Files that user code refers to by name, and a cheap test of whether they have changed."""
+
+from __future__ import annotations
+
+import ast
+import os
+import shlex
+import warnings
+from pathlib import Path
+
+SYSTEM_FOLDERS = ("/proc/", "/sys/", "/dev/", "/etc/")
+"""Folders that describe the machine and never hold input data."""
+
+
+def list_literals(name: str, source: bytes) -> list[str]:
+    """Return the string literals of a Python file or the words of a shell script; nothing for any other file."""
+    try:
+        if name.endswith(".py"):
+            with warnings.catch_warnings(action="ignore"):
+                nodes = ast.walk(ast.parse(source))
+            return [node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
+        return shlex.split(source.decode(), comments=True) if name.endswith(".sh") else []
+    except (SyntaxError, ValueError, RecursionError):
+        return []
+
+
+def stamp_file(path: Path | str) -> str:
+    """Return a string that changes whenever a file is written or replaced; empty if it does not exist."""
+    try:
+        status = os.stat(path)
+    except (OSError, ValueError):
+        return ""
+    return f"{status.st_size}-{status.st_mtime_ns}-{status.st_ctime_ns}"

@@ -1,0 +1,87 @@
+"""Which stored runs a revision, a refactoring or a legacy digest makes stale."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from testbed.record import load, revisions
+from testbed.record.folder import RunFolder
+from testbed.runner.missing_runs import missing_runs
+from tests.aftermath import ROOT
+from tests.regression.cases import build_run
+from tests.regression.reference import run_case
+
+LEGACY_CODE = {
+    "algorithms/fedavg.py": "9e3628576f14f754",
+    "the testbed's own code": "5943ac21cc622f2b",
+    "the testbed's sim engine": "e56dd5ce37642e21",
+    "the testbed's model mlp": "6844f9760f802871",
+    "the testbed's data digits": "ae6910724c52ab68",
+}
+"""Digests as version 0.2.637 wrote them."""
+
+
+@pytest.fixture
+def revision_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(revisions, "INCREMENTS", [])
+
+
+@pytest.mark.usefixtures("revision_one")
+@pytest.mark.parametrize("altered", [None, *LEGACY_CODE])
+def test_only_known_legacy_digests_are_pooled_with_revision_one(altered: str | None, tmp_path: Path) -> None:
+    run_case("algorithm.fedavg", tmp_path)
+    run = build_run("algorithm.fedavg")
+    new, old = RunFolder.of(tmp_path, run), RunFolder.of(tmp_path, replace(run, seed=2))
+    shutil.copytree(new.path, old.path)
+    code = {key: "0" * 16 if key == altered else digest for key, digest in LEGACY_CODE.items()}
+    legacy = {"code": code, "flow_model": "5f9236b486ef15cb", "reading": "a2021cd272c6fe19"}
+    (old.path / "env.json").write_text(json.dumps(legacy))
+    assert len(load(tmp_path / run.experiment).algorithms) == (2 if altered else 1)
+    assert old.flow_model() == new.flow_model() and old.spec.reading == new.spec.reading
+
+
+@pytest.mark.usefixtures("revision_one")
+def test_a_component_defined_later_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    names = ["workload.clip.ssgd", "algorithm.fedavg"]
+    for name in names:
+        run_case(name, tmp_path)
+    runs = [build_run(name) for name in names]
+    monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.workload.clip)
+    assert missing_runs(runs, tmp_path, again=True) == []
+    revisions.INCREMENTS.append(("workload.new", "a fix"))
+    assert [run for run, _ in missing_runs(runs, tmp_path, again=True)] == runs[:1]
+
+
+def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) -> None:
+    for folder in ("testbed", "algorithms", "tests/regression"):
+        shutil.copytree(ROOT / folder, tmp_path / folder)
+    (tmp_path / "tests/__init__.py").touch()
+
+    def run_python(*arguments: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            [sys.executable, *arguments], cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(tmp_path)},
+            capture_output=True, text=True, timeout=200, check=False,
+        )  # fmt: skip
+
+    def append(file: str, line: str) -> None:
+        (tmp_path / file).write_text(f"{(tmp_path / file).read_text()}{line}\n")
+
+    prelude = "from tests.regression.reference import *; from testbed.runner.missing_runs import missing_runs\n"
+    assert run_python("-c", prelude + "run_case('algorithm.ssgd', Path('results'))").returncode == 0
+    for file in ("testbed/workload/lenet.py", "testbed/engines/sim/engine.py", "algorithms/ssgd.py"):
+        append(file, "UNUSED = 1")
+    seeds = "from dataclasses import replace; runs = [replace(build_run('algorithm.ssgd'), seed=n) for n in (1, 2)]\n"
+    count = "print([len(missing_runs(runs, Path('results'), again)) for again in (False, True)])"
+    planned = run_python("-c", prelude + seeds + count)
+    assert planned.stdout == "[1, 2]\n" and "algorithms/ssgd.py with the same revision, and will stay" in planned.stderr
+    append("testbed/workload/models.py", "MODELS['transformer'] = MODELS['lstm']")
+    refused = run_python("-m", "tests.regression.update", "model.transformer")
+    assert refused.returncode == 1 and "model.transformer: results changed without a new revision" in refused.stderr
