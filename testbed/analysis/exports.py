@@ -10,12 +10,12 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.milestones import milestones, quantities
-from testbed.analysis.measures.resampling import interval, median, ratio_interval
+from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
+from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME, interval, interval_name, median, ratio_interval
 from testbed.analysis.measures.simulated import omissions, truth_in_words
-from testbed.analysis.measures.speedup import compare, slowest, times_less
-from testbed.analysis.measures.summary import time_limits
-from testbed.analysis.wording.answer import NOTHING, kilojoules, megabytes, three_digits
+from testbed.analysis.measures.speedup import compare, scale_resolution, slowest, times_less
+from testbed.analysis.measures.summary import censoring_time, time_limits, time_resolution
+from testbed.analysis.wording.answer import NOTHING, factor_range, kilojoules, megabytes, three_digits
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 from testbed.whole_file import write_whole
@@ -35,9 +35,10 @@ HEADINGS = {"bytes": "MB sent", "epoch": "time per epoch"}
 def comparison_frame(results: Results, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
     """Return a row for every algorithm, target and quantity, over the finished runs.
 
-    `median`, `low` and `high` are the median over seeds and its 95 % bootstrap interval, infinite where runs never
-    reached the target; `reached` of `seeds` did. `factor`, `factor_low` and `factor_high` say how many times less it
-    took than `baseline`, by default the slowest algorithm at the first target. The factor is infinite where only the
+    `median` is over seeds. `low` and `high` are the range of up to five seeds, or else the median's 95 % confidence
+    interval. They are infinite where runs never reached the target; `reached` of `seeds` did. `factor` says how many
+    times less it took than `baseline`, by default the slowest algorithm at the first target. `factor_low` and
+    `factor_high` are its 95 % confidence interval, 0 or infinite where unknown. The factor is infinite where only the
     baseline never got there. It is missing where neither did, or where one had ended before the other got there.
     `left_out` names settings of the network that the model behind simulated runs ignores.
     """
@@ -51,14 +52,13 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     for target in per_run["target"].unique():
         runs = {label: per_run[(per_run["algorithm"] == label) & (per_run["target"] == target)] for label in labels}
         for label, mine in runs.items():
-            paired = list(mine["seed"]) == list(runs[base]["seed"])
             for quantity in quantities(results):
                 values, others = (list(frame[quantity]) for frame in (mine, runs[base]))
                 middle, theirs = (_median(each) for each in (values, others))
                 unknown = math.isinf(middle) and math.isinf(theirs)
                 if quantity == "time":
                     unknown = compare(middle, theirs, (limits[label], limits[base])) is None
-                factors = (math.nan, math.nan) if unknown else ratio_interval(values, others, paired)
+                factors = (math.nan, math.nan) if unknown else _factor_interval(results, mine, runs[base], quantity)
                 factor = math.nan if unknown else times_less(middle, theirs)
                 reached = sum(map(math.isfinite, values))
                 numbers = [middle, *interval(values), factor, *factors]
@@ -66,6 +66,30 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
     return pd.DataFrame(rows, columns=["algorithm", "target", *names])
+
+
+def _factor_interval(results: Results, mine: pd.DataFrame, base: pd.DataFrame, quantity: str) -> tuple[float, float]:
+    """Return the confidence interval of the ratio of a quantity, given the `milestones` of two algorithms."""
+    if mine is base:
+        return 1.0, 1.0
+    horizon = next(iter(results.specs.values())).horizon.time
+
+    def censored_at(runs: pd.DataFrame) -> float:
+        return censoring_time(results, runs, horizon) if quantity == "time" else 0.0
+
+    def resolution(runs: pd.DataFrame) -> float:
+        step = 0.0 if quantity == EPOCH else time_resolution(results, runs["algorithm"].iloc[0])
+        if quantity == "time":
+            return step
+        return scale_resolution(step, _median(list(runs["time"])), _median(list(runs[quantity])))
+
+    return ratio_interval(
+        list(mine[quantity]),
+        list(base[quantity]),
+        paired=list(mine["seed"]) == list(base["seed"]),
+        censored_at=(censored_at(mine), censored_at(base)),
+        resolution=(resolution(mine), resolution(base)),
+    )
 
 
 def _median(values: Sequence[float]) -> float:
@@ -117,15 +141,6 @@ def _factors(rows: pd.DataFrame, limits: Mapping[str, float]) -> list[str]:
     return cells
 
 
-def factor_range(low: float, high: float) -> str:
-    """Return a factor's interval as a suffix: " [2.50, 2.75]", " [< 1.06]", or "" where it adds nothing."""
-    if low == high or not (low or math.isfinite(high)):
-        return ""
-    return (
-        f" [{low:.2f}, {high:.2f}]" if low and math.isfinite(high) else f" [> {low:.2f}]" if low else f" [< {high:.2f}]"
-    )
-
-
 def format_interval(numbers: Iterable[float], write: Callable[[float], str], limit: str) -> str:
     """Format a median and its interval; `limit` replaces values that were never reached."""
     middle, low, high = numbers
@@ -140,13 +155,15 @@ def format_interval(numbers: Iterable[float], write: Callable[[float], str], lim
 def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     """Write `comparison.csv` (tidy, full precision), `.md` and `.tex` (formatted) into `folder`; return their paths.
 
-    The formatted ones end with notes on the error of simulated times and on runs made by other code.
+    The formatted ones end with notes on the intervals, the error of simulated times and runs made by other code.
     """
     paths = [folder / f"comparison.{kind}" for kind in ("csv", "md", "tex")]
     shown = readable(results, baseline)
     write_whole(paths[0], comparison_frame(results, baseline).to_csv(index=False))
     truth = truth_in_words(results)
-    notes = " ".join([f"Simulated times. {truth}."] * bool(truth) + [f"{line}." for line in results.unlike])
+    seeds = max(results.done["algorithm"].value_counts(), default=0)
+    brackets = [f"Medians with {interval_name(seeds)}; speed-ups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
+    notes = " ".join(brackets + [f"Simulated times. {truth}."] * bool(truth) + [f"{line}." for line in results.unlike])
     footer = f"\n{notes}\n" if notes else ""
     write_whole(paths[1], f"{shown.to_markdown(index=False, disable_numparse=True)}\n{footer}")
     numbers = "l" + "r" * (len(shown.columns) - 1)

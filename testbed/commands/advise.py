@@ -66,7 +66,7 @@ def advise(
         )  # fmt: skip
     say(f"Fastest of {advice.raced} algorithms: {advice.label}.")
     say(f"On the emulated network, {advice.proof.answer}")
-    if reason := advice.proof.reason if advice.sure else "Over three seeds their times overlap, so either will do.":
+    if reason := advice.proof.reason if advice.sure else "Three seeds show no significant difference between them.":
         say(reason)
     say_whole(f"In an experiment: algorithms: [{advice.as_written}]")
     say_whole(str(advice.proof.folder))

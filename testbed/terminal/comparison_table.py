@@ -102,7 +102,7 @@ def _speedups_in_words(summary: Summary) -> list[str]:
         return []
     slowest = ", the slowest" if summary.baseline == summary.algorithms[-1].algorithm else ""
     known = any(one.speedup is not None and one.speedup.interval for one in summary.algorithms)
-    brackets = "; [in brackets] its 95 % interval over seeds" if known else ""
+    brackets = "; [in brackets] its 95 % confidence interval" if known else ""
     return [f"Speed-up: over {summary.baseline}{slowest}{brackets}."]
 
 

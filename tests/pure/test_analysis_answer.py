@@ -28,16 +28,17 @@ def told(folder: Path, times: dict[str, list[float | None]], baseline: str | Non
     [
         (
             {"fedavg": [22.9, 23.4, 24.1], "ssgd": [54.0, 54.1, 60.0]},
-            "fedavg reaches 80 % first: 23.4 s (22.9 to 24.1), 2.31x [2.31, 2.49] faster than ssgd.",
+            "fedavg reaches 80 % first: 23.4 s (22.9 to 24.1), 2.31x [2.15, 2.72] faster than ssgd.",
         ),
         (
             {"a": [10.0, 10.0], "b": [20.0, 20.0], "c": [80.0, 80.0]},
-            "a reaches 80 % first: 10.0 s (10.0 to 10.0), 2.00x faster than b and 8.00x faster than c.",
+            "a reaches 80 % first: 10.0 s (10.0 to 10.0), 2.00x [1.80, 2.50] faster than b "
+            "and 8.00x [7.80, 10.00] faster than c.",
         ),
         (
             {"a": [20.0, 30.0, 40.0], "b": [39.0, 45.0, 50.0]},
-            "a reaches 80 % first: 30.0 s (20.0 to 40.0), 1.50x [1.25, 1.95] faster than b; "
-            "the intervals overlap with b, so the order is not certain.",
+            "a reaches 80 % first: 30.0 s (20.0 to 40.0), 1.50x [0.88, 2.70] faster than b; "
+            "the lead over b is not significant, so the order is not certain.",
         ),
         (
             {"a": [24.0, 24.0], "b": [None, None]},
@@ -49,12 +50,13 @@ def told(folder: Path, times: dict[str, list[float | None]], baseline: str | Non
         ),
         (
             {"a": [20.0, 21.0], "b": [22.0, 23.0]},
-            "a reaches 80 % first: 20.5 s (20.0 to 21.0), 1.10x faster than b; "
-            "the gap is below the 2 s between evaluations.",
+            "a reaches 80 % first: 20.5 s (20.0 to 21.0), 1.10x [1.00, 1.22] faster than b; "
+            "the lead over b is not significant, so the order is not certain; the gap is below the 2 s between evaluations.",
         ),
         (
-            {"a": [10.0, 20.0, 30.0], "b": [15.0, None, None]},  # who seldom arrives is slower, if early once
-            "a reaches 80 % first: 20.0 s (10.0 to 30.0), more than 6.00x faster than b (not reached within 120 s).",
+            {"a": [10.0, 20.0, 30.0], "b": [15.0, None, None]},  # three seeds with ratios 1.5, > 6 and > 4
+            "a reaches 80 % first: 20.0 s (10.0 to 30.0), more than 6.00x faster than b (not reached within 120 s); "
+            "the lead over b is not significant, so the order is not certain.",
         ),
         ({"a": [20.0, 22.0, None]}, "a reaches 80 % in 22.0 s (20.0 to > 120; 2 of 3 seeds)."),
         ({"a": [20.0]}, "a reaches 80 % in 20.0 s; one seed, so the spread is unknown."),
@@ -80,7 +82,7 @@ def test_the_sentence(tmp_path: Path, times: dict[str, list[float | None]], sent
 
 def test_a_named_baseline_is_compared_with_too(tmp_path: Path) -> None:
     said = told(tmp_path, {"a": [10.0, 10.0], "b": [20.0, 20.0], "c": [40.0, 40.0], "d": [80.0] * 2}, "c")
-    assert said.endswith("2.00x faster than b and 4.00x faster than c.")
+    assert said.endswith("2.00x [1.80, 2.50] faster than b and 4.00x [3.80, 5.00] faster than c.")
 
 
 def test_an_algorithm_that_ended_early_is_not_said_to_be_slower(tmp_path: Path) -> None:
@@ -98,7 +100,7 @@ def test_lost_runs_are_counted(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     RunFolder(tmp_path / "demo/ssgd/seed=4").fail("out of memory")
     said = answer(summarise(load_results(tmp_path, "demo")))
-    assert said.endswith("2.50x [2.50, 2.75] faster than ssgd; 2 of 8 runs failed or are missing.")
+    assert said.endswith("2.50x [2.24, 3.05] faster than ssgd; 2 of 8 runs failed or are missing.")
 
 
 def test_an_experiment_without_a_finished_run(tmp_path: Path) -> None:

@@ -25,7 +25,9 @@ def test_times_ranges_and_speedups(tmp_path: Path) -> None:
     assert (fedavg.algorithm, fedavg.time) == ("fedavg", Spread(22.0, 20.0, 24.0))
     assert (ssgd.algorithm, ssgd.time) == ("ssgd", Spread(55.0, 50.0, 66.0))
     # 55 / 22, 50 / 20 and 66 / 24: both are slow with the same seeds
-    assert (fedavg.speedup, ssgd.speedup) == (Speedup(2.5, "", (2.5, 2.75)), Speedup(1.0, "", (1.0, 1.0)))
+    # Ratios 2.5, 2.5, 2.75: geometric mean 2.581, t margin 4.303 * 0.03177; rounding 0.0362 below and 0.0959 above.
+    ends = pytest.approx((2.240, 3.050), abs=1e-3)
+    assert (fedavg.speedup, ssgd.speedup) == (Speedup(2.5, "", ends), Speedup(1.0, "", (1.0, 1.0)))
     assert summary.baseline == "ssgd"
     named = summarise(load_results(tmp_path, "demo"), baseline="fedavg")
     speedup = named.algorithms[1].speedup

@@ -57,7 +57,7 @@ def test_a_server_counts_if_its_power_is_known(results: Results) -> None:
 
 def test_it_stands_in_answer_table_and_frames(results: Results) -> None:
     """Medians of 291 and 370 J; seed by seed ssgd takes 1.27, 1.28 and 1.38 times as much."""
-    said = "fedavg takes the least energy to 80 %: 291 J, 1.27x [1.27, 1.38] less than ssgd."
+    said = "fedavg takes the least energy to 80 %: 291 J, 1.27x [1.17, 1.51] less than ssgd."
     assert answer(summarise(results)).endswith(f" faster than ssgd. {said}")
     table = readable(results).set_index("algorithm")
     assert table["energy (kJ)"].to_dict() == {"fedavg": "0.291 [0.265, 0.317]", "ssgd": "0.37 [0.34, 0.436]"}

@@ -46,7 +46,8 @@ def test_an_epoch_is_as_many_samples_as_all_workers_hold(found: Results) -> None
     )
     factor = quicker(fast, slow)
     assert factor is not None and factor.factor == pytest.approx(250 / 55)
-    assert factor.interval == pytest.approx((250 / 60, 250 / 50))
+    # The ratios have a geometric mean of 4.558, and exp(4.303 * 0.0912 / sqrt(3)) = 1.254.
+    assert factor.interval == pytest.approx((4.558 / 1.254, 4.558 * 1.254), rel=1e-3)
 
 
 def test_it_is_known_whether_the_target_is_reached_or_not(found: Results) -> None:

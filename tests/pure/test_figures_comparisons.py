@@ -36,15 +36,14 @@ def words(figure: Sheet | None) -> str:
 
 
 def test_a_bar_ends_at_the_ratio_of_medians_and_its_whisker_at_the_interval(tmp_path: Path) -> None:
-    # Medians 22 and 55 s. Seeds 1 and 2 give 55/22 = 50/20 = 2.5, seed 3 gives 66/24 = 2.75, and both algorithms
-    # have their seeds in the same order, so that the median of any draw is that of one seed.
+    # Medians 22 and 55 s. The interval is derived in test_analysis_summary.py.
     three_against_three(tmp_path)
     figure = speedups(load_results(tmp_path, "demo"))
     assert "fedavg reaches 80 % 2.5 times faster than ssgd" in words(figure)
     assert figure is not None
     (axes,) = figure.axes
     assert [(x, width) for x, width, _ in bars(axes)] == [(1, pytest.approx(1.5))]
-    assert list(axes.lines[0].get_xdata()) == pytest.approx([2.5, 2.75])
+    assert list(axes.lines[0].get_xdata()) == pytest.approx([2.24, 3.05], abs=1e-3)
 
 
 def test_the_axis_of_speedups_has_numbers_to_read_a_whisker_by(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import replace
+from dataclasses import astuple, replace
 
 import pytest
 
@@ -24,6 +24,7 @@ def race(**times: float | Spread) -> Summary:
         AlgorithmSummary(label, 3, 3 * (time.low < math.inf), time, {}, None, None, None, None, None, None, None, None)
         for label, time in sorted(found.items(), key=lambda item: item[1].middle)
     ]
+    ranked = [replace(one, times=dict(enumerate(astuple(one.time))), censored_at=60.0) for one in ranked]
     return Summary("x", ACCURACY, 0.8, 60.0, 1.0, "", tuple(ranked), (), (), 3 * len(ranked))
 
 
@@ -39,10 +40,15 @@ def test_the_safest_choice_is_the_one_with_the_best_worst_case(races, choice) ->
     assert safest(races) == choice
 
 
-def test_who_seldom_arrives_is_slower_than_who_always_does() -> None:
+def test_missing_the_target_twice_does_not_prove_an_algorithm_slower() -> None:
     """Two of three seeds of `b` never arrive, though the third is the fastest run of all."""
     seldom = Spread(math.inf, 5.0, math.inf)
-    assert [one.algorithm for one in leaders(race(a=Spread(10, 9, 12), b=seldom, c=Spread(11.5, 11, 13)))] == ["a", "c"]
+    assert [one.algorithm for one in leaders(race(a=Spread(10, 9, 12), b=seldom, c=NEVER))] == ["a", "b"]
+
+
+def test_disjoint_ranges_alone_do_not_make_a_winner() -> None:
+    """Ratios 1.44, 1.4 and 2.5 give t = 2.9, below the 4.3 that three seeds need."""
+    assert winner(race(a=Spread(10, 9, 12), b=Spread(14, 13, 30))) == ""
 
 
 def test_who_ended_before_the_first_arrived_may_be_as_fast() -> None:

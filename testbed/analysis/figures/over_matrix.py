@@ -19,6 +19,7 @@ from testbed.analysis.figures.sheet import LABEL, PAGE, SMALL, Room, Sheet, head
 from testbed.analysis.figures.styles import GREY, Style, styles_of
 from testbed.analysis.figures.titled import titled_sheet
 from testbed.analysis.figures.winners import height, winners
+from testbed.analysis.measures.resampling import interval_name
 from testbed.analysis.measures.sweep import Swept, axis_column
 from testbed.analysis.wording.verdict import verdict
 from testbed.record.results import Results
@@ -69,7 +70,8 @@ def _count(swept: Swept) -> int:
 
 def _common(swept: Swept, example: Results) -> tuple[Results, list[str]]:
     """Return the results that stand for all, and notes on what differs."""
-    notes = ["Lines across are intervals over seeds. A hollow mark at the top: not there when its runs ended."]
+    seeds = max(one.seeds for _, summary in swept.parts for one in summary.algorithms)
+    notes = [f"Whiskers show {interval_name(seeds)}. A hollow mark at the top: not there when its runs ended."]
     if any(len(summary.algorithms) < len(swept.algorithms) for _, summary in swept.parts):
         notes.append("An algorithm without a mark has no finished run there.")
     if swept.crowded:

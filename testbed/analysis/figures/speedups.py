@@ -14,7 +14,7 @@ from testbed.analysis.exports import comparison_frame
 from testbed.analysis.figures.labels import HALO
 from testbed.analysis.figures.sheet import LABEL, PAGE, SMALL, Sheet, panels, sheet
 from testbed.analysis.figures.styles import INK, styles_of
-from testbed.analysis.measures.resampling import interval_name
+from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.speedup import Speedup, compare
 from testbed.analysis.measures.summary import time_limits
 from testbed.analysis.wording.answer import short_factor
@@ -45,10 +45,10 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
     }
     goal = METRICS[horizon.metric].goal(horizon.target)
     seeds = int(times["seeds"].max())
-    notes = f"Whiskers show {interval_name(seeds)}." if seeds > 1 else "A single seed."
+    notes = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "A single seed."
     if any(one is not None and one.bound for one in factors.values()):
         notes += " An arrow: one of the two never reached the target, so the factor is a bound."
-    if np.isinf(times.loc[others, "factor_high"]).any():
+    if seeds > 1 and times.loc[others, ["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         notes += " A whisker without a cap has no known end."
     room = sheet(results, _finding(times, factors, base, goal), 0.45 + 0.2 * len(others), width, [notes])
     (axes,) = panels(room, 1, 1)

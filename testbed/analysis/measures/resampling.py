@@ -1,20 +1,23 @@
-"""Percentile bootstrap intervals over seeds, including runs that never reached the target.
+"""Ranges and 95 % confidence intervals over seeds.
 
-Efron, Tibshirani: An Introduction to the Bootstrap, 1993, chapter 13. Seeds are resampled with replacement, with the
-same draws every time. A run that never reached the target took infinitely long and is drawn like any other, so an
-interval may end in infinity. Percentiles are drawn values, never interpolated. With up to five seeds the interval of a
-median is their whole range.
+A run that misses the target is right-censored, and its value is infinite. The percentile bootstrap is not used: it
+never leaves the range of the sample, which contains the median in only 75 % of experiments with three seeds.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 
 import numpy as np
 import numpy.typing as npt
+from scipy import special
 
-DRAWS = 9_999
 LEVEL = 0.95
+TAIL = (1 - LEVEL) / 2
+MAX_RANGE_SEEDS = 5
+"""With at most this many seeds, a median has no distribution-free 95 % confidence interval."""
+RATIO_INTERVAL_NAME = "the 95 % confidence interval"
 
 Numbers = npt.NDArray[np.float64]
 Statistic = Callable[[Numbers], Numbers]
@@ -22,8 +25,10 @@ Statistic = Callable[[Numbers], Numbers]
 
 
 def interval_name(seeds: int) -> str:
-    """Name the interval of a median: with few seeds, its 95 % interval is simply their range."""
-    return "the range over seeds" if seeds <= 5 else "the 95 % interval over seeds"
+    """Describe what `interval` returns for samples of at most `seeds` values."""
+    if seeds <= MAX_RANGE_SEEDS:
+        return "the range over seeds"
+    return f"the 95 % confidence interval (the range for up to {MAX_RANGE_SEEDS} seeds)"
 
 
 def median(rows: Numbers) -> Numbers:
@@ -41,31 +46,86 @@ def mean(rows: Numbers) -> Numbers:
 
 
 def interval(values: Sequence[float], statistic: Statistic = median) -> tuple[float, float]:
-    """Return both ends of the 95 % interval of a statistic over seeds."""
-    own = np.asarray(values, float)
-    return _ends(statistic(own[_draws(len(own))]))
+    """Return the range of up to five values, or else the 95 % confidence interval of their median or mean.
+
+    The interval of a median inverts the sign test, so it holds for any distribution, with ties and censored values.
+    That of a mean is Student's. Other statistics get the range. Label the result with `interval_name`.
+    """
+    ordered, count = np.sort(np.asarray(values, float)), len(values)
+    if count > MAX_RANGE_SEEDS and statistic is median:
+        rank = int(np.sum(special.bdtr(np.arange(count), count, 0.5) <= TAIL))
+        return float(ordered[rank - 1]), float(ordered[-rank])
+    if count > MAX_RANGE_SEEDS and statistic is mean and np.isfinite(ordered).all():
+        margin = _t_margin(ordered)
+        return float(ordered.mean()) - margin, float(ordered.mean()) + margin
+    return float(ordered[0]), float(ordered[-1])
 
 
-def ratio_interval(mine: Sequence[float], others: Sequence[float], paired: bool) -> tuple[float, float]:
-    """Return the interval of median(others) / median(mine): how many times faster `mine` are.
+def ratio_interval(
+    mine: Sequence[float],
+    others: Sequence[float],
+    paired: bool,
+    *,
+    censored_at: tuple[float, float] = (0.0, 0.0),
+    resolution: tuple[float, float] = (0.0, 0.0),
+) -> tuple[float, float]:
+    """Return the 95 % confidence interval of the factor by which `others` exceed `mine`.
 
-    `paired` runs had the same seeds in the same order, hence the same data and the same network events: they are drawn
-    together. Where both medians are infinite, the draw counts as neither faster nor slower.
+    This is a t interval on the logarithms. Censored samples use the Mann-Whitney interval instead, if they are large
+    enough to have one (four seeds each). Each end takes the least favourable value for every censored run. Both
+    methods estimate median(others) / median(mine) if the logarithms are symmetric or differ only by a shift.
+
+    Args:
+        mine: One value per seed, infinite if censored.
+        others: The values to compare with.
+        paired: Whether both samples have the same seeds in the same order.
+        censored_at: For each sample, a value that its censored runs are known to exceed.
+        resolution: For each sample, by how much a value may have been rounded up.
+
+    Returns:
+        Both ends, which enclose the ratio of the sample medians. An end that the data do not determine is 0 or
+        infinite; with a single seed, both are.
     """
     own, other = np.asarray(mine, float), np.asarray(others, float)
-    draws = _draws(len(own))
-    theirs = draws if paired else _draws(len(other), stream=1)
-    up, down = median(other[theirs]), median(own[draws])
-    unknown = np.isinf(up) & np.isinf(down)
-    with np.errstate(divide="ignore", invalid="ignore"):
-        return _ends(np.where(unknown | (up == down), 1.0, up / down))
+    if min(len(own), len(other)) < 2 or np.isnan(own).any() or np.isnan(other).any():
+        return 0.0, math.inf
+    low = _lower_ratio_bound(other, own, paired, censored_at[1], resolution[1])
+    inverse = _lower_ratio_bound(own, other, paired, censored_at[0], resolution[0])
+    return low, max(low, 1 / inverse) if inverse else math.inf
 
 
-def _draws(seeds: int, stream: int = 0) -> npt.NDArray[np.int64]:
-    return np.random.default_rng(stream).integers(seeds, size=(DRAWS, seeds))
+def _lower_ratio_bound(
+    numerator: Numbers, denominator: Numbers, paired: bool, censored_at: float, resolution: float
+) -> float:
+    """Return the one-sided 97.5 % lower confidence bound of a ratio. The last two arguments describe the numerator."""
+    observed = np.where(np.isinf(numerator), censored_at, numerator)
+    earliest = np.maximum(observed - resolution, 0.0)
+    censored = np.isinf(numerator).any() or np.isinf(denominator).any()
+    if not denominator.all():
+        return 0.0
+    if censored and (rank := _mann_whitney_rank(len(numerator), len(denominator))) > 0:
+        bound = float(np.sort(np.divide.outer(earliest, denominator), axis=None)[rank - 1])
+    elif np.isinf(denominator).any() or not earliest.all():
+        return 0.0
+    else:
+        top, bottom = np.log(observed), np.log(denominator)
+        sampling = _t_margin(top - bottom) if paired else _t_margin(top, bottom)
+        # Similar runs are rounded alike, so this error does not shrink with the number of seeds.
+        rounding = float(np.mean(top - np.log(earliest)))
+        bound = math.exp(top.mean() - bottom.mean() - math.hypot(sampling, rounding))
+    return min(bound, float(np.median(observed) / np.median(denominator)))
 
 
-def _ends(drawn: Numbers) -> tuple[float, float]:
-    ordered = np.sort(drawn)
-    outside = round((1 - LEVEL) / 2 * (DRAWS + 1))
-    return float(ordered[outside - 1]), float(ordered[-outside])
+def _t_margin(*samples: Numbers) -> float:
+    """Return the half-width of the t interval of a mean, or of the difference between two independent means.
+
+    The degrees of freedom are those of the smaller sample, which is conservative for any ratio of variances.
+    """
+    error = math.sqrt(sum(sample.var(ddof=1) / len(sample) for sample in samples))
+    return float(special.stdtrit(min(map(len, samples)) - 1, 1 - TAIL)) * error
+
+
+def _mann_whitney_rank(m: int, n: int) -> int:
+    """Return the rank of the pairwise ratio that bounds the interval (normal approximation); below 1 if none does."""
+    deviation = math.sqrt(m * n * (m + n + 1) / 12)
+    return math.floor(m * n / 2 + float(special.ndtri(TAIL)) * deviation + 0.5)

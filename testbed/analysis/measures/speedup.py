@@ -21,7 +21,7 @@ class Speedup:
     bound: str = ""
     """">" if the baseline never reached the target (the factor is at least this), "<" if the algorithm did not."""
     interval: tuple[float, float] | None = None
-    """of the factor, 95 %; None for a single seed, and where a run never reached the target."""
+    """The 95 % confidence interval, with 0 or infinity for an unknown end. None for a single seed and for a bound."""
 
 
 def faster(one: AlgorithmSummary, other: AlgorithmSummary) -> Speedup | None:
@@ -30,20 +30,31 @@ def faster(one: AlgorithmSummary, other: AlgorithmSummary) -> Speedup | None:
     Where both have the same seeds, their runs are paired.
     """
     speedup = compare(one.time.middle, other.time.middle, (one.limit, other.limit))
-    return speedup if speedup is None or speedup.bound else _with_interval(speedup, one.times, other.times)
+    return speedup if speedup is None or speedup.bound else replace(speedup, interval=speedup_interval(one, other))
+
+
+def speedup_interval(one: AlgorithmSummary, other: AlgorithmSummary) -> tuple[float, float] | None:
+    """Return the 95 % confidence interval of the speed-up of `one` over `other`; None if either has a single seed."""
+    return _interval(one.times, other.times, (one.censored_at, other.censored_at), (one.resolution, other.resolution))
+
+
+def scale_resolution(resolution: float, time: float, amount: float) -> float:
+    """Return how much of an `amount` that accumulated over `time` seconds falls into one evaluation interval."""
+    return amount * resolution / time if 0 < time < math.inf and math.isfinite(amount) else 0.0
 
 
 def thriftier(one: EnergyUsed, other: EnergyUsed) -> Speedup:
     """Return how many times less energy `one` took to the target than `other`, which both reached in most seeds."""
     factor = times_less(one.to_target.middle, other.to_target.middle)
-    return _with_interval(Speedup(factor), one.by_seed, other.by_seed)
+    resolution = one.resolution, other.resolution
+    return Speedup(factor, interval=_interval(one.by_seed, other.by_seed, resolution=resolution))
 
 
 def quicker(one: AlgorithmSummary, other: AlgorithmSummary) -> Speedup | None:
     """Return how many times less time `one` takes per epoch than `other`; None where one of them is not known."""
     if one.epoch is None or other.epoch is None:
         return None
-    return _with_interval(Speedup(other.epoch.middle / one.epoch.middle), one.epochs, other.epochs)
+    return Speedup(other.epoch.middle / one.epoch.middle, interval=_interval(one.epochs, other.epochs))
 
 
 def slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str:
@@ -57,12 +68,19 @@ def slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str:
     return max(able, key=lambda label: (ends[label], math.isinf(times[label])), default="")
 
 
-def _with_interval(factor: Speedup, mine: Mapping[int, float], others: Mapping[int, float]) -> Speedup:
-    """Add the interval of the ratio of two medians over seeds, unless there is one seed or one that never arrived."""
-    if min(len(mine), len(others)) < 2 or not all(map(math.isfinite, (*mine.values(), *others.values()))):
-        return factor
-    paired = list(mine) == list(others)
-    return replace(factor, interval=ratio_interval(list(mine.values()), list(others.values()), paired))
+def _interval(
+    mine: Mapping[int, float],
+    others: Mapping[int, float],
+    censored_at: tuple[float, float] = (0.0, 0.0),
+    resolution: tuple[float, float] = (0.0, 0.0),
+) -> tuple[float, float] | None:
+    """Return the `ratio_interval` of values by seed; None if either sample has a single seed."""
+    if min(len(mine), len(others)) < 2:
+        return None
+    if mine is others:
+        return 1.0, 1.0
+    own, other = ([values[seed] for seed in sorted(values)] for values in (mine, others))
+    return ratio_interval(own, other, mine.keys() == others.keys(), censored_at=censored_at, resolution=resolution)
 
 
 def compare(mine: float, other: float, limits: tuple[float, float]) -> Speedup | None:

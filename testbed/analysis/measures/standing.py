@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import TypeAlias
 
 import pandas as pd
 
 from testbed.analysis.exports import from_cell
+from testbed.analysis.measures.resampling import ratio_interval
 from testbed.analysis.measures.summary import Spread
 from testbed.analysis.measures.sweep import Swept, Values, axis_column
 
@@ -63,6 +64,20 @@ def earlier_times(table: Path, combinations: Iterable[Values]) -> Times:
     return found
 
 
+def _differ(one: Spread, other: Spread, resolution: float) -> bool:
+    """Return whether two times differ significantly.
+
+    `sweep.csv` keeps only the median and the range. They are treated as three unpaired runs, which is exact for the
+    atlas's three seeds and conservative for more.
+    """
+    mine, others = astuple(one), astuple(other)
+    latest = [max(filter(math.isfinite, times), default=0.0) for times in (mine, others)]
+    low, high = ratio_interval(
+        mine, others, paired=False, censored_at=(latest[0], latest[1]), resolution=(resolution, resolution)
+    )
+    return low > 1 or high < 1 or (one == NEVER) != (other == NEVER)
+
+
 def standings(swept: Swept, earlier: Times) -> list[Standing]:
     """Compare the only algorithm of a sweep with the others that ran there earlier.
 
@@ -79,8 +94,7 @@ def standings(swept: Swept, earlier: Times) -> list[Standing]:
         rival = min(others, key=lambda other: others[other].middle, default="")
         best = others.get(rival, NEVER)
         place = 1 + sum(time.middle < mine.middle for time in others.values())
-        overlap = mine.low <= best.high and best.low <= mine.high
-        apart = not overlap and abs(mine.middle - best.middle) > resolution
+        apart = _differ(mine, best, resolution) and abs(mine.middle - best.middle) > resolution
         arrived = rival if math.isfinite(best.middle) else ""
         found.append(Standing(dict(combination), mine.middle, limit, place, len(others), arrived, best.middle, apart))
     return found

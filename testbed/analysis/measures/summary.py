@@ -23,7 +23,7 @@ from testbed.analysis.measures.phases import phase_shares
 from testbed.analysis.measures.replicas import Replicas, replicas_at_the_end
 from testbed.analysis.measures.resampling import interval, mean, median
 from testbed.analysis.measures.simulated import omissions, truth_in_words
-from testbed.analysis.measures.speedup import Speedup, faster, slowest
+from testbed.analysis.measures.speedup import Speedup, faster, scale_resolution, slowest
 from testbed.analysis.measures.undelivered import undelivered_in_words
 from testbed.record.results import Results
 from testbed.record.tables import EXIT_CODE
@@ -33,7 +33,7 @@ from testbed.spec.metric import METRICS, Metric
 
 @dataclass(frozen=True)
 class Spread:
-    """A median or mean over seeds with its 95 % interval. Times of targets that were never reached are infinite."""
+    """A median or mean over seeds with its range or confidence interval (see `interval`). Infinite if censored."""
 
     middle: float
     low: float
@@ -50,6 +50,8 @@ class EnergyUsed:
     """the same of each seed."""
     whole: float
     """in the whole run, median over seeds."""
+    resolution: float = 0.0
+    """Joules used in one evaluation interval."""
 
 
 @dataclass(frozen=True)
@@ -89,6 +91,10 @@ class AlgorithmSummary:
     """the same of each seed."""
     limit: float = math.inf
     """until when its runs had time, in seconds: the horizon, or when the last of them ended before that."""
+    censored_at: float = 0.0
+    """Seconds that every run which missed the target lasted at least."""
+    resolution: float = 0.0
+    """Seconds by which a time to target may have been rounded up to the next evaluation."""
 
 
 @dataclass(frozen=True)
@@ -163,7 +169,7 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         metric=metric,
         target=target,
         horizon=horizon,
-        resolution=0.0 if all(run.algorithm.programs for run in results.specs.values()) else common.evaluate_every,
+        resolution=max(time_resolution(results, label) for label, _ in results.specs),
         baseline="" if named is None else named.algorithm,
         algorithms=tuple(replace(one, speedup=None if named is None else faster(one, named)) for one in ranked),
         lost=tuple(lost_in_words(results)),
@@ -194,6 +200,18 @@ def time_limits(results: Results, horizon: float) -> dict[str, float]:
         label: float(f"{ends[label]:.3g}") if ends.get(label, horizon) < horizon else horizon
         for label in results.algorithms
     }
+
+
+def time_resolution(results: Results, label: str) -> float:
+    """Return an algorithm's evaluation interval in seconds; 0 for programs, which report their own times."""
+    runs = (run for (name, _), run in results.specs.items() if name == label and not run.algorithm.programs)
+    return max((run.horizon.evaluate_every for run in runs), default=0.0)
+
+
+def censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> float:
+    """Return the earliest end, in seconds, among the `runs` (rows of `milestones`) that missed the target."""
+    missed = runs[runs["time"] == math.inf][RUN].itertuples(index=False, name=None)
+    return min([horizon, *(results.ends.get(run, horizon) for run in missed)])
 
 
 def _finished(results: Results) -> dict[str, float]:
@@ -257,6 +275,8 @@ def _measured(
         energy=_energy(results, label, needed, horizon),
         epoch=None if epochs.empty else spread(epochs.tolist()),
         epochs=epochs.to_dict(),
+        censored_at=censoring_time(results, needed, horizon),
+        resolution=time_resolution(results, label),
     )
 
 
@@ -274,7 +294,9 @@ def _energy(results: Results, label: str, needed: pd.DataFrame, horizon: float) 
     whole = [
         float(energy_until(results, label, seed, [results.ends.get((label, seed), horizon)])[0]) for seed in by_seed
     ]
-    return EnergyUsed(spread([*by_seed.values()]), by_seed, spread(whole).middle)
+    used = spread([*by_seed.values()])
+    resolution = scale_resolution(time_resolution(results, label), spread([*needed["time"]]).middle, used.middle)
+    return EnergyUsed(used, by_seed, spread(whole).middle, resolution)
 
 
 def _baseline(ranked: Sequence[AlgorithmSummary], name: str | None) -> AlgorithmSummary | None:

@@ -11,7 +11,7 @@ import pandas as pd
 
 from testbed.analysis.measures.link_speed import SpeedCurve, speed_curves
 from testbed.analysis.measures.simulated import omissions_in_words
-from testbed.analysis.measures.speedup import times_less
+from testbed.analysis.measures.speedup import speedup_interval, times_less
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
 from testbed.record.results import Results
 
@@ -105,16 +105,15 @@ class Swept:
 
 
 def clearly_faster(one: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
-    """Whether `one` is faster than `other`: their intervals do not overlap, and the medians differ by more than the
-    `resolution`, the seconds between evaluated models.
+    """Return whether the 95 % confidence interval of the speed-up of `one` over `other` lies above 1.
 
-    An algorithm that never reaches the target is slower than any that does in most seeds, and one that seldom does is
-    slower than any that always does. But one whose runs ended before `one` arrived could have been faster.
+    The medians must also differ by more than `resolution` seconds. A single seed gives no interval: then the observed
+    times decide, and the caller has to state that the spread is unknown.
     """
     if math.isinf(other.time.middle) and other.limit < one.time.middle:
         return False
-    always, seldom = math.isfinite(one.time.high), math.isinf(other.time.middle)
-    apart = one.time.high < other.time.low or not other.reached or (always and seldom)
+    interval = speedup_interval(one, other)
+    apart = interval[0] > 1 if interval else one.time.high < other.time.low
     return apart and other.time.middle - one.time.middle > resolution
 
 

@@ -27,7 +27,7 @@ SAFEST = (
     "fastest algorithm it takes where it does worst. If you know what you train, look for a faster one below."
 )
 LEGEND = (
-    "A question mark means that the seeds' times overlap with those of the fastest, so the order is not certain. The "
+    "A question mark means that the gap to the fastest is not significant, so the order is not certain. The "
     "time to the target depends on how many samples workers process in a second, the pace, and on how many are needed. "
     "The last column compares both for the next algorithm that is clearly slower."
 )

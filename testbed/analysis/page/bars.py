@@ -8,11 +8,12 @@ from typing import Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from testbed.analysis.exports import comparison_frame, factor_range
+from testbed.analysis.exports import comparison_frame
 from testbed.analysis.measures.phases import PHASES
-from testbed.analysis.measures.resampling import interval_name
+from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.page.traces import Chart, chart, colours, escaped
+from testbed.analysis.wording.answer import factor_range
 from testbed.analysis.wording.causes import without_messages
 from testbed.record.results import Results
 
@@ -37,7 +38,9 @@ def speedup_chart(results: Results, summary: Summary) -> Chart | None:
         shapes=[{"type": "line", "yref": "paper", "y0": 0, "y1": 1, "x0": 1, "x1": 1, "line": {"width": 1}}],
     )  # fmt: skip
     seeds = max(one.seeds for one in summary.algorithms)
-    note = f"Whiskers show {interval_name(seeds)}." if seeds > 1 else "One seed, so the spread is unknown."
+    note = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "One seed, so the spread is unknown."
+    if seeds > 1 and rows[["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
+        note += " A whisker that reaches the edge has no known end."
     left_out = [one.algorithm for one in summary.algorithms if one.algorithm not in order]
     if left_out:
         note += f" Not shown, as most seeds miss {summary.goal} within {summary.horizon:g} s: {', '.join(left_out)}."
@@ -48,7 +51,7 @@ def _bar(row: pd.Series[Any], colour: str, end: float) -> go.Bar:
     factor, low, high = (float(row[name]) for name in ("factor", "factor_low", "factor_high"))
     error: dict[str, Any] = {"visible": False}
     words = f"{factor:.2f}x{factor_range(low, high)}"
-    if low != high:
+    if low != high and row["seeds"] > 1:
         reach = min(high, end)
         error = {"type": "data", "symmetric": False, "array": [reach - factor], "arrayminus": [factor - low]}
     name = f"{escaped(str(row['algorithm']))}  {factor:.2f}x"

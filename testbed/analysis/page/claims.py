@@ -28,10 +28,10 @@ ENOUGH = 0.9
 CLOSE = 0.02
 """relative difference from a published score that counts as reproduced."""
 RULE = f"""A verdict follows from one rule. **Reproduced**: we find at least {ENOUGH:.0%} of the smallest factor that is
-claimed, and the factor's interval over seeds stays above one (where a run never arrived there is none; then the two
-algorithms' times must lie apart). **Partly reproduced**: surely faster, but by less. **Not reproduced**: not surely
-faster at all. It is applied to the time to the target, and to the time per epoch, which many papers mean. Where a paper
-says how good models are at the end, that is reproduced if ours are as good within {CLOSE:.0%}.
+claimed, and the factor's 95 % confidence interval lies above one. **Partly reproduced**: significantly faster, but by
+less. **Not reproduced**: not significantly faster. With a single seed there is no interval, and the observed times
+decide. The rule is applied to the time to the target, and to the time per epoch, which many papers mean. A published
+final score is reproduced if ours is within {CLOSE:.0%} of it.
 
 What is compared are this project's own implementations, on small models and emulated networks, in regimes that we
 chose. It shows which algorithm is faster there, and why. It cannot refute what a paper has measured with large models,
@@ -48,7 +48,7 @@ class Finding:
     found: Speedup | None
     """in time to the target."""
     apart: bool = True
-    """whether the intervals of both times do not overlap."""
+    """Whether the speed-up is significant; used where `found` is a bound or has a single seed."""
     epoch: Speedup | None = None
     """in time per epoch; None where that is not recorded."""
 
@@ -196,7 +196,7 @@ def experiments_chapter(every: Sequence[Studied], shown: Collection[str], page: 
     for one in every:
         yield f"### {one.swept.name}\n"
         if one.swept.name not in shown:
-            yield f"{verdict(one.swept)} Numbers in bold are surely the first to arrive.\n\n{_times(one.swept)}"
+            yield f"{verdict(one.swept)} Numbers in bold are clear winners.\n\n{_times(one.swept)}"
         if one.swept.truth:
             yield f"{one.swept.truth}.\n"
         yield f"![{one.swept.name}: time to target]({one.beside(page)})\n"
@@ -219,7 +219,7 @@ def ranking_chapter(pairs: Sequence[tuple[Studied, Studied]]) -> Iterator[str]:
         rows.append([truth.swept.name, first, order, f"{model.hours:.1f} h instead of {truth.hours:.1f} h"])
     yield _table(["experiment", "same winner", "same order of two", "processor time"], rows)
     yield f"The {pairs[0][1].engine} engine against {pairs[0][0].engine}. Only what is certain there counts: where"
-    yield "the intervals over seeds lie apart.\n"
+    yield "the confidence interval of the speed-up excludes one.\n"
 
 
 def _times(swept: Swept) -> str:

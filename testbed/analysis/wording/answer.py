@@ -178,9 +178,17 @@ def factor_in_words(gap: Speedup | None) -> str:
     if gap is None:
         return "not known"
     if gap.interval:
-        low, high = (f"{end:.2f}" for end in gap.interval)
-        return f"{gap.factor:.2f}x" + (f" [{low}, {high}]" if low != high else "")
+        return f"{gap.factor:.2f}x{factor_range(*gap.interval)}"
     return {">": "more than ", "<": "less than "}.get(gap.bound, "") + f"{gap.factor:.2f}x"
+
+
+def factor_range(low: float, high: float) -> str:
+    """Format a factor's confidence interval as a suffix: " [2.10, 2.75]", " [< 1.06]", or "" if it has no end."""
+    if f"{low:.2f}" == f"{high:.2f}" or not (low > 0 or math.isfinite(high)):
+        return ""
+    if math.isinf(high):
+        return f" [> {low:.2f}]"
+    return f" [{low:.2f}, {high:.2f}]" if low else f" [< {high:.2f}]"
 
 
 def short_factor(gap: Speedup | None) -> str:
@@ -189,17 +197,19 @@ def short_factor(gap: Speedup | None) -> str:
 
 
 def _certainty(summary: Summary) -> str:
-    """Caveats: a single seed, overlapping intervals, differences below the resolution."""
+    """Caveats: a single seed, leads that are not significant, differences below the resolution."""
     doubts = []
     first = summary.algorithms[0]
     if first.seeds == 1:
         doubts.append("one seed, so the spread is unknown")
+    elif single := [one.algorithm for one in summary.algorithms if one.seeds == 1]:
+        doubts.append(f"one seed of {_listed(single)}, so the spread is unknown")
     behind = [one for one in summary.algorithms if one.time.middle > first.time.middle]
     rivals = [one for one in behind if not clearly_faster(first, one, resolution=0)]
     if rivals and any(one.seeds > 1 for one in (first, *rivals)):
         who = _listed([one.algorithm for one in rivals])
-        doubts.append(f"the intervals overlap with {who}, so the order is not certain")
-    elif behind and behind[0].time.middle - first.time.middle <= summary.resolution:
+        doubts.append(f"the lead over {who} is not significant, so the order is not certain")
+    if behind and behind[0].time.middle - first.time.middle <= summary.resolution:
         doubts.append(f"the gap is below the {summary.resolution:g} s between evaluations")
     return "; " + "; ".join(doubts) if doubts else ""
 

@@ -26,7 +26,7 @@ def factor_between(first: AlgorithmSummary, other: AlgorithmSummary) -> str:
 
 
 def lead_in_words(summary: Summary, room: float = math.inf) -> str:
-    """For example "1.4x ahead of fedavg", or "or ssgd, asgd and 3 more" if their times overlap with the first one's.
+    """For example "1.4x ahead of fedavg", or "or ssgd, asgd and 3 more" if the lead over them is not significant.
 
     Less is said where there is `room` for fewer characters, and nothing if even that is too long.
     """

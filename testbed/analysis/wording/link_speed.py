@@ -6,6 +6,7 @@ import math
 from collections.abc import Sequence
 
 from testbed.analysis.measures.link_speed import SHARES, SpeedCurve
+from testbed.analysis.measures.resampling import interval_name
 from testbed.analysis.wording.caption import unit_of
 
 TABLE = "link_speed.md"
@@ -84,10 +85,12 @@ def needed_speeds(curves: Sequence[SpeedCurve]) -> list[list[str]]:
 def speed_notes(curves: Sequence[SpeedCurve]) -> list[str]:
     """Return what readers of the table have to know."""
     rates = sorted({point.rate for curve in curves for point in curve.points})
+    seeds = max(len(point.paces) for curve in curves for point in curve.points)
     return [
         f"Measured at {', '.join(map(speed, rates))}, and interpolated.",
         f'"{NEVER}": not reached on the fastest of these.',
         "Formula: steps and bytes / speed alone, without delay and loss.",
+        *[f"In parentheses: {interval_name(seeds)}."] * (seeds > 1),
     ]
 
 
