@@ -51,7 +51,8 @@ def told(folder: Path, times: dict[str, list[float | None]], baseline: str | Non
         (
             {"a": [20.0, 21.0], "b": [22.0, 23.0]},
             "a reaches 80 % first: 20.5 s (20.0 to 21.0), 1.10x [1.00, 1.22] faster than b; "
-            "the lead over b is not significant, so the order is not certain; the gap is below the 2 s between evaluations.",
+            "the lead over b is not significant, so the order is not certain; "
+            "the gap is below the 2 s between evaluations.",
         ),
         (
             {"a": [10.0, 20.0, 30.0], "b": [15.0, None, None]},  # three seeds with ratios 1.5, > 6 and > 4

@@ -101,8 +101,8 @@ def _lower_ratio_bound(
     observed = np.where(np.isinf(numerator), censored_at, numerator)
     earliest = np.maximum(observed - resolution, 0.0)
     censored = np.isinf(numerator).any() or np.isinf(denominator).any()
-    if not denominator.all():
-        return 0.0
+    if not denominator.all():  # an initial model met the target, and 0 has no logarithm
+        return math.inf if earliest.all() and not denominator.any() else 0.0
     if censored and (rank := _mann_whitney_rank(len(numerator), len(denominator))) > 0:
         bound = float(np.sort(np.divide.outer(earliest, denominator), axis=None)[rank - 1])
     elif np.isinf(denominator).any() or not earliest.all():
