@@ -29,7 +29,7 @@ from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Activity, Algorithm, Message, Node, Vector, ring
 
@@ -40,7 +40,7 @@ class Hyper:
 
     graph: Literal["ring", "exponential"] = "ring"
     """Neighbours: only adjacent workers, or also those at distances of 3, 5, 9, 17, ..."""
-    ahead: Annotated[int, Ge(0)] = 1
+    ahead: Annotated[int, Ge(0), Le(1_000_000)] = 1
     """Maximum steps of an active worker during an exchange, after which it waits; 0 sets no limit."""
     paced: Literal["active", "all"] = "active"
     """Who waits for exchanges: only active workers, or passive ones too, which then take one step per exchange."""

@@ -22,7 +22,7 @@ from itertools import combinations, count
 from typing import Annotated, Literal
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node, Vector, parts, rounded
 
@@ -31,7 +31,7 @@ from testbed.api import Algorithm, Node, Vector, parts, rounded
 class Hyper:
     """Hyper-parameters of Allreduce-SGD."""
 
-    chunks: Annotated[int, Ge(1)] = 4
+    chunks: Annotated[int, Ge(1), Le(1024)] = 4
     """Pieces of the gradient that go around the ring concurrently."""
     ring: Literal["ranks", "measured"] = "ranks"
     """The order of the ring: by rank, or by how long a model takes between each pair of workers at the start."""

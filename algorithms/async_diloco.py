@@ -18,7 +18,7 @@ rounds in which the server answers only when all have sent their changes, as in 
 from dataclasses import dataclass
 from typing import Annotated
 
-from annotated_types import Ge, Gt, Lt
+from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import Algorithm, DelayedNesterov, Node
 
@@ -27,19 +27,19 @@ from testbed.api import Algorithm, DelayedNesterov, Node
 class Hyper:
     """Hyper-parameters of asynchronous DiLoCo."""
 
-    local_steps: Annotated[int, Ge(1)] = 50
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: local steps of the fastest worker."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
     """e: how far n changes move the model; 0.1 or 0.7 in the paper."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
     """m: momentum of the outer step."""
-    every: Annotated[int, Ge(1)] | None = None
+    every: Annotated[int, Ge(1), Le(1_000_000)] | None = None
     """n: changes after which the momentum is renewed; by default the number of workers."""
     dynamic: bool = True
     """Whether slow workers take fewer steps (DyLU)."""
-    grace: Annotated[float, Ge(0)] = 0.0
+    grace: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
     """Seconds that a worker waits for others to send their changes, and to go on from the same model."""
-    synchronous_rounds: Annotated[int, Ge(0)] = 0
+    synchronous_rounds: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """Rounds at the start in which all wait for each other."""
 
 

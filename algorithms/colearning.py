@@ -25,9 +25,9 @@ from testbed.api import Algorithm, Node
 class Hyper:
     """Hyper-parameters of co-learning."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """T at the start: local steps between two averages."""
-    most_steps: Annotated[int, Ge(1)] = 500
+    most_steps: Annotated[int, Ge(1), Le(1_000_000)] = 500
     """A bound on T."""
     settled: Annotated[float, Ge(0)] = 0.01
     """eps: the relative change of the common model below which rounds get longer."""

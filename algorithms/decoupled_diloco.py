@@ -22,7 +22,7 @@ from typing import Annotated, Literal, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
-from annotated_types import Ge, Gt, Lt
+from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import (
     Activity,
@@ -44,13 +44,13 @@ Indices: TypeAlias = npt.NDArray[np.int64]
 class Hyper:
     """Hyper-parameters of Decoupled DiLoCo."""
 
-    local_steps: Annotated[int, Ge(1)] = 24
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 24
     """H: steps in which every fragment has its turn once."""
-    fragments: Annotated[int, Ge(1)] = 24
+    fragments: Annotated[int, Ge(1), Le(1024)] = 24
     """How many fragments of whole tensors to form; at most as many as the model has tensors."""
-    under_way: Annotated[int, Ge(1)] = 2
+    under_way: Annotated[int, Ge(1), Le(1024)] = 2
     """t: fragments that are collected at the same time; all, if the model has fewer."""
-    quorum: Annotated[int, Ge(1)] = 1
+    quorum: Annotated[int, Ge(1), Le(10_000)] = 1
     """K: how many workers' answers the server waits for."""
     patience: Annotated[float, Ge(0), Lt(1)] = 0.5
     """The share of spare time in which the server waits for more answers."""

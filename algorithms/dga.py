@@ -20,7 +20,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Activity, Algorithm, Node, Vector
 
@@ -29,9 +29,9 @@ from testbed.api import Activity, Algorithm, Node, Vector
 class Hyper:
     """Hyper-parameters of DGA."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """K: local steps in a round."""
-    delay: Annotated[int, Ge(0)] = 1
+    delay: Annotated[int, Ge(0), Le(1000)] = 1
     """D: rounds that an all-reduce may take before workers wait for it."""
 
 

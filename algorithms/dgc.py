@@ -34,7 +34,7 @@ class Hyper:
 
     share: Annotated[float, Gt(0), Le(1)] = 0.01
     """The share of a gradient's numbers that a worker sends; 0.001 in the paper."""
-    warm_up: Annotated[int, Ge(0)] = 0
+    warm_up: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """Steps at the start in which that share falls from 1, by the same factor at each; 4 epochs in the paper."""
     momentum: Literal["local", "global"] = "local"
     """Whose momentum it is: each worker's own, or that of all."""

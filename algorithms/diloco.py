@@ -28,7 +28,7 @@ from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
-from annotated_types import Ge, Gt, Lt
+from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import Activity, Algorithm, Node, Vector, outer_step, rounded
 
@@ -37,7 +37,7 @@ from testbed.api import Activity, Algorithm, Node, Vector, outer_step, rounded
 class Hyper:
     """Hyper-parameters of DiLoCo."""
 
-    local_steps: Annotated[int, Ge(1)] = 50
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: local steps in a round; the paper takes 500 for language models."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
     """e: the length of the outer step."""
@@ -45,7 +45,7 @@ class Hyper:
     """m: momentum of the outer step."""
     nesterov: bool = True
     """Whether the outer step looks ahead along the momentum."""
-    synchronous_steps: Annotated[int, Ge(0)] = 0
+    synchronous_steps: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """Steps at the start after each of which all take the mean of their models."""
     bits: Literal[1, 2, 4, 8] | None = None
     """Bits of a number in messages, instead of 32."""

@@ -18,7 +18,7 @@ from typing import Annotated
 
 import numpy as np
 import numpy.typing as npt
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Activity, Algorithm, Node, Vector
 
@@ -27,11 +27,11 @@ from testbed.api import Activity, Algorithm, Node, Vector
 class Hyper:
     """Hyper-parameters of DivShare."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """H: local steps in a round."""
-    fragments: Annotated[int, Ge(1)] = 10
+    fragments: Annotated[int, Ge(1), Le(1024)] = 10
     """F: how many fragments the model has."""
-    receivers: Annotated[int, Ge(1)] = 6
+    receivers: Annotated[int, Ge(1), Le(10_000)] = 6
     """J: how many peers get each fragment; at most all other workers."""
 
 

@@ -43,7 +43,7 @@ class Hyper:
     """b: momentum, unless it is the workload's."""
     graph: GraphKind = "ring"
     """Who is a neighbour: next in a ring through the sites, also 2, 4, 8, ... places away, all of a site, or all."""
-    local_steps: Annotated[int, Ge(1)] = 1
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 1
     """K of `local`: steps between two averages."""
     nesterov: Annotated[float, Ge(0)] = 0.0
     """s of `local`: 0 for heavy-ball momentum, 1 for Nesterov's."""

@@ -32,13 +32,13 @@ from testbed.api import Algorithm, GraphKind, Node, Vector, graph_of, mixing_wei
 class Hyper:
     """Hyper-parameters of DSE-SGD."""
 
-    local_steps: Annotated[int, Ge(1)] = 7
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 7
     """K: local steps in a round."""
     variance_reduction: bool = False
     """Whether local steps are those of DSE-MVR."""
     renewal: Annotated[float, Ge(0), Le(1)] = 0.01
     """a: how much of v is the newest gradient alone; a tenth of the learning rate in the authors' code."""
-    first_batch: Annotated[int, Gt(0)] | None = None
+    first_batch: Annotated[int, Gt(0), Le(65_536)] | None = None
     """Samples of the gradient that begins a round of DSE-MVR; by default as many as the worker holds."""
     graph: GraphKind = "ring"
     """Who is a neighbour, as for `dpsgd`."""

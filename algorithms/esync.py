@@ -22,7 +22,7 @@ from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
-from annotated_types import Ge, Gt
+from annotated_types import Ge, Gt, Le
 
 from testbed.api import Algorithm, Node, Vector, weighted_mean
 
@@ -31,7 +31,7 @@ from testbed.api import Algorithm, Node, Vector, weighted_mean
 class Hyper:
     """Hyper-parameters of ESync."""
 
-    slack: Annotated[float, Ge(0)] = 0.0
+    slack: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
     """e: seconds. A step that would end less than this before the slowest worker's own is not started."""
     server_lr: Annotated[float, Gt(0)] = 1.0
     """How far the server follows the mean change."""

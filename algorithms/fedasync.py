@@ -27,7 +27,7 @@ from testbed.api import Algorithm, Node, Vector
 class Hyper:
     """Hyper-parameters of FedAsync."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """H: local steps of a task."""
     alpha: Annotated[float, Gt(0), Le(1)] = 0.6
     """Weight of a fresh model."""
@@ -35,7 +35,7 @@ class Hyper:
     """sigma: how the weight falls with staleness."""
     power: Annotated[float, Ge(0)] | None = None
     """a in the paper: how fast the weight falls; by default 0.5 for polynomial and 10 for hinge."""
-    grace: Annotated[int, Ge(0)] = 4
+    grace: Annotated[int, Ge(0), Le(1_000_000)] = 4
     """b in the paper: staleness up to which a hinge keeps the full weight."""
     proximal: Annotated[float, Ge(0)] = 0.1
     """rho: how strongly local steps are pulled back to the model that they started from."""

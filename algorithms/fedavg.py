@@ -25,7 +25,7 @@ from testbed.api import Algorithm, Node, weighted_mean
 class Hyper:
     """Hyper-parameters of FedAvg."""
 
-    local_steps: Annotated[int, Ge(0)] = 10
+    local_steps: Annotated[int, Ge(0), Le(1_000_000)] = 10
     """E: local steps per round."""
     fraction: Annotated[float, Gt(0), Le(1)] = 1.0
     """C: share of the workers that take part in a round; 1 suits a few sites on a WAN."""

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Gt
+from annotated_types import Ge, Gt, Le
 
 from testbed.api import Algorithm, Node
 
@@ -24,9 +24,9 @@ from testbed.api import Algorithm, Node
 class Hyper:
     """Hyper-parameters of FedBuff."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """H: local steps of a task."""
-    buffer: Annotated[int, Ge(1)] | None = None
+    buffer: Annotated[int, Ge(1), Le(1_000_000)] | None = None
     """n: changes that make a step; by default half the number of workers; 10 in the paper."""
     server_lr: Annotated[float, Gt(0)] = 1.0
     """e: how far the server follows them."""

@@ -22,7 +22,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Message, Node, Vector, weighted_mean
 
@@ -31,7 +31,7 @@ from testbed.api import Algorithm, Message, Node, Vector, weighted_mean
 class Hyper:
     """Hyper-parameters of FedProx."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """H: local steps of the fastest worker in a round."""
     proximal: Annotated[float, Ge(0)] = 0.1
     """rho: how strongly local steps are pulled back to the model that they started from."""

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Annotated
 
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node, parts, weighted_mean
 
@@ -24,7 +24,7 @@ from testbed.api import Algorithm, Node, parts, weighted_mean
 class Hyper:
     """Hyper-parameters of groups in turn."""
 
-    groups: Annotated[int, Ge(1)] | None = None
+    groups: Annotated[int, Ge(1), Le(10_000)] | None = None
     """m: how many groups of about equal size to form; by default each site is one."""
 
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Clocks, Node, parts
 
@@ -28,9 +28,9 @@ from testbed.api import Algorithm, Clocks, Node, parts
 class Hyper:
     """Hyper-parameters of GSSP."""
 
-    bound: Annotated[int, Ge(0)] = 3
+    bound: Annotated[int, Ge(0), Le(1_000_000)] = 3
     """Steps that a worker may be ahead of the slowest of its group when it pulls."""
-    groups: Annotated[int, Ge(1)] | None = None
+    groups: Annotated[int, Ge(1), Le(10_000)] | None = None
     """How many groups to form by speed, at most one a site; by default each site is one."""
 
 

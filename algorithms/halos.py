@@ -27,9 +27,9 @@ from testbed.api import Algorithm, DelayedNesterov, Node
 class Hyper:
     """Hyper-parameters of HALoS."""
 
-    local_steps: Annotated[int, Ge(1)] = 8
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 8
     """H: local steps of a region's fastest worker."""
-    merge_after: Annotated[int, Ge(1)] = 32
+    merge_after: Annotated[int, Ge(1), Le(1_000_000)] = 32
     """K: changes that a region takes in before it sends their sum on."""
     mixing: Annotated[float, Gt(0), Le(1)] = 0.25
     """a: the global model's share in a merge."""
@@ -37,13 +37,13 @@ class Hyper:
     """How far a worker's change moves its region's model."""
     region_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
     """Momentum of a region's model."""
-    region_every: Annotated[int, Ge(1)] = 16
+    region_every: Annotated[int, Ge(1), Le(1_000_000)] = 16
     """Changes after which a region's momentum is renewed."""
     global_lr: Annotated[float, Gt(0)] = 0.15
     """How far a region's change moves the global model."""
     global_momentum: Annotated[float, Ge(0), Lt(1)] = 0.5
     """Momentum of the global model."""
-    global_every: Annotated[int, Ge(1)] = 2
+    global_every: Annotated[int, Ge(1), Le(1_000_000)] = 2
     """Changes after which the global momentum is renewed."""
 
 

@@ -22,7 +22,7 @@ from math import inf
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node, Vector, weighted_mean
 
@@ -31,13 +31,13 @@ from testbed.api import Algorithm, Node, Vector, weighted_mean
 class Hyper:
     """Hyper-parameters of Hermes."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """H: local steps of a task at the start."""
     threshold: float = -1.3
     """a at the start: how many deviations the loss must be below its mean."""
-    window: Annotated[int, Ge(2)] = 10
+    window: Annotated[int, Ge(2), Le(10_000)] = 10
     """Losses that are compared."""
-    patience: Annotated[int, Ge(1)] = 5
+    patience: Annotated[int, Ge(1), Le(1_000_000)] = 5
     """Tasks without a message after which the threshold gets closer to 0."""
 
 

@@ -20,7 +20,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node, weighted_mean
 
@@ -29,9 +29,9 @@ from testbed.api import Algorithm, Node, weighted_mean
 class Hyper:
     """Hyper-parameters of HiPS."""
 
-    local_steps: Annotated[int, Ge(1)] = 1
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 1
     """K1: a worker's steps between two averages within its data centre."""
-    local_rounds: Annotated[int, Ge(1)] = 1
+    local_rounds: Annotated[int, Ge(1), Le(1_000_000)] = 1
     """K2: such averages between two messages to the global server."""
     asynchronous: bool = False
     """Whether data centres do not wait for each other."""

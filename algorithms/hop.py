@@ -22,7 +22,7 @@ There is no public code. When a worker skips, how far, and the weights are recon
 from dataclasses import dataclass
 from typing import Annotated
 
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, GraphKind, Message, Node, Vector, graph_of, weighted_mean
 
@@ -31,13 +31,13 @@ from testbed.api import Algorithm, GraphKind, Message, Node, Vector, graph_of, w
 class Hyper:
     """Hyper-parameters of Hop."""
 
-    max_gap: Annotated[int, Ge(1)] = 5
+    max_gap: Annotated[int, Ge(1), Le(1_000_000)] = 5
     """G: steps that a worker may be ahead of a neighbour."""
-    backup: Annotated[int, Ge(0)] = 1
+    backup: Annotated[int, Ge(0), Le(10_000)] = 1
     """b: neighbours that are not waited for; at least one always is."""
-    staleness: Annotated[int, Ge(0)] | None = None
+    staleness: Annotated[int, Ge(0), Le(1_000_000)] | None = None
     """s: how old a neighbour's model may be, instead of backup workers."""
-    skip: Annotated[int, Ge(0)] = 0
+    skip: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """n: steps that a worker may leave out at a time."""
     graph: GraphKind = "exponential"
     """Who is a neighbour, as for `dpsgd`; on a ring, one backup worker would be half of them."""

@@ -19,7 +19,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Lt
+from annotated_types import Ge, Le, Lt
 
 from testbed.api import Algorithm, Node, shares, weighted_mean
 
@@ -28,7 +28,7 @@ from testbed.api import Algorithm, Node, shares, weighted_mean
 class Hyper:
     """Hyper-parameters of LB-BSP."""
 
-    every: Annotated[int, Ge(1)] = 1
+    every: Annotated[int, Ge(1), Le(1_000_000)] = 1
     """Rounds after which the sizes of mini-batches change."""
     memory: Annotated[float, Ge(0), Lt(1)] = 0.5
     """How much of a worker's speed is that of earlier rounds."""

@@ -30,7 +30,7 @@ from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
-from annotated_types import Ge, Gt
+from annotated_types import Ge, Gt, Le
 
 from testbed.api import Algorithm, Message, Node, Vector, weighted_mean
 
@@ -41,7 +41,7 @@ class Hyper:
 
     server_lr: Annotated[float, Gt(0)] = 1.0
     """How far the server follows the mean change."""
-    n_max: Annotated[int, Ge(0)] = 0
+    n_max: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """Maximum local steps per round, after which the worker waits; 0 sets no limit."""
     momentum: Literal["keep", "reset"] = "keep"
     """Whether a worker keeps or resets its momentum when it takes over a global model."""

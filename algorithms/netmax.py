@@ -56,7 +56,7 @@ SLACK = 0.1  # by which the workers' mean times may differ from M t
 class Hyper:
     """Hyper-parameters of NetMax."""
 
-    period: Annotated[float, Ge(0)] = 120.0
+    period: Annotated[float, Ge(0), Le(1_000_000)] = 120.0
     """T_s: seconds between two plans; 0 never plans, so peers are uniform and every weight is 1/2."""
     peers: Literal["planned", "uniform"] = "planned"
     """Which peers workers pull from: as planned, or all equally often, though still with the plan's lr * rho."""
@@ -66,9 +66,9 @@ class Hyper:
     """K and R: number of values of rho and of t that a plan tries."""
     accuracy: Annotated[float, Gt(0), Lt(1)] = 0.01
     """eps: what the distance to the optimum should shrink to, in the cost of a plan."""
-    probe: Annotated[int, Ge(0)] = 1
+    probe: Annotated[int, Ge(0), Le(1_000_000)] = 1
     """Periods without a pull after which a link is measured; 0 never measures."""
-    steps: Annotated[float, Ge(0)] = 0.0
+    steps: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
     """s: steps of each worker in which models agree once, in the cost of a plan; 0 is the paper's cost."""
     prune: bool = False
     """Whether plans may leave out slow links (not in the paper)."""

@@ -19,7 +19,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Gt, Lt
+from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import Algorithm, Node, weighted_mean
 
@@ -28,7 +28,7 @@ from testbed.api import Algorithm, Node, weighted_mean
 class Hyper:
     """Hyper-parameters of NoLoCo."""
 
-    local_steps: Annotated[int, Ge(1)] = 50
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: local steps in a round."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
     """e: how far a pair follows its mean change."""

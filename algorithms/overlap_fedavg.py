@@ -18,7 +18,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Lt
+from annotated_types import Ge, Le, Lt
 
 from testbed.api import Algorithm, Node, weighted_mean
 
@@ -27,7 +27,7 @@ from testbed.api import Algorithm, Node, weighted_mean
 class Hyper:
     """Hyper-parameters of Overlap-FedAvg."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """E: local steps in a round."""
     compensation: Annotated[float, Ge(0)] = 0.04
     """l: how much is made up for the delay."""

@@ -15,7 +15,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Gt, Lt
+from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import Algorithm, Node
 
@@ -24,7 +24,7 @@ from testbed.api import Algorithm, Node
 class Hyper:
     """Hyper-parameters of Overlap-Local-SGD."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """K: local steps between two averages."""
     pull: Annotated[float, Gt(0), Lt(1)] = 0.6
     """a: how far models move towards the anchor; 0.2 in the authors' code."""

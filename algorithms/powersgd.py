@@ -21,7 +21,7 @@ from typing import Annotated, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node, Tensor
 
@@ -32,7 +32,7 @@ Matrix: TypeAlias = npt.NDArray[np.float32]
 class Hyper:
     """Hyper-parameters of PowerSGD."""
 
-    rank: Annotated[int, Ge(1)] = 2
+    rank: Annotated[int, Ge(1), Le(4096)] = 2
     """r: rank of the gradients that are sent, as P and Q have so many columns."""
 
 

@@ -24,7 +24,7 @@ from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node
 
@@ -33,11 +33,11 @@ from testbed.api import Algorithm, Node
 class Hyper:
     """Hyper-parameters of Prague."""
 
-    size: Annotated[int, Ge(1)] = 3
+    size: Annotated[int, Ge(1), Le(10_000)] = 3
     """Workers in a group; but a site's own group (smart generator) holds all that are idle there."""
     generator: Literal["smart", "random"] = "smart"
     """How groups are formed."""
-    lag: Annotated[int, Ge(1)] = 4
+    lag: Annotated[int, Ge(1), Le(1_000_000)] = 4
     """Workers this many requests behind are left out of a division."""
 
 

@@ -21,7 +21,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Lt
+from annotated_types import Ge, Le, Lt
 
 from testbed.api import Algorithm, Node, weighted_mean
 
@@ -30,7 +30,7 @@ from testbed.api import Algorithm, Node, weighted_mean
 class Hyper:
     """Hyper-parameters of SCAFFOLD."""
 
-    local_steps: Annotated[int, Ge(1)] = 10
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """K: local steps in a round."""
     control: bool = True
     """Whether gradients are corrected."""

@@ -21,7 +21,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Node
 
@@ -30,7 +30,7 @@ from testbed.api import Algorithm, Node
 class Hyper:
     """Hyper-parameters of SGP."""
 
-    overlap: Annotated[int, Ge(0)] = 0
+    overlap: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """t: steps that a half may be under way while its receiver computes; with 0 it waits at once."""
 
 

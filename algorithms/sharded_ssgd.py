@@ -18,7 +18,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Message, Node, shares, weighted_mean
 
@@ -30,7 +30,7 @@ LEAST = 0.02
 class Hyper:
     """Hyper-parameters of SSGD through several servers."""
 
-    every: Annotated[int, Ge(0)] = 20
+    every: Annotated[int, Ge(0), Le(1_000_000)] = 20
     """q: rounds after which parts may change; with 0 they stay equal."""
 
 

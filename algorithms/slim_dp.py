@@ -33,7 +33,7 @@ class Hyper:
     """The share of the model that travels."""
     core: Annotated[float, Gt(0), Le(1)] = 0.15
     """The share of the model that travels because it is the most significant."""
-    every: Annotated[int, Ge(1)] = 20
+    every: Annotated[int, Ge(1), Le(1_000_000)] = 20
     """q: rounds after which the whole model travels."""
     changes: Annotated[float, Ge(0)] = 1.0
     """c: how much a change counts beside the number itself."""

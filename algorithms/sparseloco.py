@@ -28,7 +28,7 @@ from testbed.api import Algorithm, Node, largest, sparse_mean, sparse_vector, sp
 class Hyper:
     """Hyper-parameters of SparseLoCo."""
 
-    local_steps: Annotated[int, Ge(1)] = 30
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 30
     """H: local steps in a round."""
     entries: Annotated[int, Ge(1), Le(4096)] = 64
     """k: how many of 4,096 numbers are sent."""

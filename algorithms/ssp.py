@@ -24,7 +24,7 @@ from itertools import count
 from typing import Annotated, Any
 
 import numpy as np
-from annotated_types import Ge
+from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Clocks, Node, Vector
 
@@ -33,9 +33,9 @@ from testbed.api import Algorithm, Clocks, Node, Vector
 class Hyper:
     """Hyper-parameters of SSP."""
 
-    bound: Annotated[int, Ge(0)] = 3
+    bound: Annotated[int, Ge(0), Le(1_000_000)] = 3
     """s: by how many clocks a worker may be ahead of the slowest when it reads."""
-    extra: Annotated[int, Ge(0)] = 0
+    extra: Annotated[int, Ge(0), Le(1000)] = 0
     """r: how many clocks more it may be ahead if it then waits less."""
     cache: bool = True
     """Whether a worker reads its cache while that is new enough, or waits for the server each time."""

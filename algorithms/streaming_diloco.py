@@ -27,11 +27,11 @@ from testbed.api import Algorithm, Node, outer_step, parts, rounded
 class Hyper:
     """Hyper-parameters of Streaming DiLoCo."""
 
-    local_steps: Annotated[int, Ge(1)] = 50
+    local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: steps in which every part has its turn once; 100 in the paper."""
-    parts: Annotated[int, Ge(1)] = 2
+    parts: Annotated[int, Ge(1), Le(1024)] = 2
     """P: how many parts the model has."""
-    delay: Annotated[int, Ge(0)] = 5
+    delay: Annotated[int, Ge(0), Le(1_000_000)] = 5
     """t: local steps that a part's all-reduce may take before workers wait for it; the paper advises 5 at most."""
     mixing: Annotated[float, Ge(0), Le(1)] = 0.5
     """a: how much of a worker's own part stays."""

@@ -14,7 +14,7 @@ from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Gt
+from annotated_types import Ge, Gt, Le
 
 from testbed.api import Algorithm, Node, weighted_mean
 
@@ -23,7 +23,7 @@ from testbed.api import Algorithm, Node, weighted_mean
 class Hyper:
     """Hyper-parameters: each has a type with its limits, a default, and a description in the string below it."""
 
-    local_steps: Annotated[int, Ge(0)] = 5
+    local_steps: Annotated[int, Ge(0), Le(1_000_000)] = 5
     """K: local steps per round."""
     server_lr: Annotated[float, Gt(0)] = 1.0
     """eta: how far the server follows the workers; 1 takes their mean."""
