@@ -51,7 +51,7 @@ class ACCO(Algorithm[NoHyper]):
         """
         total = np.zeros(len(model) + 2, np.float32)
         while total[-1] == 0 or not (meanwhile is None or meanwhile.done):
-            gradient = await node.gradient(model)
+            gradient = await node.gradient(model, raw=True)
             total += np.append(gradient.vector, np.array([node.lr, 1], np.float32))
         node.note("gradients", total[-1])
         return total
@@ -60,4 +60,4 @@ class ACCO(Algorithm[NoHyper]):
 def step(optimiser: Optimiser, model: Vector, total: Vector) -> None:
     """Take a step along the mean of what `gradients` has summed."""
     lr, number = total[-2:]
-    optimiser.step(model, total[:-2] / number, float(lr / number))
+    optimiser.step(model, total[:-2] / number, float(lr / number), raw=True)

@@ -54,12 +54,12 @@ class Allreduce(Algorithm[Hyper]):
         ring = list(node.workers) if self.hyper.ring == "ranks" else await self.measured_ring(node)
         missing = np.zeros_like(model)
         for version in count(1):
-            gradient = (await node.gradient(model)).vector + missing
+            gradient = (await node.gradient(model, raw=True)).vector + missing
             chunks = [gradient[piece] for piece in parts(len(gradient), self.hyper.chunks)]
             total = await self.total(node, ring, chunks)
             if self.hyper.bits and self.hyper.feedback:
                 missing = gradient - np.concatenate([rounded(chunk, self.hyper.bits, len(ring)) for chunk in chunks])
-            optimiser.step(model, total / np.float32(len(ring)), node.lr)  # W <- W - lr * G / N
+            optimiser.step(model, total / np.float32(len(ring)), node.lr, raw=True)  # W <- W - lr * G / N
             if node.rank == 0:  # all hold the same model, to the last bit
                 node.snapshot(model, version)
 

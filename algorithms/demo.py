@@ -6,13 +6,14 @@ Peng, Quesnelle, Kingma: "DeMo: Decoupled Momentum Optimization", 2024 (arXiv:24
                q_i = the k largest coefficients of each chunk of d_i, after a cosine transform
                d_i = d_i - the inverse transform of q_i
                gather the q_i of all;  Q = the mean of each coefficient over those that have sent it
-               x = x - lr * sign(the inverse transform of Q)
+               x = (1 - lr * weight decay) x - lr * sign(the inverse transform of Q)
 
 A chunk is a square of up to 64 by 64 numbers of a matrix, or a stretch of up to 64 of a vector. A coefficient takes 12
 bits for its index and 32 for its value.
 
 Every number of the model moves by lr in each step, so this needs a much smaller learning rate than others, 4e-4 in the
-paper. The workload's optimiser is left out.
+paper. As in the authors' code, weight decay is decoupled whatever the workload's optimiser, which is otherwise unused.
+The mean gradient is never formed, so each worker clips its own.
 """
 
 from collections.abc import Sequence
@@ -76,18 +77,18 @@ class DeMo(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         tensors = [Chunks(tensor, self.hyper.side) for tensor in node.tensors]
-        model = node.initial_model()
+        model, optimiser = node.initial_model(), node.optimiser()
         momentum = np.zeros_like(model)
         for version in count(1):
-            gradient = await node.gradient(model)
-            momentum = np.float32(self.hyper.decay) * momentum + np.float32(node.lr) * gradient.vector
+            gradient = optimiser.clip((await node.gradient(model, raw=True)).vector)
+            momentum = np.float32(self.hyper.decay) * momentum + np.float32(node.lr) * gradient
             coefficients = np.concatenate([tensor.transformed(momentum) for tensor in tensors])
             chosen = np.concatenate([tensor.largest(coefficients, self.hyper.coefficients) for tensor in tensors])
             message = sparse_vector(chosen, coefficients[chosen], bits=32)
             momentum -= self.restored(tensors, [message], len(model))  # d_i = d_i - the inverse transform of q_i
             gathered = await node.all_to_all(node.workers, f"coefficients {version}", [message] * len(node.workers))
             mean = self.restored(tensors, gathered, len(model))
-            model -= np.float32(node.lr) * np.sign(mean)
+            model = optimiser.decay_factor(node.lr, decouple=True) * model - np.float32(node.lr) * np.sign(mean)
             if node.rank == 0:  # all have the same model
                 node.snapshot(model, version)
 

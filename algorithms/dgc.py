@@ -14,8 +14,9 @@ arXiv:1905.12948), which adds that of all instead. Everybody knows it, as it is 
 
     worker i:  v_i = v_i + g_i(x) + b S
 
-The paper of DGC also clips gradients and chooses the largest of each tensor; here there is no clipping, and they are
-those of the whole model. That of GMC has a server add them up. The workload's optimiser is left out.
+As in DGC's paper, each of N workers clips its gradient before accumulating it, at the workload's `clip` / sqrt(N). The
+paper selects the top k of each tensor; here they are those of the whole model. GMC's paper sums them on a server. Of
+the workload's optimiser, only weight decay is used.
 """
 
 from dataclasses import dataclass
@@ -53,8 +54,10 @@ class DGC(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         hyper, beta, x = self.hyper, np.float32(self.hyper.beta), node.initial_model()
         velocity, kept, mean = np.zeros_like(x), np.zeros_like(x), np.zeros_like(x)  # u_i, v_i and S
+        optimiser = node.optimiser()
         for step in count(1):
-            gradient = (await node.gradient(x)).vector
+            gradient = (await node.gradient(x, raw=True)).vector
+            gradient = optimiser.regularise(x, optimiser.clip(gradient, scale=len(node.workers) ** -0.5))
             if hyper.momentum == "local":
                 velocity = beta * velocity + gradient
                 kept += velocity
@@ -67,6 +70,6 @@ class DGC(Algorithm[Hyper]):
             # Around a ring, messages as small as these would take N - 1 delays instead of one.
             gathered = await node.all_to_all(node.workers, f"largest {step}", [message] * len(node.workers))
             mean = sparse_mean(gathered, len(x))
-            x -= np.float32(node.lr) * mean
+            x = optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * mean
             if node.rank == 0:  # all have the same model
                 node.snapshot(x, step)

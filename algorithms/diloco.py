@@ -13,8 +13,8 @@ sent. Options that differ by a line:
 `nesterov: false` steps along v alone. With plain local SGD that is SlowMo (Wang et al. 2019,
 arXiv:1910.00643), which takes e = 1. As there, v is scaled with the local learning rate when that changes.
 
-`synchronous_steps: 500` begins with rounds of one step, after which all simply take the mean. With e = 1
-and m = 0 that is post-local SGD (Lin et al. 2018, arXiv:1808.07217).
+`synchronous_steps: 500` begins with that many steps along the mean gradient, as in `allreduce`; local steps inherit the
+optimiser's state. With e = 1 and m = 0 that is post-local SGD (Lin et al. 2018, arXiv:1808.07217).
 
 `bits: 4` sends changes with so many bits a number. What rounding takes away is added to the next change.
 
@@ -30,7 +30,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Activity, Algorithm, Node, Vector, outer_step, rounded
+from testbed.api import Activity, Algorithm, Node, Optimiser, Vector, outer_step, rounded
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class Hyper:
     nesterov: bool = True
     """Whether the outer step looks ahead along the momentum."""
     synchronous_steps: Annotated[int, Ge(0), Le(1_000_000)] = 0
-    """Steps at the start after each of which all take the mean of their models."""
+    """Steps at the start in which gradients are averaged over all workers."""
     bits: Literal[1, 2, 4, 8] | None = None
     """Bits of a number in messages, instead of 32."""
     feedback: bool = True
@@ -65,17 +65,18 @@ class DiLoCo(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         hyper, workers = self.hyper, np.float32(len(node.workers))
-        model = node.initial_model()
+        model, optimiser = node.initial_model(), node.optimiser()
         for version in range(1, hyper.synchronous_steps + 1):
-            trained = await node.train(model, 1, reset=False)
-            model = await node.all_reduce(node.workers, f"models {version}", trained) / workers
+            gradient = await node.gradient(model, raw=True)
+            mean = await node.all_reduce(node.workers, f"models {version}", gradient.vector) / workers
+            optimiser.step(model, mean, node.lr, raw=True)
             if node.rank == 0:
                 node.snapshot(model, version)
         velocity, earlier, missing = np.zeros_like(model), np.zeros_like(model), np.zeros_like(model)
         pending: Activity[Vector] | None = None
         for version in count(hyper.synchronous_steps + 1):
             rate = node.lr
-            change = model - await node.train(model, hyper.local_steps, reset=False) + missing
+            change = model - await self.train_locally(node, model, optimiser) + missing
             total = node.spawn(node.all_reduce(node.workers, f"changes {version}", change, bits=hyper.bits))
             if hyper.bits and hyper.feedback:
                 missing = change - rounded(change, hyper.bits, len(node.workers))
@@ -93,3 +94,13 @@ class DiLoCo(Algorithm[Hyper]):
                 velocity *= np.float32(node.lr / rate)
             if hyper.eager or node.rank == 0:  # otherwise all have the same model
                 node.snapshot(model, version)
+
+    async def train_locally(self, node: Node, model: Vector, optimiser: Optimiser) -> Vector:
+        """Return the model after H local steps, continuing with the optimiser of the synchronous steps, if any."""
+        if not self.hyper.synchronous_steps:
+            return await node.train(model, self.hyper.local_steps, reset=False)
+        model = model.copy()
+        for _ in range(self.hyper.local_steps):
+            lr = node.lr
+            optimiser.step(model, (await node.gradient(model)).vector, lr)
+        return model

@@ -38,7 +38,7 @@ class Hyper:
     """Hyper-parameters of D-PSGD."""
 
     momentum: Literal["workload", "local", "heavy-ball", "quasi-global", "decentlam", "tracking"] = "workload"
-    """Which rule; all but `workload` leave the workload's optimiser out."""
+    """Which rule; all but `workload` use only the weight decay of the workload's optimiser."""
     beta: Annotated[float, Ge(0), Lt(1)] = 0.9
     """b: momentum, unless it is the workload's."""
     graph: GraphKind = "ring"
@@ -80,29 +80,31 @@ class DPSGD(Algorithm[Hyper]):
             mixing = mix(x) if rule in ("workload", "heavy-ball", "tracking") else None
             g = (await node.gradient(x)).vector
             mixed, e = await mixing if mixing else x, np.float32(node.lr)
+            decay = optimiser.decay_factor(node.lr)  # 1 except under AdamW; it never enters the momentum
             if rule == "workload":
                 x = mixed
                 optimiser.step(x, g, node.lr)
             elif rule == "local":
                 m = b * m + g
                 u = own * m + s * g
-                x = x - e * u
+                x = decay * x - e * u
                 if step % hyper.local_steps == 0:
                     x = await mix(x)
             elif rule == "heavy-ball":
                 d, mixed_d = x - last, mixed - last_mixed  # mix(d), as everybody mixed the last x, too
-                last, last_mixed = x, mixed
-                x = mixed - e * g + b * ((one - w) * d + w * mixed_d)
+                last, last_mixed = decay * x, decay * mixed
+                x = decay * mixed - e * g + b * ((one - w) * d + w * mixed_d)
             elif rule == "quasi-global":
-                u = b * m + g
+                x, u = decay * x, b * m + g
                 y = await mix(x - e * u)
                 x, m = y, b * m + (one - b) * (x - y) / e
             elif rule == "decentlam":
+                x = decay * x
                 m = b * m + (x - await mix(x - e * g)) / e
                 x = x - e * m
             else:
                 c = await tracking + m if tracking else c  # c = mix(c - m) + m, which travelled beside the gradient
                 m = b * m + g
-                x = mixed - e * (m - c)
+                x = decay * mixed - e * (m - c)
                 tracking = mix(c - m, "corrections")
             node.snapshot(x, step)

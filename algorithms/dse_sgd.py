@@ -68,11 +68,11 @@ class DSESGD(Algorithm[Hyper]):
 
     async def reduced_steps(self, node: Node, x: Vector) -> Vector:
         """Return the model after local steps with variance reduction."""
-        keep = np.float32(1 - self.hyper.renewal)
-        v = (await node.gradient(x, batch=self.hyper.first_batch or node.samples)).vector
+        keep, optimiser = np.float32(1 - self.hyper.renewal), node.optimiser()
+        v = (await node.gradient(x, batch=self.hyper.first_batch or node.samples, distinct=True)).vector
         for _ in range(self.hyper.local_steps - 1):
-            before, x = x, x - np.float32(node.lr) * v
+            before, x = x, optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * v
             new = await node.gradient(x)
             old = await node.gradient(before, again=True)  # of the same mini-batch
             v = new.vector + keep * (v - old.vector)
-        return x - np.float32(node.lr) * v
+        return optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * v

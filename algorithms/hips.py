@@ -12,6 +12,9 @@ So a centre's traffic over the WAN does not depend on how many workers it has. W
 SSGD, but for adaptive optimisers, as workers take the steps here and the global server does there. More steps make it
 HFA, for which the authors take K1 = 20 and K2 = 10. With `asynchronous: true`, as in their MixedSync, the global server
 answers each centre at once. A data centre is a site.
+
+Clipping needs the mean gradient. So if the workload clips and every step is synchronous, workers and centres send
+gradients instead, and the global server takes the step: that is SSGD with any optimiser.
 """
 
 from collections import Counter
@@ -47,8 +50,13 @@ class HiPS(Algorithm[Hyper]):
     family = "synchronous"
     status = "faithful"
 
+    def sends_gradients(self, node: Node) -> bool:
+        """Return whether the global server has to clip the mean gradient."""
+        synchronous = self.hyper.local_steps == self.hyper.local_rounds == 1 and not self.hyper.asynchronous
+        return synchronous and node.optimiser().max_norm is not None
+
     async def server(self, node: Node) -> None:
-        model = node.initial_model()
+        model, optimiser = node.initial_model(), node.optimiser()
         members = Counter(message.meta["region"] for message in await node.gather("join", node.workers))
         for region, number in members.items():
             await node.send(region, "members", meta={"number": number})
@@ -57,8 +65,12 @@ class HiPS(Algorithm[Hyper]):
                 pushed = [await node.recv("change")]
             else:
                 pushed = await node.gather("change", list(members))
-            for message in pushed:
-                model += np.float32(members[message.sender] / len(node.workers)) * message.vector  # n / N (x - y)
+            if self.sends_gradients(node):
+                gradient = weighted_mean([message.vector for message in pushed], list(members.values()))
+                optimiser.step(model, gradient, node.lr, raw=True)
+            else:
+                for message in pushed:
+                    model += np.float32(members[message.sender] / len(node.workers)) * message.vector  # n / N (x - y)
             node.snapshot(model, version)
             node.spawn(node.broadcast([message.sender for message in pushed], "model", model, version=version))
 
@@ -70,7 +82,8 @@ class HiPS(Algorithm[Hyper]):
             trained = await node.gather("trained", workers, version=version)
             model = weighted_mean([message.vector for message in trained])
             if version % self.hyper.local_rounds == 0:
-                await node.send(node.server, "change", model - last, version=version)
+                update = model if self.sends_gradients(node) else model - last
+                await node.send(node.server, "change", update, version=version)
                 model = last = (await node.recv("model", node.server)).vector
             await node.broadcast(workers, "model", model, version=version)
 
@@ -78,6 +91,9 @@ class HiPS(Algorithm[Hyper]):
         model, region = node.initial_model(), node.nearest("region")
         await node.broadcast([node.server, region], "join", meta={"region": region})
         for version in count(1):
-            trained = await node.train(model, self.hyper.local_steps, reset=False)
-            await node.send(region, "trained", trained, version=version)
+            if self.sends_gradients(node):
+                update = (await node.gradient(model, raw=True)).vector
+            else:
+                update = await node.train(model, self.hyper.local_steps, reset=False)
+            await node.send(region, "trained", update, version=version)
             model = (await node.recv("model", region)).vector

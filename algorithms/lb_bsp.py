@@ -53,7 +53,7 @@ class LBBSP(Algorithm[Hyper]):
             await node.broadcast(node.workers, "model", model, version=version, meta=meta)
             pushed = await node.gather("gradient", node.workers, version=version)
             gradient = weighted_mean([message.vector for message in pushed], sizes)
-            optimiser.step(model, gradient, node.lr)  # x = x - e * sum_i b_i g_i / sum_i b_i
+            optimiser.step(model, gradient, node.lr, raw=True)  # x = x - e * sum_i b_i g_i / sum_i b_i
             node.snapshot(model, version + 1)
             memory = self.hyper.memory if version else 0.0
             speeds = memory * speeds + (1 - memory) * np.array([message.meta["speed"] for message in pushed])
@@ -64,7 +64,7 @@ class LBBSP(Algorithm[Hyper]):
         while True:
             pulled = await node.recv("model", node.server)
             size, began = pulled.meta["sizes"][node.rank], node.now()
-            gradient = await node.gradient(pulled.vector, batch=size)
+            gradient = await node.gradient(pulled.vector, batch=size, raw=True)
             seconds = node.now() - began
             if self.hyper.travel:
                 seconds += 2 * (began - pulled.meta["sent"])  # the gradient takes about as long as the model

@@ -11,7 +11,7 @@ Vogels, Karimireddy, Jaggi: "PowerSGD: Practical Low-Rank Gradient Compression f
 
 An n x m matrix costs r (n + m) numbers instead of n m, and a second way around the ring. What a worker could not send
 is added to its next gradient (E_i). Biases and other vectors go whole. The workload's momentum is applied to P R'; the
-paper adds P R' once more to each step.
+paper adds P R' once more to each step. As with PyTorch's hook, clipping and weight decay follow decompression.
 """
 
 from collections.abc import Sequence
@@ -52,7 +52,7 @@ class PowerSGD(Algorithm[Hyper]):
         right = [self.first_guess(tensor, rng) for tensor in matrices]  # Q of each matrix
         left_over = np.zeros_like(model)  # E_i
         for version in count(1):
-            wanted = left_over + (await node.gradient(model)).vector  # M_i
+            wanted = left_over + (await node.gradient(model, raw=True)).vector  # M_i
             rows = [wanted[tensor.start : tensor.stop].reshape(tensor.shape[0], -1) for tensor in matrices]
             left = await self.means(node, f"P {version}", [m @ q for m, q in zip(rows, right, strict=True)])
             left = [np.linalg.qr(p)[0] for p in left]  # P of each, with orthonormal columns
@@ -67,7 +67,7 @@ class PowerSGD(Algorithm[Hyper]):
             for vector, values in zip(vectors, whole, strict=True):
                 mean[vector] = values
             left_over = wanted - sent
-            optimiser.step(model, mean, node.lr)
+            optimiser.step(model, mean, node.lr, raw=True)
             if node.rank == 0:  # all have the same model
                 node.snapshot(model, version)
 

@@ -13,7 +13,7 @@ FedAvg-M with `control: false`, which costs no traffic (Cheng, Huang, Wu, Yuan 2
 
     worker i:  y = y - e ((1 - m) (g(y) - c_i + c) + m G),  G = (x of the round before - x) / (e K)
 
-The workload's optimiser is left out.
+Of the workload's optimiser, only weight decay is used. Under AdamW it shrinks y in every step and stays out of c and G.
 """
 
 from dataclasses import dataclass
@@ -61,15 +61,16 @@ class SCAFFOLD(Algorithm[Hyper]):
         own = common = direction = np.zeros_like(x)  # c_i, c and G
         for version in count(1):
             e, y, total = np.float32(node.lr), x.copy(), np.zeros_like(x)
+            decay = node.optimiser().decay_factor(node.lr)
             for _ in range(steps):
                 gradient = (await node.gradient(y)).vector
-                y -= e * (fresh * (gradient - own + common) + m * direction)
+                y = decay * y - e * (fresh * (gradient - own + common) + m * direction)
                 total += gradient
             if self.hyper.control:
                 own = total / np.float32(steps)
             await node.send(node.server, "own", np.append(y, own) if self.hyper.control else y, version=version)
             mean = (await node.recv("mean", node.server)).vector
             before, x = x, mean[: len(x)]
-            direction = (before - x) / (e * np.float32(steps))
+            direction = (decay**steps * before - x) / (e * np.float32(steps))
             if self.hyper.control:
                 common = mean[len(x) :]

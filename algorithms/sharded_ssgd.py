@@ -69,11 +69,11 @@ class ShardedSSGD(Algorithm[Hyper]):
         await node.broadcast(servers, "hello", meta={"sent": node.now()})
         sizes = shares([1.0] * len(servers), len(model))
         for version in count(1):
-            gradient = await node.gradient(model)
+            gradient = await node.gradient(model, raw=True)
             for server, part in zip(servers, np.split(gradient.vector, np.cumsum(sizes)[:-1]), strict=True):
                 node.spawn(node.send(server, "part", part, version=version, meta={"sent": node.now()}))
             means = await node.gather("mean", servers, version=version)
-            optimiser.step(model, np.concatenate([message.vector for message in means]), node.lr)
+            optimiser.step(model, np.concatenate([message.vector for message in means]), node.lr, raw=True)
             if self.hyper.every and version % self.hyper.every == 0:
                 sizes = self.new_sizes(sizes, [message.meta["rate"] for message in means])  # the same on all workers
             if node.rank == 0:

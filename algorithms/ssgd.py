@@ -7,7 +7,7 @@ Chen, Pan, Monga, Bengio, Jozefowicz: "Revisiting Distributed Synchronous SGD", 
     server:    wait for all N gradients of version v;  W_{v+1} = W_v - lr * (1/N) * sum_i g_i
 
 Every round equals one step of one process on the N mini-batches taken together. The workload's momentum
-is kept on the server.
+is kept on the server, which also clips the mean gradient and applies weight decay.
 """
 
 from itertools import count
@@ -30,11 +30,11 @@ class SSGD(Algorithm[NoHyper]):
             await node.broadcast(node.workers, "model", model, version=version)
             pushed = await node.gather("gradient", node.workers, version=version)
             gradient = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i g_i
-            optimiser.step(model, gradient, node.lr)  # W_{v+1} = W_v - lr * gradient
+            optimiser.step(model, gradient, node.lr, raw=True)  # W_{v+1} = W_v - lr * gradient
             node.snapshot(model, version + 1)
 
     async def worker(self, node: Node) -> None:
         while True:
             pulled = await node.recv("model", node.server)
-            gradient = await node.gradient(pulled.vector)
+            gradient = await node.gradient(pulled.vector, raw=True)
             await node.send(node.server, "gradient", gradient.vector, version=pulled.version)

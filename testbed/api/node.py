@@ -41,8 +41,33 @@ class Activity(Awaitable[T_co], Protocol[T_co]):
 class Optimiser(Protocol):
     """The workload's optimiser, which keeps its own state from one step to the next."""
 
-    def step(self, model: Vector, gradient: Vector, lr: float) -> None:
-        """Update `model` in place; for plain SGD that is w <- w - lr g."""
+    @property
+    def max_norm(self) -> float | None:
+        """The norm to which gradients are clipped (the workload's `clip`); None if they are not clipped."""
+        ...
+
+    def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
+        """Update `model` in place; for plain SGD that is w <- w - lr g.
+
+        Pass `raw=True` for an average of `node.gradient(..., raw=True)`: it is clipped and regularised first, which is
+        the order of a training script that uses DistributedDataParallel.
+        """
+        ...
+
+    def clip(self, gradient: Vector, scale: float = 1.0) -> Vector:
+        """Return the gradient scaled down to a norm of `scale * max_norm`, or the same array if it is within that."""
+        ...
+
+    def regularise(self, model: Vector, gradient: Vector) -> Vector:
+        """Return the gradient plus the L2 penalty `weight_decay * model`, or the same array under AdamW."""
+        ...
+
+    def decay_factor(self, lr: float, *, decouple: bool = False) -> np.float32:
+        """Return the factor by which decoupled weight decay shrinks the model, for update rules that bypass `step`.
+
+        It is 1 - lr * weight_decay under AdamW. Otherwise it is 1, because gradients contain the L2 penalty. A rule
+        that uses raw gradients and decouples weight decay under every optimiser passes `decouple=True`.
+        """
         ...
 
     def copy(self) -> Optimiser:
@@ -111,12 +136,20 @@ class Node(Protocol):
         """Return the initial model, which is the same on every node."""
         ...
 
-    async def gradient(self, model: Vector, *, batch: int | None = None, again: bool = False) -> Gradient:
+    async def gradient(
+        self, model: Vector, *, batch: int | None = None, again: bool = False, raw: bool = False, distinct: bool = False
+    ) -> Gradient:
         """Return the mean gradient of this worker's next mini-batch at `model`; takes one modelled step.
 
         `batch` replaces the workload's mini-batch size, and the time scales with it. With `again` it is the mini-batch
         that this worker has computed on last, which takes as long but counts as no new samples. A worker computes one
         thing at a time.
+
+        The gradient is clipped and contains the L2 penalty, as the workload specifies. With `raw` it is the gradient of
+        the loss alone; see `Optimiser.step`.
+
+        A mini-batch that spans two epochs may contain a sample twice. With `distinct` it starts at the next epoch
+        instead, so `batch=node.samples, distinct=True` gives the full local gradient.
         """
         ...
 

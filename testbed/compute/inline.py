@@ -35,8 +35,9 @@ class InlineComputer:
     def begin(self, kind: Job, model: Vector, first: int, batch: int, steps: int, reset: bool, lr: float) -> None:
         begun = time.thread_time()
         try:
-            if kind is Job.GRADIENT:
-                gradient, loss = self._objective.gradient(model, self._rank, first, batch)
+            if kind in (Job.GRADIENT, Job.RAW_GRADIENT):
+                compute = self._objective.gradient if kind is Job.GRADIENT else self._objective.raw_gradient
+                gradient, loss = compute(model, self._rank, first, batch)
                 self._made = gradient.copy(), loss
             else:
                 if reset:

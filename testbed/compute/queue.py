@@ -48,6 +48,8 @@ def _compute(objective: Objective, slot: Slot, keep: Keep) -> None:
         numbers[Slot.SAMPLES] = len(objective.parts[rank]) if rank >= 0 else 0
     elif kind is Job.GRADIENT:
         slot.made[:], slot.floats[Slot.LOSS] = objective.gradient(slot.given, rank, first, batch)
+    elif kind is Job.RAW_GRADIENT:
+        slot.made[:], slot.floats[Slot.LOSS] = objective.raw_gradient(slot.given, rank, first, batch)
     elif kind is Job.TRAIN:
         if numbers[Slot.RESET]:
             numbers[Slot.OPTIMISED] = 0

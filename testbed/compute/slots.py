@@ -39,6 +39,8 @@ class Job(IntEnum):
     """Keep what all slots of kind REPLICA hold and evaluate it when there is time."""
     SETTLE = 7
     """Evaluate now what has been kept."""
+    RAW_GRADIENT = 8
+    """Like GRADIENT, but without clipping and the L2 penalty."""
 
 
 class Status(IntEnum):

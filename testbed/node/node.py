@@ -97,10 +97,13 @@ class RunningNode(Sharing):
     def initial_model(self) -> Vector:
         return self._computer.initial.copy()
 
-    async def gradient(self, model: Vector, *, batch: int | None = None, again: bool = False) -> Gradient:
+    async def gradient(
+        self, model: Vector, *, batch: int | None = None, again: bool = False, raw: bool = False, distinct: bool = False
+    ) -> Gradient:
         if again and batch is not None:
             raise ValueError("a mini-batch has the same size again; leave out batch")
-        vector, loss = await self._compute(Job.GRADIENT, model, 1, batch, True, again)
+        kind = Job.RAW_GRADIENT if raw and self.optimiser().modifies_gradients else Job.GRADIENT
+        vector, loss = await self._compute(kind, model, 1, batch, True, again, distinct)
         return Gradient(vector, loss)
 
     async def train(self, model: Vector, steps: int, *, batch: int | None = None, reset: bool = True) -> Vector:
@@ -110,8 +113,9 @@ class RunningNode(Sharing):
         return vector
 
     async def _compute(
-        self, kind: Job, model: Vector, steps: int, batch: int | None, reset: bool, again: bool = False
-    ) -> tuple[Vector, float]:
+        self, kind: Job, model: Vector, steps: int, batch: int | None, reset: bool, again: bool = False,
+        distinct: bool = False,
+    ) -> tuple[Vector, float]:  # fmt: skip
         """Start the job, let the modelled time pass, then collect the result, which is ready by then.
 
         If a step takes the time that it really took, that is only known afterwards.
@@ -131,6 +135,8 @@ class RunningNode(Sharing):
                     raise ValueError(f"{self.name} has computed on no mini-batch yet, so there is none to take again")
                 first, size = self._last_batch
             else:
+                if distinct and (rest_of_epoch := -self._taken % self.samples) < size:
+                    self._taken += rest_of_epoch
                 first, self._taken = self._taken, self._taken + steps * size
                 self._last_batch = self._taken - size, size
             self._computer.begin(kind, model, first, size, steps, reset, self.lr)

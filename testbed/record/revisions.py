@@ -22,8 +22,15 @@ from testbed.spec.outside import is_user_code
 from testbed.spec.run import RunSpec
 
 INCREMENTS: list[tuple[str, str]] = [
+    ("workload.clip.synchronous", "synchronous algorithms clip the mean gradient, and DGC clips at clip / sqrt(N)"),
+    ("workload.weight_decay.synchronous", "the L2 penalty is added after averaging and decompression"),
+    ("workload.weight_decay.decoupled", "update rules that bypass the optimiser apply decoupled weight decay"),
+    ("algorithm.diloco.warm_up", "synchronous steps average gradients instead of models"),
+    ("algorithm.dse_sgd.variance_reduction", "the first batch of a round has distinct samples; AdamW's decay applies"),
 ]  # fmt: skip
 """The component and the reason of every increment, oldest first. Entries are never removed."""
+
+_AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd", "ssgd")
 
 FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "flow_model": lambda run: run.engine == "sim",
@@ -37,6 +44,25 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "compute.failures": lambda run: run.failures,
     "workload.clip": lambda run: run.workload.clip is not None,
     "workload.weight_decay": lambda run: run.workload.weight_decay,
+    "workload.clip.synchronous": lambda run: (
+        run.workload.clip and run.algorithm.name in (*_AVERAGE_GRADIENTS, "dgc", "hips")
+    ),
+    "workload.weight_decay.synchronous": lambda run: (
+        run.workload.weight_decay and run.workload.optimiser != "adamw" and run.algorithm.name in _AVERAGE_GRADIENTS
+    ),
+    "workload.weight_decay.decoupled": lambda run: (
+        run.workload.weight_decay
+        and (
+            run.algorithm.name == "demo"
+            or (run.workload.optimiser == "adamw" and run.algorithm.name in ("dgc", "dpsgd", "scaffold"))
+        )
+    ),
+    "algorithm.diloco.warm_up": lambda run: (
+        run.algorithm.name == "diloco" and run.algorithm.hyper.get("synchronous_steps")
+    ),
+    "algorithm.dse_sgd.variance_reduction": lambda run: (
+        run.algorithm.name == "dse_sgd" and run.algorithm.hyper.get("variance_reduction")
+    ),
     "workload.lr_schedule": lambda run: run.workload.lr_drops or run.workload.lr_warm_up or run.workload.lr_cosine,
     "workload.payload": lambda run: run.workload.payload is not None,
     "workload.scale": lambda run: run.workload.scale != 1,

@@ -56,6 +56,8 @@ class CheapObjective(Objective):
         difference = model - np.roll(self._optimum, 7919 * rank + first)
         return CURVATURE * difference, float(np.mean(difference * difference)) / 2
 
+    raw_gradient = gradient
+
 
 def fault_of(run: RunSpec) -> str:
     """The message for the error that an algorithm raises; empty if it raises none in time."""

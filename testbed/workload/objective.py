@@ -92,19 +92,24 @@ class Objective:
 
     # Training
 
-    def gradient_of(self, model: Vector, chosen: npt.NDArray[np.int64]) -> tuple[Vector, float]:
-        """Mean gradient and mean loss of any samples; the vector is valid until the next call."""
+    def gradient_of(self, model: Vector, chosen: npt.NDArray[np.int64], *, raw: bool = False) -> tuple[Vector, float]:
+        """Mean gradient and mean loss of any samples; the vector is valid until the next call.
+
+        Unless it is `raw`, the gradient is clipped and contains the L2 penalty.
+        """
         workload = self.workload
         inputs, labels = self._inputs(self.data.train_inputs[chosen]), self.data.train_labels[chosen]
         gradient, loss = self._net.gradient(model, inputs, labels)
         if not np.isfinite(loss):
             raise NotFinite(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
-        if workload.clip is not None and (norm := float(np.linalg.norm(gradient))) > workload.clip:
-            gradient *= np.float32(workload.clip / norm)
-        # Part of the objective, wherever the gradient is applied; only adamw decouples it.
-        if workload.weight_decay and workload.optimiser != "adamw":
-            gradient += np.float32(workload.weight_decay) * model
-        return gradient, loss
+        if raw:
+            return gradient, loss
+        optimiser = Optimiser(workload)
+        return optimiser.regularise(model, optimiser.clip(gradient)), loss
+
+    def raw_gradient(self, model: Vector, rank: int, first: int, batch: int) -> tuple[Vector, float]:
+        """Like `gradient`, but without clipping and the L2 penalty."""
+        return self.gradient_of(model, self._batches[rank].take(first, batch), raw=True)
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
         """Mean gradient and mean loss of a worker's samples `first` to `first + batch` of its stream.

@@ -33,14 +33,44 @@ class Optimiser:
         """Return one with the same state, whose steps leave this one's alone."""
         return Optimiser(self._workload, None if self._moments is None else self._moments.copy(), self.steps)
 
+    @property
+    def max_norm(self) -> float | None:
+        """The norm to which gradients are clipped; None if they are not clipped."""
+        return self._workload.clip
+
+    def clip(self, gradient: Vector, scale: float = 1.0) -> Vector:
+        """Return the gradient with a norm of at most `scale * max_norm`."""
+        if self.max_norm is not None and (norm := float(np.linalg.norm(gradient))) > scale * self.max_norm:
+            return gradient * np.float32(scale * self.max_norm / norm)
+        return gradient
+
+    def regularise(self, model: Vector, gradient: Vector) -> Vector:
+        """Return the gradient plus the L2 penalty."""
+        return gradient + np.float32(self._l2) * model if self._l2 else gradient
+
+    def decay_factor(self, lr: float, *, decouple: bool = False) -> np.float32:
+        """Return the factor by which decoupled weight decay shrinks the model in one step."""
+        return np.float32(1 if self._l2 and not decouple else 1 - lr * self._workload.weight_decay)
+
+    @property
+    def modifies_gradients(self) -> bool:
+        """Whether clipping or an L2 penalty applies to raw gradients."""
+        return self.max_norm is not None or self._l2 > 0
+
+    @property
+    def _l2(self) -> float:
+        return 0.0 if self._workload.optimiser == "adamw" else self._workload.weight_decay
+
     @np.errstate(over="ignore", invalid="ignore")  # the next gradient reports values that are not finite
-    def step(self, model: Vector, gradient: Vector, lr: float) -> None:
-        """Update `model` in place."""
+    def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
+        """Update `model` in place. A `raw` gradient is clipped and regularised first."""
+        if raw:
+            gradient = self.regularise(model, self.clip(gradient))
         workload = self._workload
         self.steps += 1
         if workload.optimiser in ADAPTIVE:
             if workload.optimiser == "adamw":
-                model *= np.float32(1 - lr * workload.weight_decay)
+                model *= self.decay_factor(lr)
             direction = self._adaptive(model, gradient)
         elif workload.momentum:
             velocity = self._moment(model)[0]

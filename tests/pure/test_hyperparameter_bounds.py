@@ -13,7 +13,7 @@ from testbed.spec.faults import SpecError
 
 COEFFICIENTS = {
     "attraction", "changes", "compensation", "global_lr", "nesterov", "outer_lr", "power", "proximal", "region_lr",
-    "server_lr", "threshold",
+    "server_lr", "settled", "threshold",
 }  # fmt: skip
 """Float hyperparameters that only scale values, so that neither memory nor run time depends on them."""
 EXPERIMENT = """\
