@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Annotated
 
@@ -10,6 +11,7 @@ import typer
 from testbed.commands.options import WHAT, AtOnce, Limit, ResultsFolder
 from testbed.commands.run import interruptible
 from testbed.errors import UserError
+from testbed.record.invocation import choose_other_results
 from testbed.spec.catalogue import is_path
 from testbed.terminal.console import say, say_whole
 
@@ -59,9 +61,13 @@ def advise(
         raise UserError(f"{what} says itself what is trained; leave out --payload and --step")
     else:
         folder = file.resolve().parent
+    given = {"--payload": payload, "--step": step, "--among": among, "--limit": f"{limit:g}"}
+    words = [f"{option}={value}" for option, value in given.items() if value]
+    command = shlex.join(["testbed", "advise", what, *words, "--results", choose_other_results(results)])
+    options = Options(at_once, limit, command=command)
     with interruptible():
         advice = find(
-            sections, name_of(what, payload or "", step or ""), folder, results, Options(at_once, limit),
+            sections, name_of(what, payload or "", step or ""), folder, results, options,
             RunsInTerminal(), names,
         )  # fmt: skip
     say(f"Fastest of {advice.raced} algorithms: {advice.label}.")

@@ -46,8 +46,8 @@ def run(
 ) -> None:  # fmt: skip
     """Run an experiment's algorithms and seeds, then compare them.
 
-    Finished runs are kept, unless you have changed your own algorithm or model since. Those made by otherwise different
-    code run again as soon as new ones would be averaged with them.
+    Finished runs are repeated if you have changed their algorithm, model, data or image, or if new seeds would be
+    pooled with runs of another revision. Replaced runs are kept until `testbed clean --superseded`.
     """
     from testbed.runner.experiment import Options, run_experiment
     from testbed.runner.reading import read_experiment

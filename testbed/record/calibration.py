@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from testbed.record.legacy import translate_digest
+from testbed.record.legacy import omit_new_defaults, translate_digest
 from testbed.record.revisions import FLOW_MODEL
 from testbed.spec.plain import from_plain, to_plain
 from testbed.spec.run import AlgorithmChoice, RunSpec, Torch
@@ -87,7 +87,7 @@ class Calibration:
 def settings_digest(run: RunSpec) -> str:
     """SHA-256 of the settings that all runs of an experiment share, whatever the engine."""
     shared = replace(run, experiment="", algorithm=AlgorithmChoice("", ""), seed=0, engine="", torch=Torch())
-    return hashlib.sha256(json.dumps(to_plain(shared), sort_keys=True).encode()).hexdigest()
+    return hashlib.sha256(json.dumps(omit_new_defaults(shared), sort_keys=True).encode()).hexdigest()
 
 
 def write_calibration(folder: Path, calibration: Calibration) -> Path:

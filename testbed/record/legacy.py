@@ -9,10 +9,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from dataclasses import fields, is_dataclass
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 from testbed.record.revisions import find_algorithm_component
+from testbed.spec.plain import to_plain
 
 _KEYS = {
     r"the testbed's own code( for programs)?": "core",
@@ -44,9 +47,23 @@ def translate_key(key: str) -> str:
 
 def translate_digest(component: str, value: str) -> str:
     """Return "1" for the digest of a component's revision 1; any other value is unchanged."""
-    return "1" if _load_digests().get(component) == value else value
+    return "1" if _load("legacy_digests.json").get(component) == value else value
+
+
+def omit_new_defaults(value: Any) -> Any:
+    """Convert a spec to plain values, without fields that were added after version 0.2.637 and have their default.
+
+    A digest of the result therefore stays the same when a setting is added. `legacy_fields.json` lists the old fields.
+    """
+    if isinstance(value, (list, tuple)):
+        return [omit_new_defaults(item) for item in value]
+    if not is_dataclass(value):
+        return to_plain(value)
+    old = _load("legacy_fields.json").get(type(value).__name__, ())
+    names = [field.name for field in fields(value) if field.name in old or getattr(value, field.name) != field.default]
+    return {name: omit_new_defaults(getattr(value, name)) for name in names}
 
 
 @cache
-def _load_digests() -> dict[str, str]:
-    return dict(json.loads(Path(__file__).with_name("legacy_digests.json").read_bytes()))
+def _load(name: str) -> dict[str, Any]:
+    return dict(json.loads(Path(__file__).with_name(name).read_bytes()))

@@ -16,12 +16,16 @@ from testbed.record.revisions import PARSER, get_revision, list_components
 from testbed.record.tables import MEAN, read_rows
 from testbed.runner.executor import ThisMachine
 from testbed.spec.run import RunSpec
-from tests.regression.cases import LOSS_TOLERANCES, TRACE_CASES, build_run
+from tests.regression.cases import TRACE_CASES, build_run
 
 FILE = Path(__file__).with_name("reference.json")
 UPDATE = "python -m tests.regression.update"
-SIMULATED_TIME, VIRTUAL_TIME, LOSS = 1e-9, 0.02, 1e-4
+SIMULATED_TIME, VIRTUAL_TIME, LOSS, SENSITIVE = 1e-9, 0.02, 1e-4, 2e-3
 """Relative tolerances. Simulated times may differ only by rounding; counts and bytes must be equal."""
+SENSITIVE_LOSSES = ("dgc", "demo", "slim_dp", "sparseloco", "bits", "resnet", "mobilenet", "netmax")
+"""Parts of the names of cases that amplify rounding errors, through top-k, signs, quantisation, depth or a solver."""
+SENSITIVE_SIZES = ("hermes", "netmax")
+"""Parts of the names of cases that send computed floats as text, whose length depends on the last digit."""
 
 Output = dict[str, list[float]]
 
@@ -81,14 +85,16 @@ def summarise(run: RunSpec, folder: RunFolder) -> Output:
 
 def compare_outputs(name: str, old: Output, new: Output) -> list[str]:
     """Describe each quantity that differs by more than its tolerance."""
-    time = SIMULATED_TIME if build_run(name).engine == "sim" else VIRTUAL_TIME
-    tolerances = {"messages": 0, "bytes": 0, "losses": LOSS_TOLERANCES.get(name, LOSS)}
+    simulated = build_run(name).engine == "sim"
+    size = SENSITIVE if any(word in name for word in SENSITIVE_SIZES) else 0
+    loss = SENSITIVE if any(word in name for word in SENSITIVE_LOSSES) else LOSS
+    time = (max(size, SIMULATED_TIME), 0) if simulated else (VIRTUAL_TIME, 1e-4)
+    tolerances = {"messages": (0, 0), "bytes": (size, 0), "losses": (loss, 0), "accuracies": (0, 0.02)}
 
     def agree(key: str) -> bool:
-        absolute = 0.02 if key == "accuracies" else 0  # rounding can flip a few predictions
+        relative, absolute = tolerances.get(key, time)
         return len(old[key]) == len(new[key]) and all(
-            math.isclose(a, b, rel_tol=tolerances.get(key, time), abs_tol=absolute)
-            for a, b in zip(old[key], new[key], strict=True)
+            math.isclose(a, b, rel_tol=relative, abs_tol=absolute) for a, b in zip(old[key], new[key], strict=True)
         )
 
     return [f"{key}: {old[key]} -> {new[key]}" for key in old if not agree(key)]

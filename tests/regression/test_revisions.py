@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load, revisions
+from testbed.record.calibration import settings_digest
 from testbed.record.folder import RunFolder
 from testbed.runner.missing_runs import missing_runs
 from tests.aftermath import ROOT
@@ -85,3 +86,10 @@ def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) 
     append("testbed/workload/models.py", "MODELS['transformer'] = MODELS['lstm']")
     refused = run_python("-m", "tests.regression.update", "model.transformer")
     assert refused.returncode == 1 and "model.transformer: results changed without a new revision" in refused.stderr
+
+
+def test_new_spec_fields_keep_stored_calibrations_valid() -> None:
+    run = build_run("network.events")
+    written_by_0_2_637 = "05fc2c602d085454293fcf72be346664a8a92531db86e02985416e27cf2d51ac"
+    assert settings_digest(run) == written_by_0_2_637
+    assert settings_digest(replace(run, horizon=replace(run.horizon, sustain=2))) != written_by_0_2_637
