@@ -31,6 +31,7 @@ from testbed.spec.faults import (
     shown,
     unknown,
 )
+from testbed.spec.folder_names import is_valid_name
 from testbed.spec.goal import Goal
 from testbed.spec.horizon import ROUNDING, Horizon
 from testbed.spec.hyper import choices
@@ -181,7 +182,7 @@ class Experiment(Section):
     @field_validator("name")
     @classmethod
     def _names_a_folder(cls, name: str) -> str:
-        if not _NAME.fullmatch(name):
+        if not is_valid_name(name, _NAME):
             raise ValueError(f"{shown(name)} cannot name a folder; {_NAME_RULE}")
         return name
 

@@ -18,6 +18,7 @@ from pydantic_core import InitErrorDetails
 
 from testbed.spec.catalogue import Context, KnownAlgorithm, is_path
 from testbed.spec.faults import Place, finding, nearest, prefixed, refusal, reworded, shown, unknown
+from testbed.spec.folder_names import is_valid_name
 from testbed.spec.plain import to_plain
 from testbed.spec.run import AlgorithmChoice
 from testbed.spec.section import Section
@@ -117,7 +118,7 @@ def _with_settings(bare: AlgorithmChoice, settings: dict[str, Any], known: Known
     errors: list[InitErrorDetails] = []
     written = "label" in settings
     label = settings.pop("label", bare.name)
-    if not isinstance(label, str) or not LABEL.fullmatch(label):
+    if not isinstance(label, str) or not is_valid_name(label, LABEL):
         rule = LABEL_RULE if written else f"give the algorithm a label, like {{use: {bare.file}, label: mine}}."
         errors.append(finding(("label",) if written else (), f"{shown(label)} cannot name a folder; {rule}"))
     given: dict[str, Any] = {}

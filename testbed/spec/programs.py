@@ -12,6 +12,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, Valida
 
 from testbed.spec.catalogue import Context
 from testbed.spec.faults import refusal, shown
+from testbed.spec.folder_names import is_valid_name
 from testbed.spec.hyper import LABEL, LABEL_RULE
 from testbed.spec.run import AlgorithmChoice, OwnProgram
 from testbed.spec.section import Section
@@ -57,7 +58,7 @@ def _programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
     """Programs that run together are a list. A mapping has several such lists, to be compared, each with its name."""
     folder = str(Context.of(info).folder.resolve())
     if isinstance(value, dict) and value and "run" not in value:
-        if wrong := next((name for name in value if not LABEL.fullmatch(name)), None):
+        if wrong := next((name for name in value if not is_valid_name(name, LABEL)), None):
             raise refusal(f"{shown(wrong)} cannot name a folder; {LABEL_RULE}", wrong)
         named = _NAMED.validate_python(value)
     else:
