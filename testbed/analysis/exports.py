@@ -14,8 +14,8 @@ from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
 from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME, interval, interval_name, median, ratio_interval
 from testbed.analysis.measures.simulated import omissions, truth_in_words
 from testbed.analysis.measures.speedup import compare, scale_resolution, slowest, times_less
-from testbed.analysis.measures.summary import censoring_time, time_limits, time_resolution
-from testbed.analysis.wording.answer import NOTHING, factor_range, kilojoules, megabytes, three_digits
+from testbed.analysis.measures.summary import censoring_time, summarise, time_limits, time_resolution
+from testbed.analysis.wording.answer import NOTHING, control_warning, factor_range, kilojoules, megabytes, three_digits
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 from testbed.whole_file import write_whole
@@ -47,7 +47,8 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     first = per_run[per_run["target"] == per_run["target"].iloc[0]] if labels else per_run
     times = {label: _median(list(first[first["algorithm"] == label]["time"])) for label in labels}
     limits = time_limits(results, next(iter(results.specs.values())).horizon.time) if labels else {}
-    base = baseline or slowest(times, limits)
+    ranked = {label: time for label, time in times.items() if label not in results.controls}
+    base = baseline or slowest(ranked or times, limits)
     left_out, rows = ", ".join(omissions(results)), []
     for target in per_run["target"].unique():
         runs = {label: per_run[(per_run["algorithm"] == label) & (per_run["target"] == target)] for label in labels}
@@ -58,6 +59,7 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
                 unknown = math.isinf(middle) and math.isinf(theirs)
                 if quantity == "time":
                     unknown = compare(middle, theirs, (limits[label], limits[base])) is None
+                unknown = unknown or label in results.controls
                 factors = (math.nan, math.nan) if unknown else _factor_interval(results, mine, runs[base], quantity)
                 factor = math.nan if unknown else times_less(middle, theirs)
                 reached = sum(map(math.isfinite, values))
@@ -121,18 +123,21 @@ def readable(results: Results, baseline: str = "", targets: Sequence[float] = ()
             ]
             if quantity == "time":
                 heading = f"speed-up over {rows['baseline'].iloc[0]}" + (f" to {goal}" if several else "")
-                columns[heading] = _factors(rows, limits)
+                columns[heading] = _factors(rows, limits, results.controls)
     first = tidy[(tidy["target"] == tidy["target"].iloc[0]) & (tidy["quantity"] == "time")]
     return pd.DataFrame({"algorithm": first["algorithm"].to_list(), **columns})
 
 
-def _factors(rows: pd.DataFrame, limits: Mapping[str, float]) -> list[str]:
+def _factors(rows: pd.DataFrame, limits: Mapping[str, float], controls: Sequence[str]) -> list[str]:
     """Speed-ups with their intervals; bounds where a run never reached the target: "> 2.50", "0.90 [< 1.06]"."""
     base = rows["baseline"].iloc[0]
     baseline_time = float(rows.loc[rows["algorithm"] == base, "median"].iloc[0])
     cells = []
     numbers = rows[["median", "factor", "factor_low", "factor_high"]].to_numpy(float).tolist()
     for label, (median_, factor, low, high) in zip(rows["algorithm"], numbers, strict=True):
+        if label in controls:
+            cells.append("control")
+            continue
         gap = compare(median_, baseline_time, (limits[label], limits[base]))
         if gap is None or gap.bound:
             cells.append(f"{gap.bound} {gap.factor:.2f}" if gap else "-")
@@ -164,6 +169,8 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     seeds = max(results.done["algorithm"].value_counts(), default=0)
     brackets = [f"Medians with {interval_name(seeds)}; speed-ups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
     notes = " ".join(brackets + [f"Simulated times. {truth}."] * bool(truth) + [f"{line}." for line in results.unlike])
+    if results.controls and (warning := control_warning(summarise(results))):
+        notes = f"{warning} {notes}".strip()
     footer = f"\n{notes}\n" if notes else ""
     write_whole(paths[1], f"{shown.to_markdown(index=False, disable_numparse=True)}\n{footer}")
     numbers = "l" + "r" * (len(shown.columns) - 1)

@@ -79,6 +79,8 @@ class KeptSpec:
             return None
         updated = re.sub(r"  target: .*", f"  target: {asked.target!r}", section[0])
         updated = re.sub(r"  metric: .*", f"  metric: {asked.metric}", updated)
+        if asked.sustain != 1 or "  sustain: " in updated:  # specs of earlier versions do not have the key
+            updated = re.sub(r"  sustain: .*\n", "", updated) + f"  sustain: {asked.sustain}\n"
         return None if updated == section[0] else text.replace(section[0], updated)
 
     def _differences(self, run: RunSpec) -> list[str]:

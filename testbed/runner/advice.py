@@ -4,7 +4,8 @@ Three comparisons, each an experiment of its own whose results stay:
 
     race     all algorithms on the sim engine, for longer and longer until enough of them arrive
     steps    the best three with other learning rates, and with fewer and more local steps
-    proof    the best setting, and the best of another algorithm, on the virtual engine over three seeds
+    proof    the best setting, and the best of another algorithm, on the virtual engine over three seeds, with the
+             control, which shows whether the task needs communication at all
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from testbed.runner.experiment import run_experiment
 from testbed.runner.reading import only_one, read_document
 from testbed.runner.trials import SHARES
 from testbed.spec.catalogue import is_path
+from testbed.spec.run import CONTROL
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
@@ -188,9 +190,9 @@ def advise(
         if not isinstance(found, OneExperiment):
             raise UserError(f"no run of {sweep.name} finished; see {results / sweep.name}")
         entries = {choice.label: _entry(choice) for choice in sweep.first.algorithms}
-        return found, [entries[one.algorithm] for one in found.summary.algorithms if math.isfinite(one.time.middle)]
+        return found, [entries[one.algorithm] for one in found.summary.ranked if math.isfinite(one.time.middle)]
 
-    racers = among or _able(untuned, name, folder)
+    racers = [entry for entry in among or _able(untuned, name, folder) if entry != CONTROL]
     try:
         _sweep({**untuned, "algorithms": racers}, name, folder)
     except SpecError as error:  # the rest of the file has been read before
@@ -210,12 +212,19 @@ def advise(
     fastest = fastest or best
     finalists = [fastest[0], *[one for one in fastest if one["use"] != fastest[0]["use"]][:1]]
     log.info("%s go to the emulated network", " and ".join(one["label"] for one in finalists))
-    proof, confirmed = compare("proof", {**common, "engine": "virtual", "seeds": SEEDS}, finalists)
+    proof, confirmed = compare(
+        "proof", {**common, "engine": "virtual", "seeds": SEEDS}, [*finalists, _control(finalists)]
+    )
     if not confirmed:
         raise UserError(f"on the emulated network nobody reaches {race.summary.goal}; see {proof.folder}")
     rates = {label: run.workload.lr for (label, _), run in proof.results.specs.items()}
     label = confirmed[0].pop("label")
     return Advice(label, {**confirmed[0], "lr": rates[label]}, len(racers), proof)
+
+
+def _control(others: Sequence[Entry]) -> Entry:
+    """Return the entry of the control, under another label if a custom algorithm has its name."""
+    return {"use": CONTROL, "label": "control" if any(entry["label"] == CONTROL for entry in others) else CONTROL}
 
 
 def _shorter(sweep: Sweep, share: float) -> Sweep:

@@ -58,8 +58,8 @@ class OneExperiment:
         """Why the first algorithm is ahead of the second; empty where one of them does not reach the target."""
         from testbed.analysis.wording.causes import pace_in_words
 
-        first, *others = (one.algorithm for one in self.summary.algorithms)
-        return pace_in_words(self.results, first, others[0]) if others else ""
+        labels = [result.algorithm for result in self.summary.ranked]
+        return pace_in_words(self.results, *labels[:2]) if len(labels) > 1 else ""
 
     @property
     def parts(self) -> Parts:

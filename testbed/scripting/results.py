@@ -15,7 +15,7 @@ from testbed.analysis.measures.energy import energy_frame
 from testbed.analysis.measures.sweep import axis_column
 from testbed.record.results import Results as Records
 from testbed.terminal.console import as_text
-from testbed.terminal.listener import table_of
+from testbed.terminal.listener import format_tables
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -133,7 +133,7 @@ class Results:
         return self._comparison.figure()
 
     def __str__(self) -> str:
-        return f"{as_text(table_of(self._comparison))}\n{self.answer}"
+        return f"{as_text(format_tables(self._comparison))}\n{self.answer}"
 
     __repr__ = __str__
 
@@ -145,6 +145,6 @@ class Results:
         source = b64encode(picture.getvalue()).decode()
         return (
             f"<p><strong>{html.escape(self.answer)}</strong></p>"
-            f'<pre style="line-height: 1.2">{html.escape(as_text(table_of(self._comparison)))}</pre>'
+            f'<pre style="line-height: 1.2">{html.escape(as_text(format_tables(self._comparison)))}</pre>'
             f'<img alt="{html.escape(self.answer)}" src="data:image/png;base64,{source}">'
         )

@@ -18,6 +18,7 @@ from testbed.analysis.wording.answer import (
     three_digits,
     time_notes,
 )
+from testbed.analysis.wording.scores import format_score_note, format_score_table
 from testbed.spec.metric import ACCURACY
 
 WHOLE_NAME = 20
@@ -53,6 +54,19 @@ def table(summary: Summary) -> Table:
     return whole
 
 
+def score_table(summary: Summary) -> Table | None:
+    """Return both scores of the decentralised methods; None if there are none."""
+    if not (rows := format_score_table(summary)):
+        return None
+    scores = Table(caption=Text(format_score_note(summary)), caption_justify="left", box=SIMPLE_HEAD, pad_edge=False)
+    for index, heading in enumerate(rows[0]):
+        text = Text(heading.replace(": ", "\n").replace(" (", "\n("))
+        scores.add_column(text, justify="right" if index else "left", overflow="fold")
+    for row in rows[1:]:
+        scores.add_row(*map(Text, row))
+    return scores
+
+
 def _tells_energy(summary: Summary) -> bool:
     return any(one.energy for one in summary.algorithms)
 
@@ -77,7 +91,7 @@ def _row(one: AlgorithmSummary, summary: Summary) -> list[Text]:
         _cell(Text(one.algorithm, style="bold"), f"{one.seeds} seed{'s' if one.seeds != 1 else ''}"),
         _cell(Text(seconds(one.time.middle, one.limit), style="bold"), *time_notes(one)),
         *[_cell(Text(NOTHING if one.epoch is None else three_digits(one.epoch.middle)))] * _tells_epochs(summary),
-        _cell(Text(short_factor(one.speedup))),
+        _cell(Text("control" if one.control else short_factor(one.speedup))),
         _cell(Text(megabytes(one.payload_to_target)), f"of {megabytes(one.payload)}", *energy),
         _cell(Text(_count(one.rounds)), _count(one.samples)),
         _cell(Text(end[0]), *end[1:]),
@@ -98,9 +112,9 @@ def _count(value: float | None) -> str:
 
 def _speedups_in_words(summary: Summary) -> list[str]:
     """Say what speed-ups refer to, and what the answer below the table has in brackets."""
-    if len(summary.algorithms) < 2:
+    if len(summary.ranked) < 2:
         return []
-    slowest = ", the slowest" if summary.baseline == summary.algorithms[-1].algorithm else ""
+    slowest = ", the slowest" if summary.baseline == summary.ranked[-1].algorithm else ""
     known = any(one.speedup is not None and one.speedup.interval for one in summary.algorithms)
     brackets = "; [in brackets] its 95 % confidence interval" if known else ""
     return [f"Speed-up: over {summary.baseline}{slowest}{brackets}."]
@@ -111,6 +125,7 @@ def _notes(summary: Summary) -> list[str]:
     seeds = max((one.seeds for one in summary.algorithms), default=1)
     notes = [
         "Time: until the first evaluated model reaches the target"
+        + (f" and it holds for {summary.sustain} consecutive evaluations" if summary.sustain > 1 else "")
         + (f"; median and {interval_name(seeds)}" if seeds > 1 else "")
         + ". "
         + (
@@ -130,10 +145,7 @@ def _notes(summary: Summary) -> list[str]:
     if summary.ends:
         notes.append("Runs end before the horizon, so the end and the whole are not the same for all.")
     if any(one.replicas for one in summary.algorithms):
-        notes.append(
-            "Where every worker keeps a model, the number at the end is that of their mean; worst: the worst "
-            "worker's own, apart: the consensus distance."
-        )
+        notes.append("Worst: the score of the worst worker's own model. Apart: the consensus distance.")
     if summary.truth:
         notes.append(f"Simulated times. {summary.truth}.")
     notes += summary.unlike

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rich.console import Console
+from rich.console import Console, Group
 from rich.table import Table
 
 from testbed.runner.comparison import OneExperiment, WholeSweep
@@ -38,6 +38,14 @@ def table_of(comparison: Comparison) -> Table:
     return table(comparison.summary)
 
 
+def format_tables(comparison: Comparison) -> Group:
+    """Return the comparison table, followed by both scores of the decentralised methods."""
+    from testbed.terminal.comparison_table import score_table
+
+    scores = score_table(comparison.summary) if isinstance(comparison, OneExperiment) else None
+    return Group(table_of(comparison), *filter(None, [scores]))
+
+
 class RunsInTerminal(Listener):
     """Shows the progress of runs."""
 
@@ -54,7 +62,7 @@ class Terminal(RunsInTerminal):
     """Shows the progress of runs, then the comparison, then the paths of its files."""
 
     def compared(self, comparison: Comparison) -> None:
-        show(table_of(comparison))
+        show(format_tables(comparison))
         say(comparison.answer)
         if isinstance(comparison, OneExperiment) and comparison.reason:
             say(comparison.reason)

@@ -252,7 +252,12 @@ def reduced_in_groups(sent: Sent) -> None:
     assert whole >= 5
 
 
+def silent(sent: Sent) -> None:
+    assert sent.messages == []
+
+
 RULES: dict[str, Rule] = {
+    "local": silent,
     "ssgd": served(),
     "fedavg": served(),
     "fedprox": served(),

@@ -38,12 +38,15 @@ def breakdown(results: Results, width: float = PAGE) -> Sheet | None:
     columns = COLUMNS if width == PAGE else NARROW_COLUMNS
     rows = -(-len(means) // columns)
     each = min(0.3 + min(0.13 * len(workers), 2.5), MOST_HEIGHT / rows)
-    room = sheet(results, _finding(means), 0.5 + rows * each, width, notes)
+    ranked = {label: frame for label, frame in means.items() if label not in results.controls}
+    room = sheet(results, _finding(ranked or means), 0.5 + rows * each, width, notes)
     drawn = panels(room, len(means), columns, sharex=True, sharey=True)
     for axes, (label, frame) in zip(drawn, means.items(), strict=True):
         _bars(axes, frame.reindex(workers))
         share = f"{100 * frame['compute'].mean():.0f} %"
-        heading(axes, label, styles_of(results.algorithms)[label].colour, share, PHASE_COLOURS["compute"])
+        heading(
+            axes, label, styles_of(results.algorithms, results.controls)[label].colour, share, PHASE_COLOURS["compute"]
+        )
     drawn[0].set_ylim(len(workers) - 0.4, -0.6)
     drawn[0].set_yticks(range(len(workers)), workers)
     room.supxlabel("share of the run's time", fontsize=LABEL)

@@ -86,7 +86,7 @@ def time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure
     title = answer(replace(summary, lost=(), undelivered=""))
     room = titled_sheet(results, title, whole, list(filter(None, [replicas_in_words(results)])), WIDTH, LETTERS)
     room.figure.set_layout_engine("none")  # names beside lines are placed for the panels as they are
-    styles = styles_of(results.algorithms)
+    styles = styles_of(results.algorithms, results.controls)
     bottom, height = NUMBERS / whole, panels / whole
     if results.messages.empty:
         _over_time(room.add_axes((0.075, bottom, 0.77, height)), steps, summary, styles, results)
@@ -130,7 +130,7 @@ def _over_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
     axes.set_xlabel(clock(results))
     axes.set_ylabel(summary.metric.words)
     _heading(axes, "over time" + (": mean and range over seeds" if _seeds(summary) > 1 else ""))
-    for one in summary.algorithms:
+    for one in summary.ranked:
         _marker(axes, one, summary.target, styles[one.algorithm])
     _changes(axes, results.changes)
     behind = {"facecolor": "white", "alpha": 0.7, "pad": 0.5, "linewidth": 0}
@@ -230,6 +230,8 @@ def _names(axes: Axes, ends: dict[str, float], summary: Summary, styles: dict[st
     texts = []
     for label, height in heights.items():
         when = f"{summary.short_goal}: {lines[label]}"
+        if label not in (result.algorithm for result in summary.ranked):
+            when = "control, not ranked"
         if not low <= scores[label] <= high:
             when = f"outside, ends at {summary.metric.shown(scores[label], 0)}"
         place: dict[str, Any] = {"transform": axes.transAxes, "color": styles[label].colour, "clip_on": False}

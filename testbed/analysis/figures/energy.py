@@ -58,7 +58,7 @@ def _finding(summary: Summary) -> str:
 def _score_over_energy(room: Room, results: Results, summary: Summary) -> None:
     steps = with_energy(deciding_steps(results), results)
     size, unit = energy_unit(float(steps["energy"].max()))
-    styles = styles_of(results.algorithms)
+    styles = styles_of(results.algorithms, results.controls)
     (axes,) = panels(room, 1, 1)
     curves(axes, steps.assign(energy=steps["energy"] / size), "energy", styles)
     score_lines(axes, summary.target)

@@ -27,7 +27,7 @@ def epochs(results: Results, width: float = PAGE) -> Sheet | None:
     if results.done.empty:
         return None
     summary = summarise(results)
-    shown = [one for one in summary.algorithms if one.epoch]
+    shown = [one for one in summary.ranked if one.epoch]
     if not shown:
         return None
     seeds = max(one.seeds for one in shown)
@@ -63,7 +63,7 @@ def _finding(summary: Summary, shown: Sequence[AlgorithmSummary], needed: Sequen
 
 def _rows(axes: Axes, shown: list[AlgorithmSummary], values: Sequence[Mapping[int, float]], results: Results) -> None:
     """Draw a row for each algorithm, with its median in numbers; those that never get there have a dash."""
-    styles, most = styles_of(results.algorithms), 0.0
+    styles, most = styles_of(results.algorithms, results.controls), 0.0
     for row, (one, by_seed) in enumerate(zip(shown, values, strict=True)):
         look: dict[str, Any] = {"color": styles[one.algorithm].colour, "clip_on": False}
         finite = [value for value in by_seed.values() if math.isfinite(value)]

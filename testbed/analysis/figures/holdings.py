@@ -12,6 +12,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures.comparison import save
+from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.styles import COLOURS, GREY, INK, plain
 from testbed.analysis.measures.label_skew import skew_in_words
 from testbed.analysis.wording.learning import partition_in_words, shown_name
@@ -44,7 +45,7 @@ def holdings_figure(results: Results) -> Figure | None:
     if rows.empty:
         return None
     held = rows.pivot(index="label", columns="node", values="samples")[list(run.network.workers)]
-    figure = Figure(figsize=SIZE, facecolor="white")
+    figure = InlineFigure(figsize=SIZE, facecolor="white")
     FigureCanvasAgg(figure)
     load = run.workload
     title = f"What each worker holds: {shown_name(load.data)}, {partition_in_words(load.partition, load.partition_by)}"

@@ -50,7 +50,7 @@ def local_steps(results: Results, width: float = PAGE) -> Sheet | None:
         cells = steps.to_numpy(float)
         extent = (0.5, cells.shape[1] + 0.5, len(cells) - 0.5, -0.5)
         axes.imshow(cells, cmap=PALE_TO_DARK, norm=norm, aspect="auto", interpolation="none", extent=extent)
-        heading(axes, label, styles_of(results.algorithms)[label].colour)
+        heading(axes, label, styles_of(results.algorithms, results.controls)[label].colour)
         axes.set_yticks(range(len(steps)), list(steps.index))
         axes.xaxis.set_major_locator(MaxNLocator(8, integer=True))
         axes.tick_params(labelbottom=True)

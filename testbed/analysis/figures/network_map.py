@@ -22,6 +22,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 
 from testbed.analysis.figures.comparison import save
+from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.labels import Points, place_labels
 from testbed.analysis.figures.styles import GREY, INK
 from testbed.analysis.wording.network import headline, hosts_in_words, rate_in_words
@@ -50,7 +51,7 @@ def draw_network(topology: Topology, folder: Path) -> list[Path]:
 def network_figure(topology: Topology) -> Figure:
     """Draw the network, with its name and source."""
     network = topology.network
-    figure = Figure(figsize=SIZE, facecolor="white")
+    figure = InlineFigure(figsize=SIZE, facecolor="white")
     FigureCanvasAgg(figure)
     figure.text(0.015, 0.965, headline(topology), fontsize=11.5, fontweight="bold", color=INK, va="top")
     known = all(site.name in topology.places for site in network.sites)

@@ -89,7 +89,7 @@ def _fill(room: Room, swept: Swept, across: int) -> None:
     along = max(axes_of, key=lambda axis: len(axes_of[axis]))
     others = [axis for axis in axes_of if axis != along]
     rest = list(product(*(axes_of[axis] for axis in others)))
-    styles = styles_of(sorted(swept.algorithms))
+    styles = styles_of(sorted(swept.algorithms), swept.controls)
     frame, low, high = swept.frame(), *_limits(swept.frame())
     for panel, fixed in zip(panels(room, len(rest), across, sharex=True, sharey=True), rest, strict=True):
         here = frame

@@ -29,7 +29,7 @@ def over_rounds(results: Results, width: float = PAGE) -> Sheet | None:
     steps = counted(results)
     if steps.empty:
         return None
-    styles = styles_of(results.algorithms)
+    styles = styles_of(results.algorithms, results.controls)
     notes = "A round is a new version of the model, after one gradient or many steps of every worker."
     notes += " Means and ranges over seeds." if results.done["seed"].nunique() > 1 else ""
     room = sheet(results, _finding(results, metric.goal(horizon.target)), 2.5 if width == PAGE else 3.8, width, [notes])

@@ -44,7 +44,7 @@ def over_time(results: Results, width: float = PAGE) -> Sheet | None:
     finding = answer(replace(summary, lost=(), undelivered=""))
     room = sheet(results, finding, 2.5, width, [*notes, replicas_in_words(results)])
     drawn = panels(room, 1 + both, 2, sharey=True)
-    styles = styles_of(results.algorithms)
+    styles = styles_of(results.algorithms, results.controls)
     _time(drawn[0], steps, summary, styles)
     drawn[0].set_xlabel(clock(results), fontsize=LABEL)
     if both:

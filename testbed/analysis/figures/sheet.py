@@ -19,6 +19,7 @@ from matplotlib.figure import Figure, SubFigure
 from matplotlib.patches import Patch
 from matplotlib.ticker import Formatter
 
+from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.styles import GREY, INK, plain
 from testbed.analysis.measures.phases import PHASES
 from testbed.analysis.wording.caption import paper_caption
@@ -41,7 +42,7 @@ PALE_TO_DARK: Colormap = LinearSegmentedColormap.from_list("amounts", colormaps[
 """colour map for amounts, in the same order for every kind of colour vision and in greyscale. White means none."""
 
 
-class Sheet(Figure):
+class Sheet(InlineFigure):
     """A figure whose caption is text beside it."""
 
     caption: str = ""

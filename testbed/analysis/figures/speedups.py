@@ -53,7 +53,7 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
     room = sheet(results, _finding(times, factors, base, goal), 0.45 + 0.2 * len(others), width, [notes])
     (axes,) = panels(room, 1, 1)
     axes.set_xscale("log")
-    colours = styles_of(results.algorithms)
+    colours = styles_of(results.algorithms, results.controls)
     room_for = _limits(times.loc[others], factors)
     axes.set_xlim(*room_for)
     for row, label in enumerate(others):
@@ -76,7 +76,8 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
 def _times(results: Results, baseline: str = "") -> pd.DataFrame:
     """Return the comparison's rows for time, by algorithm."""
     frame = comparison_frame(results, baseline)
-    return frame[frame["quantity"] == "time"].set_index("algorithm")
+    ranked = ~frame["algorithm"].isin(set(results.controls) - {baseline})
+    return frame[ranked & (frame["quantity"] == "time")].set_index("algorithm")
 
 
 def _finding(times: pd.DataFrame, factors: dict[str, Speedup | None], base: str, goal: str) -> str:

@@ -42,10 +42,13 @@ def staleness(results: Results, width: float = PAGE) -> Sheet | None:
         inside = np.minimum(values, edges[-1] - bin_width / 2)
         shares = np.histogram(inside, edges)[0] / len(values)
         axes.bar(
-            edges[:-1] + bin_width / 2, shares, width=0.9 * bin_width, color=styles_of(results.algorithms)[label].colour
+            edges[:-1] + bin_width / 2,
+            shares,
+            width=0.9 * bin_width,
+            color=styles_of(results.algorithms, results.controls)[label].colour,
         )
         axes.axvline(medians[label], color=INK, linewidth=1, linestyle=(0, (3, 2)))
-        heading(axes, label, styles_of(results.algorithms)[label].colour, f"at most {values.max():g}")
+        heading(axes, label, styles_of(results.algorithms, results.controls)[label].colour, f"at most {values.max():g}")
         axes.yaxis.set_major_formatter(PercentFormatter(1.0, decimals=0, symbol=" %"))
         axes.yaxis.set_major_locator(MaxNLocator(3))
     drawn[-1].xaxis.set_major_locator(MaxNLocator(8, integer=True))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +14,7 @@ line on white."""
 DASHES = ("-", "--", "-.", ":")
 """distinguish lines once the colours are used up."""
 INK, GREY, ALARM = "#222222", "#666666", "#B22222"
+CONTROL_GREY = "#8C8C8C"
 LOG_FROM = 8.0
 """Ratio between the largest and the smallest value from which an axis is logarithmic."""
 MARKERS = "os^DvPX<>*p"
@@ -36,15 +38,20 @@ class Style:
         return {**look, "linewidth": 1.1, "markersize": 3.5}
 
 
-def styles_of(labels: list[str]) -> dict[str, Style]:
-    """Return a style per label, which depends neither on the ranking nor on the order in a file."""
+def styles_of(labels: list[str], controls: Collection[str] = ()) -> dict[str, Style]:
+    """Return a style per label, which depends neither on the ranking nor on the order in a file.
+
+    `controls` are grey and do not affect the styles of the others.
+    """
     styles = {
         label: Style(
             COLOURS[place % len(COLOURS)], DASHES[place // len(COLOURS) % len(DASHES)],
             MARKERS[place % len(MARKERS)], place,
         )
-        for place, label in enumerate(sorted(labels))
+        for place, label in enumerate(sorted(set(labels) - set(controls)))
     }  # fmt: skip
+    for index, label in enumerate(sorted(controls)):
+        styles[label] = Style(CONTROL_GREY, DASHES[index % len(DASHES)], "x", len(styles))
     return {label: styles[label] for label in labels}
 
 

@@ -48,7 +48,7 @@ def time_to_target(results: Results, width: float = PAGE) -> Sheet | None:
         axes.xaxis.set_minor_formatter("")
     else:
         axes.set_xlim(0, 1.06 * end)
-    styles = styles_of(results.algorithms)
+    styles = styles_of(results.algorithms, results.controls)
     for row, one in enumerate(summary.algorithms):
         _row(axes, row, one, styles[one.algorithm].colour)
         words = seconds(one.time.middle, one.limit)

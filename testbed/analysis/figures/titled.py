@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import Any
 
 from matplotlib.backends.backend_agg import FigureCanvasAgg
-from matplotlib.figure import Figure, SubFigure
+from matplotlib.figure import SubFigure
 
+from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.styles import ALARM, GREY, INK
 from testbed.analysis.wording.caption import subtitle, warnings
 from testbed.record.results import Results
@@ -37,7 +38,7 @@ def titled_sheet(
     wrong = _wrapped(warnings(results), width, PLAIN / small)
     above = 0.14 + _inches(heading, large) + _inches(caption, small)
     below = 0.06 + _inches(wrong, small)
-    figure = Figure(figsize=(width, above + height + below), facecolor="white", layout="constrained")
+    figure = InlineFigure(figsize=(width, above + height + below), facecolor="white", layout="constrained")
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.08)
     FigureCanvasAgg(figure)

@@ -64,7 +64,7 @@ def _cell(axes: Axes, x: int, y: int, summary: Summary, width: float) -> None:
     ahead, first = leaders(summary), first_in_words(summary)
     shade = 0.0
     if len(ahead) == 1:
-        behind = min((one.time.middle for one in summary.algorithms[1:]), default=math.inf)
+        behind = min((one.time.middle for one in summary.ranked[1:]), default=math.inf)
         shade = min(math.log(max(behind / max(ahead[0].time.middle, 1e-9), 1.0)) / math.log(FULL), 1.0)
     colour = PALE_TO_DARK(0.1 + 0.35 * shade) if len(ahead) == 1 else "white"
     axes.add_patch(Rectangle((x + 0.02, y + 0.05), 0.96, 0.9, facecolor=colour, edgecolor=GREY, linewidth=0.5))

@@ -36,12 +36,12 @@ def agreement(truth: Swept, model: Swept) -> Agreement:
 def _first(summary: Summary) -> str:
     """The algorithm whose median run reaches the target first; empty where none does."""
     first = summary.algorithms[0]
-    return first.algorithm if math.isfinite(first.time.middle) else ""
+    return first.algorithm if math.isfinite(first.time.middle) and not first.control else ""
 
 
 def _orders(real: Summary, other: Summary) -> Iterator[bool]:
     """For each clearly ordered pair, whether the other engine orders it the same way."""
     times = {one.algorithm: one.time.middle for one in other.algorithms}
-    for first, second in permutations(real.algorithms, 2):
+    for first, second in permutations(real.ranked, 2):
         if {first.algorithm, second.algorithm} <= times.keys() and clearly_faster(first, second, real.resolution):
             yield times[first.algorithm] < times[second.algorithm]

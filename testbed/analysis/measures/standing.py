@@ -52,7 +52,7 @@ def earlier_times(table: Path, combinations: Iterable[Values]) -> Times:
         columns = {axis_column(axis): value for axis, value in values.items()}
         if missing := [column for column in (*columns, "algorithm", *_TIME) if column not in cells]:
             raise ValueError(f"has no column {missing[0]}")
-        rows = cells
+        rows = cells[cells["is_control"] != "True"] if "is_control" in cells else cells
         for column, value in columns.items():
             rows = rows[rows[column].map(from_cell) == value]
         if rows.empty:

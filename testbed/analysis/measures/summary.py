@@ -15,19 +15,19 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.measures.crossing import crossing
-from testbed.analysis.measures.curves import RUN, reject_harder_targets, score_steps
+from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
 from testbed.analysis.measures.outcomes import degraded_in_words, lost_in_words, unfinished
 from testbed.analysis.measures.phases import phase_shares
-from testbed.analysis.measures.replicas import Replicas, replicas_at_the_end
+from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_scores, replicas_at_the_end
 from testbed.analysis.measures.resampling import interval, mean, median
 from testbed.analysis.measures.simulated import omissions, truth_in_words
 from testbed.analysis.measures.speedup import Speedup, faster, scale_resolution, slowest
 from testbed.analysis.measures.undelivered import undelivered_in_words
 from testbed.record.results import Results
 from testbed.record.tables import EXIT_CODE
-from testbed.spec.horizon import Horizon
+from testbed.spec.horizon import CONSENSUS, Horizon
 from testbed.spec.metric import METRICS, Metric
 
 
@@ -95,6 +95,10 @@ class AlgorithmSummary:
     """Seconds that every run which missed the target lasted at least."""
     resolution: float = 0.0
     """Seconds by which a time to target may have been rounded up to the next evaluation."""
+    control: bool = False
+    """Whether this is the control, which is never ranked."""
+    scores: Mapping[str, ScoreOutcome] = field(default_factory=dict)
+    """The outcome under both values of `horizon.score`; empty unless every worker has its own model."""
 
 
 @dataclass(frozen=True)
@@ -113,7 +117,7 @@ class Summary:
     baseline: str
     """the algorithm that speed-ups refer to; empty when no run is done."""
     algorithms: tuple[AlgorithmSummary, ...]
-    """fastest first; those that never reach the target by their final score."""
+    """fastest first; those that never reach the target by their final score; controls last."""
     lost: tuple[str, ...]
     """runs left out of the numbers, a line each: "fedavg seed 2: failed: ..."."""
     degraded: tuple[str, ...]
@@ -134,6 +138,20 @@ class Summary:
     """algorithms that never delivered a model, in words; empty where all did."""
     left_out: tuple[str, ...] = ()
     """network settings without effect on simulated times, as its file names them."""
+    score: str = CONSENSUS
+    """The score that decides for decentralised methods."""
+    sustain: int = 1
+    """The number of consecutive evaluations that must meet the target."""
+
+    @property
+    def ranked(self) -> tuple[AlgorithmSummary, ...]:
+        """The algorithms without the controls, fastest first."""
+        return tuple(result for result in self.algorithms if not result.control)
+
+    @property
+    def control_reached(self) -> bool:
+        """Whether any run of a control reached the target, in which case the task needs no communication."""
+        return any(result.control and result.reached for result in self.algorithms)
 
     @property
     def goal(self) -> str:
@@ -156,14 +174,14 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
     common = _common_horizon(results)
     metric, target, horizon = METRICS[common.metric], common.target, common.time
     reject_harder_targets(results, [target])
-    steps = score_steps(results.metrics, horizon, metric)
+    steps = deciding_steps(results)
     limits, sent = time_limits(results, horizon), crossing(results)
     measured = [
         replace(_measured(results, str(label), steps, needed, sent, horizon, metric), limit=limits[str(label)])
         for label, needed in milestones(results, steps=steps).groupby("algorithm", sort=False)
     ]
     ranked = sorted(measured, key=partial(_rank, metric))
-    named = _baseline(ranked, baseline)
+    named = _baseline([result for result in ranked if baseline or not result.control], baseline)
     return Summary(
         experiment=results.experiment,
         metric=metric,
@@ -171,9 +189,11 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         horizon=horizon,
         resolution=max(time_resolution(results, label) for label, _ in results.specs),
         baseline="" if named is None else named.algorithm,
-        algorithms=tuple(replace(one, speedup=None if named is None else faster(one, named)) for one in ranked),
+        algorithms=tuple(
+            replace(one, speedup=None if named is None or one.control else faster(one, named)) for one in ranked
+        ),
         lost=tuple(lost_in_words(results)),
-        unfinished=unfinished(results),
+        unfinished=tuple(label for label in unfinished(results) if label not in results.controls),
         degraded=tuple(degraded_in_words(results)),
         runs=len(results.runs),
         ends=_last_ends(results),
@@ -182,6 +202,8 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         unlike=results.unlike,
         undelivered=undelivered_in_words(results),
         left_out=omissions(results),
+        score=common.score,
+        sustain=common.sustain,
     )
 
 
@@ -211,7 +233,8 @@ def time_resolution(results: Results, label: str) -> float:
 def censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> float:
     """Return the earliest end, in seconds, among the `runs` (rows of `milestones`) that missed the target."""
     missed = runs[runs["time"] == math.inf][RUN].itertuples(index=False, name=None)
-    return min([horizon, *(results.ends.get(run, horizon) for run in missed)])
+    unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # a crossing may have begun by then
+    return max(0.0, min([horizon, *(results.ends.get(run, horizon) for run in missed)]) - unconfirmed)
 
 
 def _finished(results: Results) -> dict[str, float]:
@@ -238,9 +261,9 @@ def _common_horizon(results: Results) -> Horizon:
     return horizons.pop()
 
 
-def _rank(metric: Metric, one: AlgorithmSummary) -> tuple[float, float, str]:
+def _rank(metric: Metric, one: AlgorithmSummary) -> tuple[bool, float, float, str]:
     final = one.final.middle if one.final else metric.if_missing
-    return one.time.middle, -final if metric.rises else final, one.algorithm
+    return one.control, one.time.middle, -final if metric.rises else final, one.algorithm
 
 
 def _measured(
@@ -275,6 +298,8 @@ def _measured(
         energy=_energy(results, label, needed, horizon),
         epoch=None if epochs.empty else spread(epochs.tolist()),
         epochs=epochs.to_dict(),
+        control=label in results.controls,
+        scores=compare_scores(evaluated, results.horizon),
         censored_at=censoring_time(results, needed, horizon),
         resolution=time_resolution(results, label),
     )

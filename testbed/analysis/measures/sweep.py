@@ -25,9 +25,11 @@ COLUMNS = (
 """of a sweep's frame, beside those of the matrix's axes."""
 ENERGY = ("joules", "joules_low", "joules_high")
 """Further columns, where it is known what devices use."""
+SCORING = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
+"""Further columns. All but the first are empty unless every worker has its own model."""
 
 
-def axis_column(axis: str, others: Collection[str] = (*COLUMNS, *ENERGY)) -> str:
+def axis_column(axis: str, others: Collection[str] = (*COLUMNS, *ENERGY, *SCORING)) -> str:
     """The column for an axis of the matrix, which may be called as one of the `others` is."""
     return f"{axis}_matrix" if axis in others else axis
 
@@ -70,7 +72,12 @@ class Swept:
         """All algorithms, most wins first."""
         wins = Counter(winner(summary) for _, summary in self.parts)
         labels = dict.fromkeys(sorted({one.algorithm for _, summary in self.parts for one in summary.algorithms}))
-        return sorted(labels, key=lambda label: -wins[label])
+        return sorted(labels, key=lambda label: (label in self.controls, -wins[label]))
+
+    @property
+    def controls(self) -> set[str]:
+        """The labels of the controls."""
+        return {result.algorithm for _, summary in self.parts for result in summary.algorithms if result.control}
 
     @property
     def truth(self) -> str:
@@ -88,10 +95,10 @@ class Swept:
         """
         rows = []
         for (values, summary), rates in zip(self.parts, self.rates or ({},) * len(self.parts), strict=True):
-            times = {one.algorithm: one.time.middle for one in summary.algorithms}
+            times = {one.algorithm: one.time.middle for one in summary.ranked}
             axes = {axis_column(axis): value for axis, value in values.items()}
             for one in summary.algorithms:
-                others = [time for label, time in times.items() if label != one.algorithm]
+                others = [time for label, time in times.items() if label != one.algorithm and not one.control]
                 numbers = (
                     one.algorithm, one.seeds, one.reached, one.time.middle, one.time.low, one.time.high,
                     summary.horizon, _factor(one.time.middle, min(others, default=math.inf)),
@@ -100,8 +107,15 @@ class Swept:
                 )  # fmt: skip
                 used = one.energy and one.energy.to_target
                 joules = dict(zip(ENERGY, (used.middle, used.low, used.high), strict=True)) if used else {}
-                rows.append(axes | dict(zip(COLUMNS, numbers, strict=True)) | joules)
+                rows.append(axes | dict(zip(COLUMNS, numbers, strict=True)) | joules | _score_columns(one, summary))
         return pd.DataFrame(rows)
+
+
+def _score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str, object]:
+    columns: dict[str, object] = dict.fromkeys(SCORING, math.nan)
+    for score, outcome in result.scores.items():
+        columns |= {f"time_{score}": outcome.time, f"final_{score}": outcome.final}
+    return columns | {"is_control": result.control, "deciding_score": summary.score if result.scores else ""}
 
 
 def clearly_faster(one: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
@@ -119,7 +133,9 @@ def clearly_faster(one: AlgorithmSummary, other: AlgorithmSummary, resolution: f
 
 def leaders(summary: Summary) -> list[AlgorithmSummary]:
     """Return the first algorithm at the target, and all that may be as fast; none if nobody gets there."""
-    first, *others = summary.algorithms
+    if not summary.ranked:
+        return []
+    first, *others = summary.ranked
     if math.isinf(first.time.middle):
         return []
     return [first, *(other for other in others if not clearly_faster(first, other, summary.resolution))]

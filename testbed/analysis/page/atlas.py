@@ -163,9 +163,9 @@ def _capital(words: str) -> str:
 
 def _others(summary: Summary) -> str:
     """For example "ssgd 1.1x?, fedavg 1.3x; hop misses the target"."""
-    first, *others = summary.algorithms
     if not (ahead := leaders(summary)):
         return NOTHING
+    first, *others = summary.ranked
     there = [one for one in others if isfinite(one.time.middle)]
     factors = ", ".join(
         f"{one.algorithm} {factor_between(first, one)}{'?' * (one in ahead)}".rstrip() for one in there[:OTHERS]
@@ -178,7 +178,7 @@ def _others(summary: Summary) -> str:
 def _reason(summary: Summary) -> str:
     """Say why the next algorithm takes longer: its pace, and the samples it needs, as factors of the first one's."""
     first, ahead = summary.algorithms[0], leaders(summary)
-    slower = [one for one in summary.algorithms if isfinite(one.time.middle) and one not in ahead]
+    slower = [one for one in summary.ranked if isfinite(one.time.middle) and one not in ahead]
     if not slower or not first.samples or not slower[0].samples or not first.time.middle:
         return NOTHING
     longer, more = slower[0].time.middle / first.time.middle, slower[0].samples / first.samples

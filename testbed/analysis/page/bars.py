@@ -41,7 +41,7 @@ def speedup_chart(results: Results, summary: Summary) -> Chart | None:
     note = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "One seed, so the spread is unknown."
     if seeds > 1 and rows[["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         note += " A whisker that reaches the edge has no known end."
-    left_out = [one.algorithm for one in summary.algorithms if one.algorithm not in order]
+    left_out = [one.algorithm for one in summary.ranked if one.algorithm not in order]
     if left_out:
         note += f" Not shown, as most seeds miss {summary.goal} within {summary.horizon:g} s: {', '.join(left_out)}."
     return Chart("speedup", f"Speed-up over {summary.baseline}, to {summary.goal}", figure, note)

@@ -40,6 +40,7 @@ from testbed.analysis.wording.answer import NOTHING, answer
 from testbed.analysis.wording.caption import subtitle, warnings
 from testbed.analysis.wording.causes import lead_in_words, pace_in_words, workers_time
 from testbed.analysis.wording.learning import stand_in_in_words
+from testbed.analysis.wording.scores import format_score_note, format_score_table
 from testbed.record.results import Results
 from testbed.spec.metric import Metric
 from testbed.whole_file import write_whole
@@ -74,7 +75,7 @@ def _comparison(results: Results, summary: Summary | None) -> dict[str, Any]:
     results = replace(results, messages=results.messages.astype({"source": "category", "target": "category"}))
     summary = summary or summarise(results)
     headline = answer(replace(summary, lost=(), undelivered=""))  # the warnings name them
-    arrived = [one.algorithm for one in summary.algorithms if math.isfinite(one.time.middle)]
+    arrived = [one.algorithm for one in summary.ranked if math.isfinite(one.time.middle)]
     summary = replace(summary, baseline=arrived[-1] if arrived else summary.baseline)
     shares = workers_time(results, summary.horizon)
     time = time_chart(shares, results, summary)
@@ -97,6 +98,9 @@ def _comparison(results: Results, summary: Summary | None) -> dict[str, Any]:
         "headline": headline,
         "table": _table(results, summary),
         "interval": interval_name(max((one.seeds for one in summary.algorithms), default=1)),
+        "sustain": summary.sustain,
+        "score_table": format_score_table(summary),
+        "score_note": format_score_note(summary),
         "style": style,
         "legend": [(one.algorithm, *style[one.algorithm]) for one in summary.algorithms],
         "why": _why(results, summary, shares),
@@ -146,7 +150,7 @@ def _split_cell(cell: str) -> tuple[str, str]:
 def _why(results: Results, summary: Summary, shares: pd.DataFrame) -> dict[str, Any]:
     """Explain the lead of the fastest algorithm, and what holds up each algorithm's workers."""
     labels = [one.algorithm for one in summary.algorithms]
-    others = dict.fromkeys([*labels[1:2], summary.baseline])
+    others = dict.fromkeys([*(result.algorithm for result in summary.ranked[1:2]), summary.baseline])
     computing = {str(label): float(share) for label, share in shares.groupby("algorithm")["compute"].mean().items()}
     held_up: dict[str, Waits] = {}
     pace = []
@@ -165,7 +169,7 @@ def _why(results: Results, summary: Summary, shares: pd.DataFrame) -> dict[str, 
         words += "." if messages.empty else f", transfer {transfer} and wait {wait}."
         rows.append({"algorithm": label, "shares": words, "waits": waits_in_words(held_up[label])})
     theirs = held_up.get(summary.baseline, Waits({}))
-    lead = lead_in_words(labels[0], summary.baseline, computing, theirs) if labels else ""
+    lead = lead_in_words(labels[0], summary.baseline, computing, theirs) if summary.ranked else ""
     return {"pace": pace, "rows": rows, "lead": lead}
 
 

@@ -111,7 +111,7 @@ def _traces(curve: pd.DataFrame, over: str, label: str, style: tuple[str, str], 
 def _arrivals(results: Results, summary: Summary) -> list[Any]:
     """Return a ring for each algorithm, where its median run reached the target."""
     rings = []
-    for result in summary.algorithms:
+    for result in summary.ranked:
         if math.isfinite(result.time.middle):
             ring = {
                 "color": colours(results)[result.algorithm][0],

@@ -48,7 +48,10 @@ class Chart:
 
 def colours(results: Results) -> dict[str, tuple[str, str]]:
     """Return colour and dash of every algorithm, the same as in the figures."""
-    return {label: (style.colour, LINES[style.dash]) for label, style in styles_of(results.algorithms).items()}
+    return {
+        label: (style.colour, LINES[style.dash])
+        for label, style in styles_of(results.algorithms, results.controls).items()
+    }
 
 
 def escaped(text: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 
 from testbed.analysis.measures.speedup import Speedup, faster, thriftier
 from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
@@ -10,6 +11,7 @@ from testbed.analysis.measures.sweep import clearly_faster
 from testbed.spec.metric import Metric
 
 NOTHING = "-"
+CANNOT_RANK = "this task cannot rank communication methods; use a harder target or non-IID data"
 
 
 def seconds(time: float, horizon: float) -> str:
@@ -95,7 +97,23 @@ def answer(summary: Summary) -> str:
     Further ones say which takes the least energy, if that is known, and name algorithms that never delivered a model.
     """
     undelivered = f"{summary.undelivered}." if summary.undelivered else ""
-    return " ".join(filter(None, (_ranking(summary), least_energy(summary), undelivered)))
+    ranked = replace(summary, algorithms=summary.ranked)
+    only_controls = summary.algorithms and not summary.ranked
+    ranking = "Only the control has finished runs, and it is not ranked." if only_controls else _ranking(ranked)
+    return " ".join(filter(None, (ranking, least_energy(ranked), control_warning(summary), undelivered)))
+
+
+def control_warning(summary: Summary) -> str:
+    """Return the warning that a control reached the target; empty if none did."""
+    for result in summary.algorithms:
+        if result.control and result.reached:
+            when = seconds(result.time.middle, result.limit)
+            when = when if result.reached == result.seeds else f"{result.reached} of {result.seeds} seeds"
+            return (
+                f"The control ({result.algorithm}) reaches {summary.goal} in {when} without communicating, "
+                f"so {CANNOT_RANK}."
+            )
+    return ""
 
 
 def _ranking(summary: Summary) -> str:
@@ -157,7 +175,7 @@ def least_energy(summary: Summary) -> str:
 
     Empty where it is not known what devices use, or where no algorithm reaches the target in most seeds.
     """
-    used = {one.algorithm: one.energy for one in summary.algorithms if one.energy and math.isfinite(one.time.middle)}
+    used = {one.algorithm: one.energy for one in summary.ranked if one.energy and math.isfinite(one.time.middle)}
     if not used:
         return ""
     least, *others = sorted(used, key=lambda label: used[label].to_target.middle)

@@ -17,6 +17,7 @@ from testbed.network.routes import round_trip
 from testbed.network.scaled import scaled_event, scaled_network
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
+from testbed.spec.horizon import CONSENSUS, SCORES
 from testbed.spec.run import Compute, RunSpec
 
 ENGINES = {
@@ -149,6 +150,10 @@ def subtitle(results: Results) -> list[str]:
     ]
     gpu = "gradients from a GPU: repeated runs may differ in the last digits" if run.torch.device != "cpu" else ""
     early = "runs end once they have reached the experiment's target" if run.ends_at_target else ""
+    if run.horizon.sustain > 1:
+        early = f"the target must hold for {run.horizon.sustain} consecutive evaluations" + "; runs end then" * bool(
+            early
+        )
     rounds = f"runs end after round {run.last_round}" if run.last_round else ""
     notes = (stand_in_in_words(run.workload), tuned_in_words(results), replicas_in_words(results))
     samples = f"runs end after {run.last_sample:,} samples" if run.last_sample else ""
@@ -162,7 +167,8 @@ def replicas_in_words(results: Results) -> str:
     replicas = [str(label) for label in trained["algorithm"][trained["node"] == MEAN].unique()]
     rest = trained[~trained["algorithm"].isin(replicas)].groupby("algorithm", sort=False)["node"].nunique()
     several = [str(label) for label in rest.index[rest > 1]]
-    notes = [f"{', '.join(replicas)}: score of the workers' averaged model"] if replicas else []
+    score = SCORES[results.horizon.score if results.specs else CONSENSUS]
+    notes = [f"{', '.join(replicas)}: {score}"] if replicas else []
     notes += [f"{', '.join(several)}: mean score of the workers' own models"] if several else []
     return "; ".join(notes)
 

@@ -45,7 +45,7 @@ def _leads(summary: Summary) -> Iterator[str]:
             yield f"or {', '.join(other.algorithm for other in others[:named])}{more}"
         yield f"or {len(others)} more"
         return
-    behind = [one for one in summary.algorithms[1:] if one.reached]
+    behind = [one for one in summary.ranked[1:] if one.reached]
     if not behind:
         yield "nobody else gets there"
     elif math.isinf(behind[0].time.middle):

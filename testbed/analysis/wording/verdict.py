@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from testbed.analysis.measures.sweep import Swept, ahead_in, winner
-from testbed.analysis.wording.answer import answer
+from testbed.analysis.wording.answer import CANNOT_RANK, answer
 from testbed.analysis.wording.link_speed import speeds_in_words
 
 NAMED = 3
@@ -22,6 +22,14 @@ def verdict(swept: Swept) -> str:
         return speeds_in_words(swept.speeds)
     if len(swept.parts) == 1:
         return answer(swept.parts[0][1])
+    ranking = _count_wins(swept)
+    if solved := sum(summary.control_reached for _, summary in swept.parts):
+        where = f"in {solved} of {len(swept.parts)} combinations"
+        return f"{ranking} The control reaches {swept.goal} without communicating {where}, where {CANNOT_RANK}."
+    return ranking
+
+
+def _count_wins(swept: Swept) -> str:
     goal, count = swept.goal, len(swept.parts)
     if swept.crowded and (ahead := ahead_in(swept)):
         (first, places), *others = [(one, len(where)) for one, where in ahead.items()][:NAMED]

@@ -1,0 +1,108 @@
+"""The control, the two scores of decentralised methods, and sustained crossings."""
+
+import math
+import random
+from dataclasses import replace
+
+import pandas as pd
+import pytest
+
+import testbed as tb
+from testbed.analysis.exports import comparison_frame
+from testbed.analysis.figures.styles import styles_of
+from testbed.analysis.measures.curves import score_steps, time_to_target
+from testbed.record.evaluations import Evaluations
+from testbed.spec.faults import SpecError
+from testbed.spec.horizon import Horizon
+from tests.virtual.small import small
+
+EASY = {
+    "network": {"preset": "star", "workers": 3, "links": {"rate": "1 Mbit/s", "rtt": "200 ms"}},
+    "workload": {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.2},
+    "compute": {"step": "50 ms"},
+    "algorithms": ["ssgd", "fedavg", {"use": "local", "label": "alone"}],
+    "horizon": {"time": "12 s", "evaluate_every": "0.25 s", "target": "80 %"},
+    "engine": "sim",
+}
+
+
+def run(folder, **changes):
+    return tb.run(tb.Experiment("easy", **EASY | changes), results=folder, progress=False)
+
+
+def row(time, node, accuracy, distance=None):
+    return {"time": time, "node": node, "version": time, "accuracy": accuracy, "distance": distance}
+
+
+@pytest.mark.parametrize(("sustain", "expected"), [(1, 2), (2, 4), (3, 7), (4, None)])
+def test_the_time_is_the_start_of_the_first_sustained_crossing(sustain, expected):
+    scores = dict(enumerate([0.1, 0.8, 0.7, 0.9, 0.8, 0.7, 0.8, 0.9, 0.9], 1))
+    steps = pd.DataFrame({"algorithm": "a", "seed": 1, "time": scores.keys(), "score": scores.values()})
+    (result,) = time_to_target(steps, 0.8, 10, sustain=sustain).itertuples()
+    assert (result.reached, result.time) == (expected is not None, expected or 10)
+    for seed in range(20):  # compute processes deliver evaluations in any order
+        evaluations = Evaluations(small(horizon=Horizon(10, 1, 0.8, sustain=sustain)))
+        for time in random.Random(seed).sample(list(scores), len(scores)):
+            evaluations.add(row(time, "server", scores[time]) | {"by_worker": [(0, 0)] * 3})
+        assert evaluations.reached == (expected is not None)
+
+
+@pytest.mark.parametrize(("score", "expected"), [("consensus", [0.1, 0.9]), ("workers", [0.1, 0.5])])
+def test_replicas_have_two_scores(score, expected):
+    rows = [row(0, "w1", 0.1), row(1, "(mean)", 0.9, 1.0), row(1, "w1", 0.4, 1.0), row(1, "w2", 0.6, 1.0)]
+    assert list(score_steps(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
+
+
+def test_a_control_that_is_fastest_is_not_ranked_and_gives_a_warning(tmp_path):
+    results = run(tmp_path)
+    summary = results.summary.set_index("algorithm")
+    assert summary["time"].idxmin() == "alone"
+    assert list(summary.index) == ["fedavg", "ssgd", "alone"]
+    assert summary["faster"]["fedavg"] == summary["time"]["ssgd"] / summary["time"]["fedavg"]
+    assert math.isnan(summary["faster"]["alone"])
+    assert comparison_frame(results.records).query("algorithm == 'alone'")["factor"].isna().all()
+    assert results.answer.startswith("fedavg reaches 80 % first")
+    for text in (str(results), (results.folder / "report.html").read_text()):
+        assert "this task cannot rank communication methods" in text
+        assert "(decides)" in text
+    final = results.metrics.query("algorithm == 'alone' and time == 12").set_index("node")["accuracy"]
+    assert summary["final_consensus"]["alone"] == final["(mean)"]
+    assert summary["final_workers"]["alone"] == pytest.approx(final[["w1", "w2", "w3"]].mean())
+
+    finished = {path: path.stat().st_mtime_ns for path in tmp_path.rglob("DONE")}
+    stricter = run(tmp_path, horizon=EASY["horizon"] | {"sustain": 48})
+    assert list(stricter.summary["reached"]) == [0, 0, 0]
+    assert finished == {path: path.stat().st_mtime_ns for path in tmp_path.rglob("DONE")}
+
+
+def test_a_sweep_counts_the_tasks_that_the_control_solves(tmp_path):
+    """A worker that holds four of ten classes cannot reach 80 % alone."""
+    matrix = {"workload.partition": {"iid": "iid", "non-iid": {"classes": 4}}}
+    results = run(tmp_path, matrix=matrix, horizon=EASY["horizon"] | {"score": "workers"})
+    assert "without communicating in 1 of 2 combinations" in results.answer
+    assert "alone" not in results.answer
+
+
+def test_the_control_alone_has_no_winner(tmp_path):
+    assert run(tmp_path, algorithms=["local"]).answer.startswith("Only the control has finished runs")
+
+
+def test_the_control_takes_no_place_among_the_finalists(tmp_path):
+    results = run(tmp_path, tune={"lr": [0.1, 0.2], "finalists": 1})
+    assert list(results.summary["algorithm"]) == ["fedavg", "alone"]
+
+
+def test_the_control_is_grey_and_changes_no_other_style():
+    styles = styles_of(["a", "b", "c"], ["b"])
+    colour = styles.pop("b").colour
+    assert colour[1:3] == colour[3:5] == colour[5:7] != "00"
+    assert styles == styles_of(["a", "c"])
+
+
+def test_a_custom_algorithm_named_local_is_no_control():
+    assert not replace(small("local").algorithm, file="/study/local.py").is_control
+
+
+def test_more_evaluations_than_a_run_has_are_rejected(tmp_path):
+    with pytest.raises(SpecError, match="49 is more than the number of evaluations in a run; write 48 or less"):
+        run(tmp_path, horizon=EASY["horizon"] | {"sustain": 49})
