@@ -20,9 +20,10 @@ from testbed.emulation.fidelity import measure
 from testbed.emulation.probe import listed
 from testbed.emulation.shape import shape
 from testbed.engines.emulated.context import run_context, warm_up
-from testbed.engines.emulated.participants import Child, Participants, RunFailed, fork
+from testbed.engines.emulated.participants import STAGE_LIMIT, Child, Participants, RunFailed, fork
 from testbed.engines.emulated.platform import Platform
 from testbed.engines.emulated.ports import sample_times
+from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import say
 from testbed.engines.emulated.watch import Watch
 from testbed.network.plan import Plan
@@ -33,6 +34,8 @@ from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
 
 TRAFFIC = "background traffic"
+SYN_RETRY_ALLOWANCE = 3.0
+"""Seconds per handshake for two retransmissions, after 1 s and 2 s."""
 
 
 def carry_out(order: dict[str, Any], results: Path, platform: Platform) -> None:
@@ -51,31 +54,44 @@ def carry_out(order: dict[str, Any], results: Path, platform: Platform) -> None:
     stage("probed")
     if faults and not order["keep_going"]:
         raise RunFailed(f"the network does not match the file ({len(faults)} faults): {faults[0]}\n{listed(faults)}")
-    context = run_context(order, results / "records", platform)
-    participants = Participants()
-    warm_up(run)
-    for place in context.participants:
-        participants.add(platform.start_participant(net, context, place))
-    participants.expect("listening")
-    participants.broadcast("connect")
-    participants.expect("ready")
-    if run.traffic:
-        participants.add(_fork_traffic(run, net))
-    stage("ready")
-    start = np.ceil(time.monotonic() + 1.0)
-    participants.broadcast(repr(float(start)))
-    stage("training")
-    journal = Journal(results / "records", "network")
-    spectator = Spectator(run, context.slots, platform.bell(context.slots))
-    watch = Watch(run, plan, net, spectator, float(start), journal, platform.tick)
-    if net.fabric is not None:
-        net.fabric.count(results / "records", float(start), sample_times(run.horizon))
-    watch.follow_to_end(participants)
-    if net.fabric is not None:
-        net.fabric.finish()
-    if verdict := platform.verdict(context.slots):
-        _write(results, {**fidelity, **verdict, "degraded": [*fidelity["degraded"], *verdict["degraded"]]})
+    record, in_guest = results / "fidelity.json", run.engine != "live"
+    with guard_resources(net, record, in_guest=in_guest, keep_going=order["keep_going"]) as sample:
+
+        def tick(late: float) -> None:
+            platform.tick(late)
+            sample()
+
+        context = run_context(order, results / "records", platform)
+        participants = Participants()
+        warm_up(run)
+        for place in context.participants:
+            participants.add(platform.start_participant(net, context, place))
+        participants.expect("listening")
+        participants.broadcast("connect")
+        participants.expect("ready", _connection_timeout(run, plan, len(context.participants)))
+        if run.traffic:
+            participants.add(_fork_traffic(run, net))
+        stage("ready")
+        start = np.ceil(time.monotonic() + 1.0)
+        participants.broadcast(repr(float(start)))
+        stage("training")
+        journal = Journal(results / "records", "network")
+        spectator = Spectator(run, context.slots, platform.bell(context.slots))
+        watch = Watch(run, plan, net, spectator, float(start), journal, tick)
+        if net.fabric is not None:
+            net.fabric.count(results / "records", float(start), sample_times(run.horizon))
+        watch.follow_to_end(participants)
+        if net.fabric is not None:
+            net.fabric.finish()
+        if verdict := platform.verdict(context.slots):
+            _write(results, {**fidelity, **verdict, "degraded": [*fidelity["degraded"], *verdict["degraded"]]})
     stage("done", time=watch.now(), sent_bytes=watch.sent_bytes)
+
+
+def _connection_timeout(run: RunSpec, plan: Plan, nodes: int) -> float:
+    """Return the seconds allowed for opening connections, which a server does for one peer after another."""
+    round_trip = max((path.round_trip + 4 * path.jitter for path in plan.expectations), default=0.0)
+    return STAGE_LIMIT + nodes * (run.tcp.streams + 1) * (round_trip + SYN_RETRY_ALLOWANCE)
 
 
 def _write(results: Path, fidelity: dict[str, Any]) -> None:

@@ -91,9 +91,8 @@ class ProgramRecords:
     def failure(self, outcome: Outcome) -> str:
         """Return why a run that has ended has failed; empty if it has not. Some may still run when the time is over."""
         failed = [f"{name} ended with {code}" for name, code in outcome.codes.items() if code]
-        if failed:
-            return "; ".join(failed)
-        return outcome.fault if outcome.sent is None else ""
+        aborted = [outcome.fault] if outcome.fault and outcome.sent is None else []
+        return "; ".join(failed + aborted)
 
     def last_lines(self) -> str:
         """Return what was written last, to explain a failure."""

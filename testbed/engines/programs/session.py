@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge
-from itertools import accumulate
+from itertools import accumulate, count
 from operator import itemgetter
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,7 @@ from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure
 from testbed.emulation.probe import listed
 from testbed.emulation.shape import shape
 from testbed.engines.emulated.ports import PortRecorder, sample_times
+from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import say
 from testbed.engines.programs.processes import METRIC, Program
 from testbed.engines.programs.start import start, training_steps
@@ -59,12 +60,14 @@ def carry_out(order: dict[str, Any], results: Path, probes: ProbeSettings = DEFA
     os.chdir(order["folder"])
     furnish(net, plan, run.network.workers, order["image"])
     prioritise(PRIORITY + 1)
-    start = time.monotonic()
-    journal = Journal(results / "records", "network")
-    ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
-    session = _Session(from_plain(list[Program], order["programs"]))
-    running = session.follow(start, _Schedule(run, ports, order["recorded"]), run.horizon.time)
-    ports.read(min(time.monotonic() - start, run.horizon.time))
+    record = results / "fidelity.json" if order["recorded"] else None
+    with guard_resources(net, record, in_guest=own_clock(), keep_going=order["keep_going"]) as sample:
+        start = time.monotonic()
+        journal = Journal(results / "records", "network")
+        ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
+        session = _Session(from_plain(list[Program], order["programs"]))
+        running = session.follow(start, _Schedule(run, ports, order["recorded"], sample), run.horizon.time)
+        ports.read(min(time.monotonic() - start, run.horizon.time))
     if order["recorded"]:
         for host, begin, end in training_steps():
             span = {"start": begin - start, "end": end - start, "peer": "", "bytes": 0}
@@ -74,12 +77,13 @@ def carry_out(order: dict[str, Any], results: Path, probes: ProbeSettings = DEFA
 
 
 class _Schedule:
-    """What happens to the network: changes of links, and readings of its ports if these are `recorded`."""
+    """What happens to the network: link changes, resource samples, and port readings if these are `recorded`."""
 
-    def __init__(self, run: RunSpec, ports: PortRecorder, recorded: bool) -> None:
+    def __init__(self, run: RunSpec, ports: PortRecorder, recorded: bool, sample: Callable[[], None]) -> None:
         changes = ((change.time, partial(ports.change, change.link)) for change in run.changes)
         readings = ((due, partial(self._read, ports, due)) for due in sample_times(run.horizon) if recorded)
-        self._left: Iterator[tuple[float, Callable[[], object]]] = merge(changes, readings, key=itemgetter(0))
+        samples = ((float(second), sample) for second in count(1))
+        self._left: Iterator[tuple[float, Callable[[], object]]] = merge(changes, readings, samples, key=itemgetter(0))
         self._next = next(self._left, None)
 
     @staticmethod

@@ -1,0 +1,107 @@
+"""The emulator is never a hidden bottleneck: guests fit their runs, and exhausted resources are reported."""
+
+from __future__ import annotations
+
+import json
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from testbed.network.model import Channel, Tcp
+from testbed.record.folder import RunFolder
+from testbed.record.results import load_results
+from testbed.record.tables import read_rows
+from testbed.runner.executor import ThisMachine
+from testbed.runner.reading import read_experiment
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, OwnProgram, RunSpec, Workload
+from tests.virtual.conftest import RunInGuest
+from tests.virtual.small import carry_out, small, star
+
+WIRE_BITS = 8 * 1514 / 1448
+"""Bits on the wire per byte of payload."""
+
+
+def read_resources(folder: RunFolder) -> Any:
+    return json.loads((folder.path / "fidelity.json").read_text())["resources"]
+
+
+def read_run(folder: Path, network: str, algorithm: str) -> RunSpec:
+    (folder / "x.yaml").write_text(
+        f"network: {network}\nalgorithms: [{algorithm}]\ncompute: {{step: 1 ms}}\nfidelity: {{flows: 0}}\n"
+        "workload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18}\n"
+        "horizon: {rounds: 1, time: 60 s, evaluate_every: 60 s, target: 99 %}\n"
+    )
+    return read_experiment(folder / "x.yaml").runs[0]
+
+
+def make_broadcast(memory: int | None) -> RunSpec:
+    """Return a run whose server queues 3 x 300 MB in its sockets, which slow links then hardly drain."""
+    load = Workload("digits", "softmax", 8, 0.1, payload=300_000_000)
+    limits = Fidelity(flows=0, memory=memory)
+    return small("fedavg", workload=load, tcp=Tcp(buffer=400_000_000), horizon=Horizon(1, 1, 0.9), fidelity=limits)
+
+
+def test_each_limit_raises_its_counter(run_in_guest: RunInGuest) -> None:
+    counters = run_in_guest(Path(__file__).with_name("guest_exhaustion.py"))
+    assert counters["within limits"] == {}
+    assert counters["tcp_mem"]["tcp_memory_pressure"] >= 1  # 4 MB do not fit in 100 pages
+    assert counters["backlog"] == {"backlog_drops": 19}  # a backlog of 0 admits one packet
+    assert counters["neighbours"] == {"neighbour_table_overflows": 3}
+
+
+@pytest.mark.parametrize(("algorithm", "models"), [("fedavg", 2), ("allreduce", 2 * 3 / 4)])
+def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: float) -> None:
+    (folder,), _ = carry_out(kernel, tmp_path, [read_run(tmp_path, "star", algorithm)])
+    assert folder.done, folder.failure
+    assert set(read_resources(folder)["counters"].values()) == {0}
+    serialisation = models * 44.7e6 * WIRE_BITS / 100e6
+    assert serialisation < max(row["arrived"] for row in read_rows(folder.table("messages"))) < 2 * serialisation
+
+
+def test_guest_holds_all_queued_messages(kernel: Path, tmp_path: Path) -> None:
+    (folder,), _ = carry_out(kernel, tmp_path, [make_broadcast(None)])
+    assert folder.done, folder.failure
+    assert read_resources(folder)["peak_tcp_memory"] == pytest.approx(900e6, rel=0.1)
+
+
+def test_exhaustion_fails_the_run(kernel: Path, tmp_path: Path) -> None:
+    (folder,), _ = carry_out(kernel, tmp_path, [make_broadcast(2**30)])
+    reason = str(folder.failure).splitlines()[0]
+    assert "TCP memory pressure" in reason
+    assert '"fidelity: {memory: 3 GB}"' in reason
+    assert read_resources(folder)["exhausted"]
+
+
+def test_keep_going_marks_the_run(kernel: Path, tmp_path: Path) -> None:
+    carry_out(kernel, tmp_path, [make_broadcast(1200 * 10**6)], keep_going=True)
+    assert "TCP memory pressure" in load_results(tmp_path, "small").done["degraded"].item()
+
+
+def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) -> None:
+    (tmp_path / "hog.sh").write_text(f"{sys.executable} -S -c 'x = [b\"x\" * 2**24 for _ in range(32)]'\nexit 0\n")
+    choice = AlgorithmChoice("hog", "hog", programs=(OwnProgram("sh hog.sh", ("w1",)),), folder=str(tmp_path))
+    run = replace(small(fidelity=Fidelity(flows=0, memory=2**28)), algorithm=choice)
+    folder = RunFolder.of(tmp_path, run)
+    assert ThisMachine(kernel, 1, 120).run([(run, folder)], lambda _: None, keep_going=False) == 1
+    assert "processes killed for lack of memory: 1" in str(folder.failure)
+    assert read_resources(folder)["counters"]["oom_kills"] == 1
+
+
+def test_connecting_may_take_minutes(kernel: Path, tmp_path: Path) -> None:
+    """Two handshakes with each of 10 workers at 7.5 s take 150 s, as with 250 workers at 300 ms."""
+    network = star(*[Channel(1e6, 3.75)] * 10)
+    (folder,), _ = carry_out(kernel, tmp_path, [small(network=network, compute=Compute(1), fidelity=Fidelity(flows=0))])
+    assert folder.done, folder.failure
+
+
+def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
+    """Stock Linux advertises half of its 6 MiB receive buffer, and a window is sent once per round trip."""
+    network = "{preset: star, workers: 1, links: {rate: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
+    (folder,), _ = carry_out(kernel, tmp_path, [read_run(tmp_path, network, "fedavg")])
+    first = min(row["arrived"] for row in read_rows(folder.table("messages")))
+    slow_start = 8  # round trips from 14 kB to 3 MiB
+    assert first == pytest.approx((slow_start + 44.7e6 / (3 * 2**20)) * 0.2, rel=0.15)
