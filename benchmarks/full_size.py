@@ -1,0 +1,86 @@
+"""Run a FedAvg round and an all-reduce with the unscaled resnet18 payload on every shipped network.
+
+    python benchmarks/full_size.py [NETWORK ...]
+
+Networks that define only delays get links of 1 Gbit/s. The exit code is 1 unless every run completes its round with
+all resource counters at zero.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from checkpoint import Checkpoint, make_parser
+
+from testbed.engines.virtual.sizing import expected_memory, guest_size
+from testbed.places import NETWORKS
+from testbed.record.json_file import read_json
+from testbed.record.tables import read_rows
+from testbed.runner.differential import run_temporarily
+from testbed.runner.reading import read_experiment
+from testbed.spec.horizon import NOTICE
+from testbed.spec.run import RunSpec
+
+WITHOUT_RATES = ("aws13", "ibm10")
+ALGORITHMS = ("fedavg", "allreduce")
+SHIPPED = sorted(path.stem for path in NETWORKS.glob("*.yaml"))
+
+
+def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -> RunSpec:
+    """Return a run with the resnet18 payload and steps of 200 ms on a shipped network."""
+    experiment = {
+        "network": {"use": network, "rate": "1 Gbit/s"} if network in WITHOUT_RATES else network,
+        "workload": {
+            "data": "digits",
+            "model": "softmax",
+            "batch": 32,
+            "lr": 0.2,
+            "payload": "resnet18",
+            "scale": scale,
+        },
+        "compute": {"step": "200 ms"},
+        "algorithms": [algorithm],
+        "fidelity": {"flows": 1},
+        "horizon": {"rounds": rounds, "time": "2 h", "evaluate_every": "2 h", "target": "99 %"},
+    }
+    with TemporaryDirectory() as folder:
+        file = Path(folder) / f"on-{network}.yaml"
+        file.write_text(json.dumps(experiment))
+        return read_experiment(file).runs[0]
+
+
+def measure(run: RunSpec) -> dict[str, Any]:
+    """Return when the run's last round ended (None if it did not), and its resource record."""
+    with run_temporarily(run) as folder:
+        end = max(row["time"] for row in read_rows(folder.table("links")))
+        resources = read_json(folder.path / "fidelity.json").get("resources", {})
+    return {"time": end - NOTICE if end < run.horizon.time else None, **resources}
+
+
+def main() -> None:
+    """Run both algorithms on all networks and print a table."""
+    parser = make_parser(__doc__, "full-size")
+    parser.add_argument("networks", nargs="*", default=SHIPPED)
+    options = parser.parse_args()
+    checkpoint, failed = Checkpoint(options.output, options.budget), False
+    print(f"{'':28}{'round (s)':>10}{'guest (GB)':>12}{'expected (GB)':>15}{'TCP peak (GB)':>15}  counters")
+    for network in options.networks:
+        for algorithm in ALGORITHMS:
+            run = build_run(network, algorithm)
+            result = checkpoint.get(f"{network} {algorithm} 1 1", partial(measure, run))
+            raised = {name: count for name, count in result["counters"].items() if count != 0}
+            failed |= bool(raised) or result["time"] is None
+            print(
+                f"{network:18}{algorithm:10}{result['time'] or float('nan'):10.2f}{guest_size(run) * 2**20 / 1e9:12.1f}"
+                f"{expected_memory(run) / 1e9:15.1f}{result['peak_tcp_memory'] / 1e9:15.2f}  {raised or 'clean'}",
+                flush=True,
+            )
+    raise SystemExit(int(failed))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,129 @@
+"""Seeded random transfer experiments and their analytic times, for differential testing of the engines."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from dataclasses import dataclass
+from itertools import pairwise, permutations
+from random import Random
+
+from testbed.calibration.plan import FOLDER
+from testbed.network import presets
+from testbed.network.model import Channel, Network, Tcp
+from testbed.network.routes import site_paths
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, RunSpec, Workload
+
+MAX_TRAFFIC = 2e9
+"""Bytes per case, counted once for every link that they cross."""
+SEGMENT, FRAME = 1448, 1514
+"""Bytes of payload in a full TCP segment, and of its Ethernet frame."""
+INITIAL_WINDOW = 10 * SEGMENT
+"""Bytes (RFC 6928)."""
+
+
+@dataclass(frozen=True)
+class Case:
+    """Two phases of equal messages on a network of equal links."""
+
+    seed: int
+    topology: str
+    """star, ring or mesh."""
+    pattern: str
+    """server, neighbour or all-to-all; see `testbed.calibration.probes.transfers`."""
+    workers: int
+    rate: float
+    """Link rate in bit/s."""
+    round_trip: float
+    """Round-trip time of one link in seconds."""
+    size: int
+    """Message size in bytes."""
+    queue: int | None = None
+    """Queue size in bytes; None for the default."""
+    congestion: str = "cubic"
+
+    def build_network(self) -> Network:
+        """Return the network, with unshaped LANs."""
+        channel = Channel(self.rate, self.round_trip / 2, self.queue)
+        if self.topology == "star":
+            return presets.star([(channel, channel)] * self.workers)
+        preset = presets.ring if self.topology == "ring" and self.workers > 2 else presets.mesh
+        return preset(self.workers, presets.UNSHAPED, (channel, channel))
+
+    def build_run(self, engine: str) -> RunSpec:
+        """Return the run on an engine. It ends when all messages have arrived."""
+        probe = AlgorithmChoice("transfers", "transfers", {"pattern": self.pattern}, str(FOLDER / "transfers.py"))
+        timeout = 600 + 20 * self.ideal_time()
+        return RunSpec(
+            f"case-{self.seed}-{engine}", probe, 1, self.build_network(), Tcp(self.congestion),
+            Workload("digits", "softmax", batch=1, lr=0.1, payload=self.size), Compute(0.0),
+            Horizon(timeout, timeout, 0.99, rounds=1), engine=engine, fidelity=Fidelity(flows=0),
+        )  # fmt: skip
+
+    def route_messages(self) -> list[list[list[tuple[str, str]]]]:
+        """Return, for each of the two phases, the directed links that each message crosses."""
+        network = self.build_network()
+        workers, paths = network.workers, site_paths(network)
+        if self.pattern == "server":
+            phases = [[("server", worker) for worker in workers], [(worker, "server") for worker in workers]]
+        else:
+            pairs = pairwise([*workers, workers[0]]) if self.pattern == "neighbour" else permutations(workers, 2)
+            phases = [list(pairs)] * 2
+        site = {host: network.site_of(host).name for host in network.hosts}
+        return [[list(pairwise(paths[site[a]][site[b]])) for a, b in phase] for phase in phases]
+
+    def traffic(self) -> int:
+        """Return the bytes of all messages, counted once per link, or once if they stay within a site."""
+        return self.size * sum(max(1, len(path)) for phase in self.route_messages() for path in phase)
+
+    def lower_bound(self) -> float:
+        """Return the seconds that no transport can beat.
+
+        The busiest link must carry all its bytes, and the longest path is crossed twice in succession.
+        """
+        paths = [path for phase in self.route_messages() for path in phase]
+        busiest = max(Counter(link for path in paths for link in path).values())
+        # A token bucket releases its burst (a frame plus 10 microseconds) and one GSO packet ahead of time.
+        early = self._serialise(11 * SEGMENT) + 10e-6
+        longest = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._serialise(self.size) - early)
+        return max(longest, self._serialise(busiest * self.size) - early)
+
+    def ideal_time(self) -> float:
+        """Return an upper bound in seconds for an ideal TCP, which doubles its window until the path is full.
+
+        Each phase pays for slow start, propagation, store-and-forward and the busiest link, without any overlap.
+        """
+        total = 0.0
+        for paths in self.route_messages():
+            hops = max(map(len, paths))
+            round_trip = hops * self.round_trip
+            window = min(self.size, self.rate / 8 * round_trip)
+            doublings = math.ceil(math.log2(max(1.0, window / INITIAL_WINDOW)))
+            handshakes = 0 if self.pattern == "server" else 1  # two in all; connections to the server are open
+            busiest = max(Counter(link for path in paths for link in path).values())
+            forwarded = (hops - 1) * min(self.size, INITIAL_WINDOW)
+            total += (handshakes + doublings + 0.5) * round_trip + self._serialise(busiest * self.size + forwarded)
+        return total
+
+    def _serialise(self, payload: float) -> float:
+        return 8 * payload * FRAME / SEGMENT / self.rate
+
+
+def generate_case(seed: int) -> Case:
+    """Return the case for a seed.
+
+    Rates (1 Mbit/s to 10 Gbit/s), workers (2 to 32), sizes (10 kB to 500 MB) and round trips (1 to 300 ms, but zero in
+    a tenth of the cases) are log-uniform. Workers and size are redrawn until the traffic is within `MAX_TRAFFIC`.
+    """
+    rng = Random(seed)
+
+    def draw(low: float, high: float) -> float:
+        return float(f"{low * (high / low) ** rng.random():.3g}")
+
+    topology, pattern = ("star", "ring", "mesh")[seed % 3], ("server", "neighbour", "all-to-all")[seed // 3 % 3]
+    rate, round_trip = draw(1e6, 1e10), 0.0 if rng.random() < 0.1 else draw(0.001, 0.3)
+    while True:
+        case = Case(seed, topology, pattern, round(draw(2, 32)), rate, round_trip, round(draw(1e4, 5e8)))
+        if case.traffic() <= MAX_TRAFFIC:
+            return case
