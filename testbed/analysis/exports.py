@@ -11,10 +11,12 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
+from testbed.analysis.measures.outcomes import degraded_in_words
 from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME, interval, interval_name, median, ratio_interval
 from testbed.analysis.measures.simulated import omissions, truth_in_words
 from testbed.analysis.measures.speedup import compare, scale_resolution, slowest, times_less
 from testbed.analysis.measures.summary import censoring_time, summarise, time_limits, time_resolution
+from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded, format_caveats
 from testbed.analysis.wording.answer import NOTHING, control_warning, factor_range, kilojoules, megabytes, three_digits
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
@@ -40,7 +42,8 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     times less it took than `baseline`, by default the slowest algorithm at the first target. `factor_low` and
     `factor_high` are its 95 % confidence interval, 0 or infinite where unknown. The factor is infinite where only the
     baseline never got there. It is missing where neither did, or where one had ended before the other got there.
-    `left_out` names settings of the network that the model behind simulated runs ignores.
+    `left_out` names settings of the network that the model behind simulated runs ignores, and `degraded` counts
+    the algorithm's degraded runs.
     """
     per_run = milestones(results, targets)
     labels = [label for label in results.algorithms if label in set(per_run["algorithm"])]
@@ -67,7 +70,8 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
                 rows.append([label, target, quantity, len(values), reached, *numbers, base, left_out])
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
-    return pd.DataFrame(rows, columns=["algorithm", "target", *names])
+    frame = pd.DataFrame(rows, columns=["algorithm", "target", *names])
+    return frame.assign(degraded=frame["algorithm"].map(count_degraded(results)))
 
 
 def _factor_interval(results: Results, mine: pd.DataFrame, base: pd.DataFrame, quantity: str) -> tuple[float, float]:
@@ -168,7 +172,8 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     truth = truth_in_words(results)
     seeds = max(results.done["algorithm"].value_counts(), default=0)
     brackets = [f"Medians with {interval_name(seeds)}; speed-ups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
-    notes = " ".join(brackets + [f"Simulated times. {truth}."] * bool(truth) + [f"{line}." for line in results.unlike])
+    caveats = [*results.unlike, *format_caveats(degraded_in_words(results), collect_scale_errors(results))]
+    notes = " ".join(brackets + [f"Simulated times. {truth}."] * bool(truth) + [f"{line}." for line in caveats])
     if results.controls and (warning := control_warning(summarise(results))):
         notes = f"{warning} {notes}".strip()
     footer = f"\n{notes}\n" if notes else ""

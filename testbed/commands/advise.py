@@ -74,5 +74,7 @@ def advise(
     say(f"On the emulated network, {advice.proof.answer}")
     if reason := advice.proof.reason if advice.sure else "Three seeds show no significant difference between them.":
         say(reason)
+    for caveat in advice.proof.swept.caveats:
+        say(f"{caveat}.")
     say_whole(f"In an experiment: algorithms: [{advice.as_written}]")
     say_whole(str(advice.proof.folder))

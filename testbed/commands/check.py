@@ -21,6 +21,7 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     from testbed.runner.learning_rates import as_many_as_go_on, with_earlier_rates
     from testbed.runner.missing_runs import missing_runs
     from testbed.runner.reading import read_experiment
+    from testbed.runner.scale_check import preview_scale_warning
     from testbed.runner.trials import trials
     from testbed.runner.tryout import try_own_algorithms
 
@@ -45,6 +46,8 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
         say(f"beforehand {several(before, 'trial')} of learning rates{purpose}")
     if runs[0].compute.measured:
         say("Steps take what they really take on this machine, so no run will repeat.")
+    if scaling := preview_scale_warning(sweep, results):
+        print(f"{scaling}.", file=sys.stderr)
     try:
         require_workload(runs)
         require_memory(runs)

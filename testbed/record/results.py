@@ -22,6 +22,7 @@ from testbed.record.calibration import Calibration, read_calibration
 from testbed.record.energy import read_power
 from testbed.record.folder import RunFolder
 from testbed.record.found_run import FoundRun, read_table, relabel_unpoolable
+from testbed.record.scale_error import ScaleError, read_scale_errors
 from testbed.record.tables import TABLES, schema
 from testbed.spec.horizon import Horizon
 from testbed.spec.power import Power
@@ -69,6 +70,8 @@ class Results:
     """
     power: Mapping[str, Power] = field(default_factory=dict)
     """What each host uses whose energy counts; empty if the experiment's file does not say."""
+    scale_errors: Mapping[str, ScaleError] = field(default_factory=dict)
+    """The estimated error of `workload.scale` by algorithm, where one is stored."""
 
     @property
     def algorithms(self) -> list[str]:
@@ -164,7 +167,7 @@ def load_results(
     calibration, doubt = _calibration(root, runs, specs)
     return Results(
         experiment, runs, specs=specs, calibration=calibration, calibration_doubt=doubt, unlike=unlike,
-        power=read_power(root), **whole,
+        power=read_power(root), scale_errors=read_scale_errors(root), **whole,
     )  # fmt: skip
 
 

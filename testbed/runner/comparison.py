@@ -124,11 +124,21 @@ class WholeSweep:
 
         return verdict(self.swept)
 
+    def _build_example(self) -> Results:
+        """Return the first combination, for captions, with the warnings of all combinations in place of its own."""
+        from testbed.record.scale_error import ScaleError
+
+        first = self.parts[0][1]
+        return replace(
+            first, runs=first.runs.assign(degraded=""), unlike=(*self.unlike, *self.swept.caveats),
+            scale_errors={run.algorithm.label: ScaleError() for run in first.specs.values()},
+        )  # fmt: skip
+
     def figure(self) -> Figure:
         """Draw the time to target over the matrix."""
         from testbed.analysis.figures.over_matrix import over_matrix
 
-        return over_matrix(self.swept, replace(self.parts[0][1], unlike=self.unlike))
+        return over_matrix(self.swept, self._build_example())
 
     def files(self) -> Iterator[Path]:
         """Write the table and the figure of all combinations. `testbed report FOLDER` writes the page of one."""
@@ -141,7 +151,8 @@ class WholeSweep:
         folder.mkdir(exist_ok=True)
         yield write_whole(folder / "sweep.csv", as_cells(self.swept.frame()).to_csv(index=False))
         if self.swept.speeds:
-            yield write_whole(folder / TABLE, speeds_in_markdown(self.swept.speeds))
+            caveats = "".join(f"\n{line}.\n" for line in self.swept.caveats)
+            yield write_whole(folder / TABLE, speeds_in_markdown(self.swept.speeds) + caveats)
             yield write_whole(folder / "link_speed.csv", as_cells(speed_frame(self.swept.speeds)).to_csv(index=False))
         yield from save(self.figure(), folder, "sweep")
 
@@ -150,7 +161,7 @@ class WholeSweep:
         from testbed.analysis.figures.drawn import write_figures
         from testbed.analysis.figures.over_matrix import sweep
 
-        folder, example = self.folder / self.target / "paper", replace(self.parts[0][1], unlike=self.unlike)
+        folder, example = self.folder / self.target / "paper", self._build_example()
         with writing(COPY):
             return folder, len(write_figures({"sweep": partial(sweep, self.swept, example)}, folder))
 
@@ -186,6 +197,9 @@ def aim_at(comparison: Comparison, written: str) -> Comparison:
 
 def compare(sweep: Sweep, results: Path) -> Comparison | None:
     """Compare the finished runs of a file's experiments; None if there are none."""
+    from testbed.runner.scale_check import update_scale_errors
+
+    update_scale_errors(sweep, results)
     update_targets(sweep, results)
     update_power(sweep, results)
     if sweep.swept:

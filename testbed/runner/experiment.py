@@ -114,12 +114,15 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     from testbed.engines.requirements import require_engines
     from testbed.record.folder import experiment_lock
     from testbed.runner.reruns import complete_swaps
+    from testbed.runner.scale_check import preview_scale_warning
 
     for name in {sweep.name, sweep.trials or sweep.name}:
         complete_swaps(results / name)
     planned = plan(sweep, results, options)
     kernel = require_engines(planned.specs)
     try_own_algorithms(planned.specs)
+    if planned.specs and (scaling := preview_scale_warning(sweep, results)):
+        log.warning("%s.", scaling)
     folder, trials = results / sweep.name, results / sweep.trials
     with (
         owned_by_caller(folder, trials, cache_folder()),

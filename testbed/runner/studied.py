@@ -78,7 +78,9 @@ def studied_in(file: Path, sweep: Sweep, results: Path, engine: str | None, unli
 
 def _gathered(sweep: Sweep, results: Path, unlike: list[str]) -> Swept:
     from testbed.analysis.measures.sweep import summarise_sweep
+    from testbed.runner.scale_check import update_scale_errors
 
+    update_scale_errors(sweep, results)
     update_targets(sweep, results)
     found = [(part.values, complete_results(part.experiment, results)) for part in sweep.parts]
     unlike += [f"{sweep.name}: {line}" for line in code_differences([one for _, one in found])]

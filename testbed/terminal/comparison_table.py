@@ -19,6 +19,7 @@ from testbed.analysis.wording.answer import (
     time_notes,
 )
 from testbed.analysis.wording.scores import format_score_note, format_score_table
+from testbed.record.scale_error import format_scale_warning
 from testbed.spec.metric import ACCURACY
 
 WHOLE_NAME = 20
@@ -151,4 +152,6 @@ def _notes(summary: Summary) -> list[str]:
     notes += summary.unlike
     notes += [f"Not counted: {run}" for run in summary.lost]
     notes += [f"Degraded: {run}" for run in summary.degraded]
+    if scaling := format_scale_warning(summary.scale_errors):
+        notes.append(f"{scaling}.")
     return notes

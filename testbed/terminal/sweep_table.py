@@ -57,7 +57,7 @@ def _speeds_table(swept: Swept) -> Table:
     headings, *rows = needed_speeds(swept.speeds)
     whole = Table(
         title=Text(f"{swept.name}: slowest links on which workers compute for that share of their time"),
-        caption=Text(" ".join([*speed_notes(swept.speeds), *[f"{swept.truth}."] * bool(swept.truth)])),
+        caption=Text(" ".join([*speed_notes(swept.speeds), *_list_caveats(swept)])),
         caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False,
     )  # fmt: skip
     crowded = sum(1 + max(map(len, cells)) for cells in zip(headings, *rows, strict=True)) > NARROW
@@ -76,4 +76,8 @@ def _speeds_table(swept: Swept) -> Table:
 def _notes(swept: Swept) -> list[str]:
     """Return the notes below the table."""
     epochs = not swept.crowded and any(one.epoch for _, summary in swept.parts for one in summary.algorithms)
-    return ["Below each: time per epoch."] * epochs + [f"{swept.truth}."] * bool(swept.truth)
+    return ["Below each: time per epoch."] * epochs + _list_caveats(swept)
+
+
+def _list_caveats(swept: Swept) -> list[str]:
+    return [f"{line}." for line in (swept.truth, *swept.caveats) if line]

@@ -104,7 +104,7 @@ def test_the_subtitle_says_what_was_run(tmp_path: Path) -> None:
     assert [line.replace("\N{EN DASH}", "-") for line in subtitle(results)] == [
         "demo: 2 workers, star, 10-100 Mbit/s, RTT to the server 20-40 ms; "
         "mnist (iid), mlp, batch 32, lr 0.1, seeds 1-3",
-        "virtual time: emulated network, Linux TCP (cubic, slow start after idle), "
+        "virtual time: emulated network, Linux TCP (cubic, slow start after idle, buffers sized for the path), "
         "modelled compute 40 ms/step, slowdown 1-3x",
     ]
     assert warnings(results) == [

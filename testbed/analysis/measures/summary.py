@@ -24,8 +24,10 @@ from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_s
 from testbed.analysis.measures.resampling import interval, mean, median
 from testbed.analysis.measures.simulated import omissions, truth_in_words
 from testbed.analysis.measures.speedup import Speedup, faster, scale_resolution, slowest
+from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded
 from testbed.analysis.measures.undelivered import undelivered_in_words
 from testbed.record.results import Results
+from testbed.record.scale_error import ScaleError
 from testbed.record.tables import EXIT_CODE
 from testbed.spec.horizon import CONSENSUS, Horizon
 from testbed.spec.metric import METRICS, Metric
@@ -142,6 +144,10 @@ class Summary:
     """The score that decides for decentralised methods."""
     sustain: int = 1
     """The number of consecutive evaluations that must meet the target."""
+    scale_errors: Mapping[str, ScaleError] = field(default_factory=dict)
+    """The estimated error of `workload.scale` for each scaled algorithm."""
+    degraded_counts: Mapping[str, int] = field(default_factory=dict)
+    """The number of degraded runs of each algorithm."""
 
     @property
     def ranked(self) -> tuple[AlgorithmSummary, ...]:
@@ -200,6 +206,8 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         finished=_finished(results),
         truth=truth_in_words(results),
         unlike=results.unlike,
+        scale_errors=collect_scale_errors(results),
+        degraded_counts=count_degraded(results),
         undelivered=undelivered_in_words(results),
         left_out=omissions(results),
         score=common.score,

@@ -13,6 +13,7 @@ from testbed.analysis.measures.link_speed import SpeedCurve, speed_curves
 from testbed.analysis.measures.simulated import omissions_in_words
 from testbed.analysis.measures.speedup import speedup_interval, times_less
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
+from testbed.analysis.measures.timing_caveats import format_caveats
 from testbed.record.results import Results
 
 Values = Mapping[str, str]
@@ -27,9 +28,11 @@ ENERGY = ("joules", "joules_low", "joules_high")
 """Further columns, where it is known what devices use."""
 SCORING = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
 """Further columns. All but the first are empty unless every worker has its own model."""
+DEGRADED = "degraded"
+"""The column with the number of degraded runs."""
 
 
-def axis_column(axis: str, others: Collection[str] = (*COLUMNS, *ENERGY, *SCORING)) -> str:
+def axis_column(axis: str, others: Collection[str] = (*COLUMNS, *ENERGY, *SCORING, DEGRADED)) -> str:
     """The column for an axis of the matrix, which may be called as one of the `others` is."""
     return f"{axis}_matrix" if axis in others else axis
 
@@ -86,6 +89,16 @@ class Swept:
         simulated = any(summary.truth for _, summary in self.parts)
         return "; ".join(filter(None, ["Simulated times", omissions_in_words(list(settings))])) if simulated else ""
 
+    @property
+    def caveats(self) -> list[str]:
+        """Warnings about degraded runs and the error of scaling, over all combinations."""
+        degraded, errors = [], {}
+        for values, summary in self.parts:
+            prefix = "".join(f"{axis}={value}, " for axis, value in values.items())
+            degraded += [prefix + run for run in summary.degraded]
+            errors.update({prefix + label: error for label, error in summary.scale_errors.items()})
+        return format_caveats(degraded, errors)
+
     def frame(self) -> pd.DataFrame:
         """Return a row for each combination and algorithm.
 
@@ -108,6 +121,7 @@ class Swept:
                 used = one.energy and one.energy.to_target
                 joules = dict(zip(ENERGY, (used.middle, used.low, used.high), strict=True)) if used else {}
                 rows.append(axes | dict(zip(COLUMNS, numbers, strict=True)) | joules | _score_columns(one, summary))
+                rows[-1][DEGRADED] = summary.degraded_counts.get(one.algorithm, 0)
         return pd.DataFrame(rows)
 
 

@@ -73,7 +73,7 @@ def _conditions(swept: Swept, experiment: Experiment) -> str:
             words += f" In {number} of {len(swept.parts)}, the fastest took {highest}; a higher one may suit it better."
     if experiment.workload.payload:
         words += " The models are small, but their messages weigh as much as those of a larger one."
-    return words
+    return words + "".join(f" {line}." for line in swept.caveats)
 
 
 def _fastest_with(swept: Swept, rate: float) -> int:

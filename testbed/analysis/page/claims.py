@@ -199,6 +199,7 @@ def experiments_chapter(every: Sequence[Studied], shown: Collection[str], page: 
             yield f"{verdict(one.swept)} Numbers in bold are clear winners.\n\n{_times(one.swept)}"
         if one.swept.truth:
             yield f"{one.swept.truth}.\n"
+        yield from (f"{line}.\n" for line in one.swept.caveats)
         yield f"![{one.swept.name}: time to target]({one.beside(page)})\n"
         trials = f" and {one.trials:,} trials on the {one.tune.engine} engine" if one.tune else ""
         yield f"{one.runs:,} runs on the {one.engine} engine{trials}, {one.hours:.1f} hours of a processor; specs"

@@ -13,7 +13,7 @@ WIDTH = 120
 
 def gallery_chapter(one: Studied, name: str, question: str, figure: str) -> str:
     """Return the part about one experiment; `figure` is the path of its figure as seen from the page."""
-    found = verdict(one.swept)
+    found = verdict(one.swept) + "".join(f" {line}." for line in one.swept.caveats)
     trials = f" and {one.trials:,} trials of learning rates" if one.trials else ""
     return f"""## {name}
 

@@ -20,6 +20,7 @@ import pandas as pd
 from testbed.analysis.trace.format import Tracks, event
 from testbed.analysis.trace.nodes import nodes
 from testbed.record.folder import RunFolder
+from testbed.record.json_file import read_json
 from testbed.record.results import read_table
 from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS, Metric
@@ -38,6 +39,8 @@ def write_trace(folder: RunFolder, path: Path) -> int:
     spec = folder.path / "spec.yaml"
     run = read_spec_yaml(spec.read_text(), str(spec))
     about = {"experiment": run.experiment, "algorithm": run.algorithm.label, "seed": run.seed, "engine": run.engine}
+    if degraded := read_json(folder.path / "fidelity.json").get("degraded"):
+        about["degraded"] = degraded
     written = 0
     with replacing(path) as unfinished, unfinished.open("w") as file:
         file.write(f'{{"displayTimeUnit":"ms","otherData":{json.dumps(about)},"traceEvents":[')

@@ -8,6 +8,7 @@ from itertools import combinations
 
 from testbed.analysis.measures.outcomes import outcome
 from testbed.analysis.measures.simulated import omissions, truth_in_words
+from testbed.analysis.measures.timing_caveats import collect_scale_errors
 from testbed.analysis.measures.undelivered import undelivered_in_words
 from testbed.analysis.wording.events import LOSS, events_in_words
 from testbed.analysis.wording.learning import learning_in_words, stand_in_in_words
@@ -16,6 +17,7 @@ from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import round_trip
 from testbed.network.scaled import scaled_event, scaled_network
 from testbed.record.results import Results
+from testbed.record.scale_error import format_scale_warning
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import CONSENSUS, SCORES
 from testbed.spec.run import Compute, RunSpec
@@ -119,6 +121,17 @@ def tcp_in_words(tcp: Tcp) -> str:
     return f"{tcp.congestion}, {'' if tcp.slow_start_after_idle else 'no '}slow start after idle{streams}"
 
 
+def format_buffers(run: RunSpec) -> str:
+    """Describe a run's socket buffers, at full size if the run is scaled."""
+    if run.engine == "sim":
+        return "unlimited buffers"
+    if run.tcp.buffer is None:
+        return "buffers sized for the path"
+    if run.tcp.send_buffer is not None:
+        return "stock Linux buffers"
+    return f"{_short(run.tcp.buffer / run.workload.scale / 1e6)} MB buffers"
+
+
 def seeds_in_words(seeds: Iterable[int]) -> str:
     """For example "seed 1", "seeds 1-3", "seeds 1, 4, 9"."""
     distinct = sorted(set(seeds))
@@ -143,10 +156,11 @@ def subtitle(results: Results) -> list[str]:
     events = events_in_words([scaled_event(event, whole) for event in run.events], run.traffic, left_out)
     rates = {label: spec.workload.lr for (label, _), spec in results.specs.items() if not spec.algorithm.programs}
     learning = f"{learning_in_words(run.workload, rates)}, " if rates else ""  # programs bring their own
+    tcp = f"{tcp_in_words(run.tcp)}, {format_buffers(run)}"
     lines = [
         f"{results.experiment}: {network_in_words(network, left_out)}{f', {events}' if events else ''}",
         f"{learning}{seeds_in_words(results.done['seed'])}",
-        f"{ENGINES.get(run.engine, run.engine)} ({tcp_in_words(run.tcp)}), {compute_in_words(run.compute)}",
+        f"{ENGINES.get(run.engine, run.engine)} ({tcp}), {compute_in_words(run.compute)}",
     ]
     gpu = "gradients from a GPU: repeated runs may differ in the last digits" if run.torch.device != "cpu" else ""
     early = "runs end once they have reached the experiment's target" if run.ends_at_target else ""
@@ -190,6 +204,8 @@ def warnings(results: Results) -> list[str]:
         lines.append(undelivered)
     if degraded:
         lines.append(f"Degraded, but shown: {_shortened(degraded)}")
+    if scaling := format_scale_warning(collect_scale_errors(results)):
+        lines.append(scaling)
     return [*lines, *results.unlike]
 
 

@@ -1,0 +1,58 @@
+"""Compare the estimated error of `workload.scale` with the error measured on the virtual engine.
+
+    python benchmarks/scale_error.py [NETWORK ...] [--algorithms fedavg dga] [--divisors 10 150]
+
+Each algorithm runs for two rounds with the resnet18 payload, at full size and at each scale.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import product
+from typing import Any
+
+from checkpoint import Checkpoint, make_parser
+from full_size import build_run
+
+from testbed.record.scale_error import TOLERANCE
+from testbed.record.tables import read_rows
+from testbed.runner.differential import run_temporarily
+from testbed.runner.scale_simulation import compare_messages, estimate_scale_error
+from testbed.spec.run import RunSpec
+
+ROUNDS = 2
+VERDICTS = {(True, True): "warned", (False, False): "within 10%", (True, False): "MISSED", (False, True): "false alarm"}
+"""By whether the measured and the estimated error exceed the tolerance."""
+
+
+def record_messages(run: RunSpec) -> list[dict[str, Any]]:
+    """Execute a run and return its messages."""
+    with run_temporarily(run) as folder:
+        return read_rows(folder.table("messages"))
+
+
+def main() -> None:
+    """Print measured and estimated errors."""
+    parser = make_parser(__doc__, "scale-error")
+    parser.add_argument("networks", nargs="*", default=["aws10", "star", "netmax-racks"])
+    parser.add_argument("--algorithms", nargs="+", default=["fedavg", "dga"])
+    parser.add_argument("--divisors", nargs="+", type=int, default=[10, 150, 1000])
+    options = parser.parse_args()
+    checkpoint = Checkpoint(options.output, options.budget)
+    print(f"{'':34}{'elapsed':>10}{'estimate':>10}{'transfer':>10}{'estimate':>10}")
+    for network, algorithm, divisor in product(options.networks, options.algorithms, options.divisors):
+        runs = [build_run(network, algorithm, scale, ROUNDS) for scale in (1 / divisor, 1)]
+        tables = [
+            checkpoint.get(f"{network} {algorithm} {run.workload.scale}", partial(record_messages, run)) for run in runs
+        ]
+        measured, estimate = compare_messages(*tables), estimate_scale_error(*runs)
+        print(
+            f"{network:16}{algorithm:10}1/{divisor:<6}{measured.elapsed:+10.0%}{estimate.elapsed:+10.0%}"
+            f"{measured.transfer:+10.0%}{estimate.transfer:+10.0%}  "
+            f"{VERDICTS[measured.magnitude > TOLERANCE, estimate.magnitude > TOLERANCE]}",
+            flush=True,
+        )
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,35 @@
+"""Reasons to distrust the timings of finished runs: degraded emulation, and the error of `workload.scale`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from testbed.record.results import Results
+from testbed.record.scale_error import ScaleError, format_scale_warning
+
+NOT_ESTIMATED = ScaleError(unknown="run testbed report with the experiment's file to estimate it")
+
+
+def collect_scale_errors(results: Results) -> dict[str, ScaleError]:
+    """Return the estimate for each scaled algorithm that has a finished run and communicates, by label."""
+    done = set(results.done["algorithm"]) - set(results.controls)
+    return {
+        label: results.scale_errors.get(run.algorithm.label, NOT_ESTIMATED)
+        for (label, _), run in results.specs.items()
+        if run.workload.scale != 1 and label in done
+    }
+
+
+def count_degraded(results: Results) -> dict[str, int]:
+    """Return the number of degraded runs of each algorithm that has finished runs."""
+    counts: dict[str, int] = {}
+    for label, degraded in zip(results.done["algorithm"], results.done["degraded"], strict=True):
+        counts[label] = counts.get(label, 0) + bool(degraded)
+    return counts
+
+
+def format_caveats(degraded: Sequence[str], scale_errors: Mapping[str, ScaleError]) -> list[str]:
+    """Return at most one warning for the descriptions of degraded runs, and one for the errors of scaling."""
+    others = f" (and {len(degraded) - 1} more)" if degraded[1:] else ""
+    lines = [f"Degraded: {degraded[0]}{others}" if degraded else "", format_scale_warning(scale_errors)]
+    return [line for line in lines if line]

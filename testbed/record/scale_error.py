@@ -1,0 +1,64 @@
+"""Estimated timing errors of `workload.scale`, stored beside an experiment's results in `scale_error.json`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from testbed.record.json_file import read_json
+from testbed.spec.plain import from_plain, to_plain
+from testbed.whole_file import write_whole
+
+FILE = "scale_error.json"
+TOLERANCE = 0.1
+"""Relative error above which outputs carry a warning."""
+
+
+@dataclass(frozen=True)
+class ScaleError:
+    """Relative errors of a scaled run against the same run at full size; negative if it is too fast."""
+
+    elapsed: float = 0.0
+    """Error of the time until the same number of messages has arrived, computation included."""
+    transfer: float = 0.0
+    """Error of the mean transfer time of these messages."""
+    unknown: str = ""
+    """Why there is no estimate; empty if there is one."""
+    digest: str = ""
+    """Identifies the settings and code that the estimate is valid for."""
+
+    @property
+    def magnitude(self) -> float:
+        """The larger absolute error."""
+        return max(abs(self.elapsed), abs(self.transfer))
+
+
+def read_scale_errors(folder: Path) -> dict[str, ScaleError]:
+    """Return the estimates in an experiment's folder by algorithm label; empty if the file is missing or damaged."""
+    try:
+        return {label: from_plain(ScaleError, error) for label, error in read_json(folder / FILE).items()}
+    except (TypeError, ValueError, KeyError, AttributeError):
+        return {}
+
+
+def write_scale_errors(folder: Path, errors: Mapping[str, ScaleError]) -> None:
+    """Store estimates by algorithm label in an experiment's folder."""
+    write_whole(folder / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
+
+
+def format_scale_warning(errors: Mapping[str, ScaleError]) -> str:
+    """Return a warning about the named estimates that exceed `TOLERANCE` or are unknown; empty if none does."""
+    sentences = []
+    if large := [name for name, error in errors.items() if error.magnitude > TOLERANCE]:
+        name = max(large, key=lambda name: errors[name].magnitude)
+        others = f" (the worst of {len(large)} above {100 * TOLERANCE:g} %)" if large[1:] else ""
+        sentences.append(
+            f"Scaling distorts timings: an estimated {100 * errors[name].transfer:+.0f} % in transfer time and "
+            f"{100 * errors[name].elapsed:+.0f} % in elapsed time for {name}{others}; confirm without workload.scale"
+        )
+    if unknown := [name for name, error in errors.items() if error.unknown]:
+        others = f" and {len(unknown) - 1} more" if unknown[1:] else ""
+        sentences.append(f"The error of scaling is unknown for {unknown[0]}{others}: {errors[unknown[0]].unknown}")
+    return ". ".join(sentences)

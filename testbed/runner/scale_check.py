@@ -1,0 +1,96 @@
+"""Estimate the error of `workload.scale` for the algorithms of an experiment, and store it with the results."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import pickle
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+from testbed.record.environment import algorithm_digest
+from testbed.record.revisions import FLOW_MODEL, get_revision
+from testbed.record.scale_error import ScaleError, format_scale_warning, read_scale_errors, write_scale_errors
+from testbed.spec.expand import expand
+from testbed.spec.run import CONTROL, RunSpec
+from testbed.spec.sweep import Sweep
+
+log = logging.getLogger(__name__)
+MAX_PREVIEWS = 12
+"""Estimates made before any run starts. Reports cover all algorithms and combinations."""
+TIMEOUT = 120.0
+"""Wall-clock seconds per estimate."""
+
+_cache: dict[str, ScaleError] = {}
+"""Estimates by digest."""
+
+
+def preview_scale_warning(sweep: Sweep, results: Path) -> str:
+    """Return the warning about scaling for an experiment that is about to run, or an empty string. Writes nothing."""
+    pairs = _pair_runs(sweep)
+    sample = pairs if len(pairs) <= MAX_PREVIEWS else Random(0).sample(pairs, MAX_PREVIEWS)
+    errors = {scaled.title: error for (scaled, _), error in zip(sample, _estimate(sample, results), strict=True)}
+    notes = [format_scale_warning(errors)]
+    if len(sample) < len(pairs):
+        notes.append(f"Scaling was checked for {len(sample)} of {len(pairs)} configurations; the report covers all")
+    return ". ".join(filter(None, notes))
+
+
+def update_scale_errors(sweep: Sweep, results: Path) -> None:
+    """Store up-to-date estimates for all scaled algorithms that have results."""
+    pairs = [pair for pair in _pair_runs(sweep) if (results / pair[0].experiment / pair[0].algorithm.label).is_dir()]
+    folders: dict[Path, dict[str, ScaleError]] = {}
+    for (scaled, _), error in zip(pairs, _estimate(pairs, results), strict=True):
+        folders.setdefault(results / scaled.experiment, {})[scaled.algorithm.label] = error
+    for folder, errors in folders.items():
+        if (stored := read_scale_errors(folder)) != stored | errors:
+            with suppress(OSError):  # outputs of read-only results then report the error as unknown
+                write_scale_errors(folder, stored | errors)
+
+
+def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
+    """Return the scaled and the full-size run of each communicating algorithm in each scaled combination."""
+    pairs: list[tuple[RunSpec, RunSpec]] = []
+    for part in sweep.parts:
+        if part.experiment.workload.scale != 1:
+            scaled = part.experiment.model_copy(update={"seeds": part.experiment.seeds[:1]})
+            full = scaled.model_copy(update={"workload": scaled.workload.model_copy(update={"scale": 1.0})})
+            pairs += zip(expand(scaled), expand(full), strict=True)
+    return [(scaled, full) for scaled, full in pairs if scaled.algorithm.name != CONTROL or scaled.algorithm.file]
+
+
+def _estimate(pairs: Sequence[tuple[RunSpec, RunSpec]], results: Path) -> list[ScaleError]:
+    for name in {scaled.experiment for scaled, _ in pairs}:
+        _cache.update({error.digest: error for error in read_scale_errors(results / name).values()})
+    digests = [_digest(*pair) for pair in pairs]
+    if missing := {digest: pair for digest, pair in zip(digests, pairs, strict=True) if digest not in _cache}:
+        if len(missing) > MAX_PREVIEWS:
+            log.info("estimating the error of scaling for %d configurations", len(missing))
+        for digest, error in zip(missing, _simulate(list(missing.values())), strict=False):
+            _cache[digest] = replace(error, digest=digest)
+    return [_cache.get(digest, ScaleError(unknown="its simulation did not finish")) for digest in digests]
+
+
+def _digest(scaled: RunSpec, full: RunSpec) -> str:
+    """Hash what an estimate depends on. Learning rates are left out, so that tuning invalidates nothing."""
+    algorithm, workload = replace(full.algorithm, lr=None), replace(scaled.workload, lr=0.0)
+    run = replace(full, experiment="", algorithm=algorithm, workload=workload)
+    return hashlib.sha256(repr((run, algorithm_digest(algorithm), get_revision(FLOW_MODEL))).encode()).hexdigest()[:16]
+
+
+def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleError]:
+    """Return the estimates of a subprocess, which isolates custom algorithms; fewer if it crashes or times out."""
+    command = [sys.executable, "-m", "testbed.runner.scale_simulation"]
+    try:
+        output = subprocess.run(
+            command, input=pickle.dumps(pairs), capture_output=True, timeout=TIMEOUT * len(pairs), check=False
+        ).stdout
+    except subprocess.TimeoutExpired as error:
+        output = error.stdout or b""
+    return [ScaleError(**json.loads(line)) for line in output.splitlines()]

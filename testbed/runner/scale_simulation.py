@@ -1,0 +1,127 @@
+"""Estimate the error of `workload.scale` by simulating the first rounds of a run at both sizes.
+
+As a program, this reads pickled (scaled, full-size) pairs of runs from stdin and prints a JSON estimate for each.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import pickle
+import signal
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from statistics import fmean
+from typing import Any
+
+from testbed.api import Vector
+from testbed.engines.sim.simulate import Simulated, simulate
+from testbed.network.settings import largest_bdp
+from testbed.node.finder import make_algorithm
+from testbed.record.scale_error import TOLERANCE, ScaleError
+from testbed.runner.tryout_process import CheapObjective
+from testbed.spec.run import FlowModel, RunSpec
+from testbed.workload.optimiser import Optimiser
+
+MODELS_PER_WORKER = 6
+"""Traffic after which a simulation ends: three rounds of FedAvg."""
+MAX_MESSAGES, MAX_GRADIENTS, MAX_GRADIENT_VALUES = 3000, 10_000, 10**9
+"""Limits on the work of one simulation. They are counts, so that estimates are reproducible."""
+CPU_TIMEOUT = 30.0
+"""Seconds per estimate, for algorithms that never yield."""
+
+
+class _CountingObjective(CheapObjective):
+    """Synthetic gradients, with a single one for any number of local steps."""
+
+    gradients = 0
+
+    def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
+        self.gradients += 1
+        return super().gradient(model, rank, first, batch)
+
+    def train(
+        self, model: Vector, rank: int, first: int, steps: int, batch: int | None = None,
+        optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
+    ) -> tuple[Vector, float]:  # fmt: skip
+        gradient, loss = self.gradient(model, rank, first)
+        return model - gradient, loss
+
+
+def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleError:
+    """Return the error of a scaled run against its full-size counterpart, according to the flow model."""
+    if scaled.algorithm.programs:
+        return ScaleError(unknown="the links are scaled, but the messages of programs are not")
+    if scaled.engine != "sim" and scaled.tcp.buffer and full.tcp.buffer:  # the flow model has no socket buffers
+        clamped = scaled.tcp.buffer > (1 + TOLERANCE) * scaled.workload.scale * full.tcp.buffer
+        if clamped and full.tcp.buffer / 2 < largest_bdp(full.network, full.changes):
+            return ScaleError(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
+    return compare_messages(_simulate_messages(scaled), _simulate_messages(full))
+
+
+def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleError:
+    """Return the error between two `messages` tables, over as many scaled messages as both contain.
+
+    Control messages, which have the same size in both, are left out.
+    """
+    small, large = (
+        {row["tag"]: row["bytes"] for row in sorted(rows, key=lambda row: row["bytes"])} for rows in (scaled, full)
+    )
+    metadata = 64  # bytes by which the numbers in a control message may differ
+    tags = {tag for tag, size in small.items() if large.get(tag, 0) > size + metadata}
+    tables = [sorted((row["arrived"], row["sent"]) for row in rows if row["tag"] in tags) for rows in (scaled, full)]
+    if not (count := min(map(len, tables))):
+        return ScaleError(unknown="no vector arrived in a short simulation")
+    elapsed = [table[count - 1][0] for table in tables]
+    transfer = [fmean(arrived - sent for arrived, sent in table[:count]) for table in tables]
+    if not transfer[1]:
+        return ScaleError()
+    return ScaleError(elapsed[0] / elapsed[1] - 1, transfer[0] / transfer[1] - 1)
+
+
+def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
+    model = run.sim if run.engine == "sim" else FlowModel()
+    run = replace(run, engine="sim", sim=model, failures=(), compute=replace(run.compute, measured=False))
+    objective, workers = _CountingObjective(run), len(run.network.workers)
+    max_gradients = max(3 * workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
+    remaining = MODELS_PER_WORKER * workers * (run.workload.payload or 0) * run.workload.scale
+    messages: list[dict[str, Any]] = []
+    counted = 0
+
+    def attach(_: float, results: Simulated) -> None:
+        nonlocal messages
+        messages = results.rows.setdefault("messages", [])
+
+    def finished() -> bool:
+        nonlocal remaining, counted
+        remaining -= sum(row["bytes"] for row in messages[counted:])
+        counted = len(messages)
+        return remaining <= 0 or counted >= MAX_MESSAGES or objective.gradients >= max_gradients
+
+    simulate(run, lambda: make_algorithm(run.algorithm), objective, lambda _: None, attach, finished=finished)
+    return messages
+
+
+def _raise_timeout(*_: object) -> None:
+    raise TimeoutError
+
+
+def main() -> None:
+    """Print a line for each pair of runs on stdin."""
+    pairs: list[tuple[RunSpec, RunSpec]] = pickle.load(sys.stdin.buffer)
+    output = os.fdopen(os.dup(1), "w")
+    os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # algorithms may print
+    signal.signal(signal.SIGPROF, _raise_timeout)
+    for scaled, full in pairs:
+        try:
+            signal.setitimer(signal.ITIMER_PROF, CPU_TIMEOUT, 1.0)
+            estimate = estimate_scale_error(scaled, full)
+        except Exception as error:  # if the algorithm is at fault, the run itself reports the details
+            estimate = ScaleError(unknown=f"its simulation raised {type(error).__name__}")
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        print(json.dumps(asdict(estimate)), file=output, flush=True)
+
+
+if __name__ == "__main__":
+    main()
