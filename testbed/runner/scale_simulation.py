@@ -53,11 +53,14 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleError:
     """Return the error of a scaled run against its full-size counterpart, according to the flow model."""
     if scaled.algorithm.programs:
         return ScaleError(unknown="the links are scaled, but the messages of programs are not")
-    if scaled.engine != "sim" and scaled.tcp.buffer and full.tcp.buffer:  # the flow model has no socket buffers
-        clamped = scaled.tcp.buffer > (1 + TOLERANCE) * scaled.workload.scale * full.tcp.buffer
-        if clamped and full.tcp.buffer / 2 < largest_bdp(full.network, full.changes):
+    estimate = compare_messages(_simulate_messages(scaled), _simulate_messages(full))
+    small, large = scaled.tcp.buffer, full.tcp.buffer
+    if scaled.engine != "sim" and small and large and large / 2 < largest_bdp(full.network, full.changes):
+        if small > (1 + TOLERANCE) * scaled.workload.scale * large:
             return ScaleError(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
-    return compare_messages(_simulate_messages(scaled), _simulate_messages(full))
+        if estimate.magnitude <= TOLERANCE:
+            return ScaleError(unknown="tcp.buffer limits the window, which the flow model leaves out")
+    return estimate
 
 
 def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleError:

@@ -52,6 +52,13 @@ def test_a_step_takes_the_time_of_its_model(folder: RunFolder) -> None:
         assert taken.median() < 1.25 * modelled
 
 
+def test_shared_resources_are_monitored(folder: RunFolder) -> None:
+    resources = json.loads((folder.path / "fidelity.json").read_text())["resources"]
+    assert resources["samples"] > 40  # one per reading of the ports, and a final one
+    for name in ("tcp_memory_pressure", "backlog_drops", "neighbour_table_overflows", "oom_kills"):
+        assert resources["counters"][name] is not None
+
+
 def test_the_network_was_measured_and_carried_what_was_sent(folder: RunFolder) -> None:
     found = json.loads((folder.path / "fidelity.json").read_text())
     assert len(found["round_trips"]) == 3 * 2

@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge
-from itertools import accumulate, count
+from itertools import accumulate
 from operator import itemgetter
 from pathlib import Path
 from typing import Any
@@ -76,13 +76,21 @@ def carry_out(order: dict[str, Any], results: Path, probes: ProbeSettings = DEFA
     say("over", time=time.monotonic() - start, running=running, sent=ports.sent_bytes)
 
 
+def _resource_sample_times() -> Iterator[float]:
+    """Yield every second at first, then growing intervals, so that programs can sleep for days at little cost."""
+    due = 1.0
+    while True:
+        yield due
+        due += max(1.0, due / 100)
+
+
 class _Schedule:
     """What happens to the network: link changes, resource samples, and port readings if these are `recorded`."""
 
     def __init__(self, run: RunSpec, ports: PortRecorder, recorded: bool, sample: Callable[[], None]) -> None:
         changes = ((change.time, partial(ports.change, change.link)) for change in run.changes)
         readings = ((due, partial(self._read, ports, due)) for due in sample_times(run.horizon) if recorded)
-        samples = ((float(second), sample) for second in count(1))
+        samples = ((due, sample) for due in _resource_sample_times())
         self._left: Iterator[tuple[float, Callable[[], object]]] = merge(changes, readings, samples, key=itemgetter(0))
         self._next = next(self._left, None)
 
