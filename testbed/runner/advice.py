@@ -186,6 +186,7 @@ def advise(
         """
         sweep = _sweep({**settings, "algorithms": algorithms}, f"{name}-{stage}", folder)
         sweep = sweep if share is None else _shorter(sweep, share)
+        sweep = replace(sweep, estimate_scaling=sweep.first.engine != "sim")
         found = run_experiment(sweep, results, options, listener).comparison
         if not isinstance(found, OneExperiment):
             raise UserError(f"no run of {sweep.name} finished; see {results / sweep.name}")

@@ -24,6 +24,8 @@ from testbed.spec.sweep import Sweep
 log = logging.getLogger(__name__)
 MAX_PREVIEWS = 12
 """Estimates made before any run starts. Reports cover all algorithms and combinations."""
+BATCH = 24
+"""Estimates between writes, which bounds the work that an interruption loses."""
 TIMEOUT = 120.0
 """Wall-clock seconds per estimate."""
 
@@ -45,20 +47,20 @@ def preview_scale_warning(sweep: Sweep, results: Path) -> str:
 def update_scale_errors(sweep: Sweep, results: Path) -> None:
     """Store up-to-date estimates for all scaled algorithms that have results."""
     pairs = [pair for pair in _pair_runs(sweep) if (results / pair[0].experiment / pair[0].algorithm.label).is_dir()]
-    folders: dict[Path, dict[str, ScaleError]] = {}
-    for (scaled, _), error in zip(pairs, _estimate(pairs, results), strict=True):
-        folders.setdefault(results / scaled.experiment, {})[scaled.algorithm.label] = error
-    for folder, errors in folders.items():
-        if (stored := read_scale_errors(folder)) != stored | errors:
-            with suppress(OSError):  # outputs of read-only results then report the error as unknown
-                write_scale_errors(folder, stored | errors)
+    for first in range(0, len(pairs), BATCH):
+        batch = pairs[first : first + BATCH]
+        for (scaled, _), error in zip(batch, _estimate(batch, results), strict=True):
+            folder, label = results / scaled.experiment, scaled.algorithm.label
+            if (stored := read_scale_errors(folder)).get(label) != error:
+                with suppress(OSError):  # outputs of read-only results then report the error as unknown
+                    write_scale_errors(folder, {**stored, label: error})
 
 
 def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
     """Return the scaled and the full-size run of each communicating algorithm in each scaled combination."""
     pairs: list[tuple[RunSpec, RunSpec]] = []
     for part in sweep.parts:
-        if part.experiment.workload.scale != 1:
+        if sweep.estimate_scaling and part.experiment.workload.scale != 1:
             scaled = part.experiment.model_copy(update={"seeds": part.experiment.seeds[:1]})
             full = scaled.model_copy(update={"workload": scaled.workload.model_copy(update={"scale": 1.0})})
             pairs += zip(expand(scaled), expand(full), strict=True)

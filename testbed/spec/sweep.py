@@ -35,6 +35,8 @@ class Sweep:
     """of the folder with its trials of learning rates, which have their own engine, whatever runs the rest."""
     arguments: tuple[str, ...] = field(default=(), compare=False)
     """The file and engine as arguments of `testbed run`; empty if the experiment was not read from a file."""
+    estimate_scaling: bool = field(default=True, compare=False)
+    """Whether to estimate the error of `workload.scale`; False for preliminary runs whose times are not reported."""
 
     @property
     def first(self) -> Experiment:

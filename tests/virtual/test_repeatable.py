@@ -14,6 +14,7 @@ import pytest
 
 from testbed.network.model import Tcp
 from testbed.record.folder import RunFolder
+from testbed.record.json_file import read_json
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
@@ -88,6 +89,8 @@ def busy(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Ru
 @pytest.mark.parametrize("name", [*RUNS, *EARLY])
 def test_two_runs_are_equal_to_the_last_bit(quiet: dict[str, RunFolder], busy: dict[str, RunFolder], name: str) -> None:
     assert_equal_records(quiet[name], busy[name])
+    first, second = (read_json(runs[name].path / "fidelity.json")["resources"] for runs in (quiet, busy))
+    assert first == second
 
 
 @pytest.mark.parametrize("name", WHOLE)
