@@ -23,6 +23,7 @@ nav:
       - How fast a link: link-speed.md
       - Language models: language.md
       - Engines: engines.md
+      - Emulation fidelity: fidelity.md
       - Published claims: claims.md
       - Artefact evaluation: artefact.md
   - Use:
