@@ -17,7 +17,8 @@ from testbed.analysis.wording.verdict import verdict
 from testbed.browse.chart import Chart, Stroke, draw, legend_of, strokes
 from testbed.browse.digest import Curve, Digest, Digests
 from testbed.browse.runs import Found, Run, Runs, commands_under_way
-from testbed.browse.side_by_side import Experiment
+from testbed.browse.side_by_side import Experiment, describe_workload
+from testbed.network.scaled import scaled_network
 from testbed.spec.faults import SpecError
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
@@ -138,7 +139,7 @@ def _draw_card(entry: Path, parts: Mapping[Path, Found], digests: Mapping[Path, 
     runs = [run for found in parts.values() for run in found.runs]
     trials = [run for found in parts.values() for run in found.trials]
     under_way = tuple(commands_under_way([*runs, *trials]))
-    specs = [spec for one in digests.values() for spec in list(one.specs.values())[:1]]
+    specs = [spec for one in digests.values() for spec in one.specs.values()]
     specs += filter(None, (spec_of(found.runs) for found in parts.values() if _goes_on(found.runs)))
     labels = {run.folder.parent.name for run in runs}
     outcomes = [run.outcome for run in runs]
@@ -182,8 +183,9 @@ def _answer(entry: Path, digests: Mapping[Path, Digest]) -> str:
 
 
 def _caption(specs: list[RunSpec]) -> str:
-    networks = list(dict.fromkeys(network_in_words(spec.network) for spec in specs))
-    work = list(dict.fromkeys(f"{spec.workload.model} on {spec.workload.data}" for spec in specs))
+    distinct = dict.fromkeys((spec.network, spec.workload.scale) for spec in specs)
+    networks = list(dict.fromkeys(network_in_words(scaled_network(network, 1 / scale)) for network, scale in distinct))
+    work = list(dict.fromkeys(map(describe_workload, specs)))
     if len(networks) > 1:
         networks = [f"{len(networks)} networks"]
     return "; ".join([*networks, *work[:2]])

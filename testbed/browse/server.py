@@ -16,15 +16,15 @@ from markupsafe import Markup
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
-from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import Request
 from starlette.responses import FileResponse, HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
 from testbed.browse.chart import legend_of
+from testbed.browse.host_check import HostCheck
 from testbed.browse.overview import Library
 from testbed.browse.runs import has_address
-from testbed.browse.side_by_side import charts, headings, other_code, settings, table
+from testbed.browse.side_by_side import charts, describe_intervals, headings, other_code, settings, table
 
 LOOPBACK = ("localhost", "*.localhost", "127.0.0.1", "[::1]", "::1")
 """The names under which a browser on this machine reaches it. Any other in a request is a foreign site's, which has had
@@ -45,7 +45,7 @@ def application(root: Path, hosts: Sequence[str]) -> Starlette:
 
     no_icon = Route("/favicon.ico", lambda request: Response(status_code=204))  # browsers ask for one beside reports
     routes = [no_icon, Route("/compare", pages.compare), Route("/{path:path}", pages.folder_or_file)]
-    guard = Middleware(TrustedHostMiddleware, allowed_hosts=list(hosts), www_redirect=False)
+    guard = Middleware(HostCheck, hosts=hosts)
     faults = {HTTPException: pages.fault}
     return Starlette(routes=routes, middleware=[guard], exception_handlers=faults, lifespan=until_the_end)
 
@@ -120,6 +120,7 @@ class _Pages:
             only=only,
             headings=[headings(one) for one in experiments],
             table=table(experiments),
+            intervals=describe_intervals(experiments),
             settings=settings(experiments) if len(experiments) > 1 else [],
             other_code=other_code(experiments),
             files=_listing(paths[0]) if len(paths) == 1 else [],

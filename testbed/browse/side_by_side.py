@@ -8,9 +8,12 @@ from dataclasses import dataclass, replace
 from itertools import cycle
 from typing import TypeAlias
 
+from testbed.analysis.figures.styles import COLOURS
+from testbed.analysis.measures.resampling import interval_name
 from testbed.analysis.wording.answer import NOTHING, score_notes, seconds, three_digits, time_notes
 from testbed.browse.chart import Chart, Stroke, draw, strokes
 from testbed.browse.digest import Curve, Digest
+from testbed.browse.link_diff import diff_links
 from testbed.browse.runs import Run
 from testbed.record.differences import changed_settings, summary
 from testbed.record.folder import RunFolder
@@ -22,6 +25,9 @@ DASHES = ("", "6 4", "2 3", "12 3 2 3", "14 5", "6 3 2 3 2 3", "1 5", "3 8")
 """of the first experiments' lines, in pixels."""
 MOST_VALUES = 4
 """that a cell lists of a setting with many, such as links' rates."""
+_LINK_KEYS = ("network.links", "network.sites.lan")
+_ALGORITHM_KEYS = ("workload", "horizon.evaluate_every")
+"""Settings that do not apply to programs, whose specs hold placeholders for them."""
 
 
 @dataclass(frozen=True)
@@ -56,10 +62,12 @@ Cell: TypeAlias = tuple[str, str]
 def charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
     """All curves on the same axes, of one algorithm or of all; a chart for each metric.
 
-    An algorithm has one colour, and each experiment its own dashes. Those of a single algorithm differ in colour.
+    Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify
+    experiments only if these have a single algorithm, or if one is selected and the dash patterns run out.
     """
-    labels = {label for one in experiments for label in one.algorithms if only in ("", label)}
-    by_label, by_experiment = strokes(labels), strokes(one.name for one in experiments)
+    by_label, by_experiment = _assign_strokes(experiments), strokes(one.name for one in experiments)
+    labels = {label for label in by_label if only in ("", label)}
+    colour_experiments = len(by_label) == 1 or (len(labels) == 1 and len(experiments) > len(DASHES))
     drawn: dict[str, list[tuple[Stroke, Curve]]] = defaultdict(list)
     goals: dict[str, set[float]] = defaultdict(set)
     for one, dashes in zip(experiments, cycle(DASHES), strict=False):
@@ -67,7 +75,7 @@ def charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
             if curve.label in labels and one.spec is not None:
                 stroke = by_label[curve.label]
                 if len(experiments) > 1:
-                    apart = by_experiment[one.name] if len(labels) == 1 else replace(stroke, dashes=dashes)
+                    apart = by_experiment[one.name] if colour_experiments else replace(stroke, dashes=dashes)
                     stroke = replace(apart, name=f"{curve.label}, {one.name}")
                 drawn[one.spec.horizon.metric].append((stroke, curve))
                 goals[one.spec.horizon.metric].add(one.spec.horizon.target)
@@ -75,6 +83,24 @@ def charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
         draw(METRICS[name].words, curves, METRICS[name], goals[name], max(curve.times[-1] for _, curve in curves))
         for name, curves in drawn.items()
     ]
+
+
+def _assign_strokes(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
+    """Give each algorithm its colour from the first experiment that has it, or a free one if that is taken."""
+    assigned: dict[str, Stroke] = {}
+    for experiment in experiments:
+        taken = {stroke.colour for stroke in assigned.values()}
+        added = {label: stroke for label, stroke in strokes(experiment.algorithms).items() if label not in assigned}
+        reserved = taken | {stroke.colour for stroke in added.values()}
+        free = (colour for colour in COLOURS if colour not in reserved)
+        for label, stroke in added.items():
+            assigned[label] = replace(stroke, colour=next(free, stroke.colour)) if stroke.colour in taken else stroke
+    return assigned
+
+
+def describe_workload(spec: RunSpec) -> str:
+    """Name the model and the dataset of a run. Those of a program are unknown."""
+    return "custom programs" if spec.algorithm.programs else f"{spec.workload.model} on {spec.workload.data}"
 
 
 def headings(one: Experiment) -> tuple[str, ...]:
@@ -89,6 +115,13 @@ def table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
     """A row for each algorithm, in the first experiment's order, with the cells of all experiments."""
     labels = dict.fromkeys(label for one in experiments for label in one.algorithms)
     return {label: [cell for one in experiments for cell in _numbers(one.digest, label)] for label in labels}
+
+
+def describe_intervals(experiments: Sequence[Experiment]) -> str:
+    """Return the note that explains the second lines of the table; empty if no algorithm has several seeds."""
+    summaries = [one.digest.summary for one in experiments if one.digest.summary]
+    seeds = max((one.seeds for summary in summaries for one in summary.algorithms), default=0)
+    return f"Median times and mean scores, with {interval_name(seeds)}." if seeds > 1 else ""
 
 
 def _numbers(digest: Digest, label: str) -> list[Cell]:
@@ -113,6 +146,12 @@ def settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:
     for name in dict.fromkeys(name for its in changed for name in its):
         own = next(its[name][0] for its in changed if name in its)
         rows[name] = [own, *(its[name][1] if name in its else own for its in changed)]
+        for column, experiment in enumerate(experiments):
+            if name != "workload" and name.startswith(_ALGORITHM_KEYS) and _runs_only_programs(experiment):
+                rows[name][column] = NOTHING
+    specs = [one.spec for one in experiments if one.spec is not None]
+    if len(specs) == len(experiments):
+        rows = {name: cells for name, cells in rows.items() if not name.startswith(_LINK_KEYS)} | diff_links(specs)
     return rows
 
 
@@ -136,13 +175,22 @@ def _changed(first: Experiment, other: Experiment) -> dict[str, tuple[str, str]]
         for name, values in its.items():
             everywhere = all(one.get(name) == values for one in by_label.values())
             found[name if everywhere else f"{name} ({label})"] = values
+    if first.spec and other.spec and (_runs_only_programs(first) or _runs_only_programs(other)):
+        found = {name: values for name, values in found.items() if not name.startswith(_ALGORITHM_KEYS)}
+        if describe_workload(first.spec) != describe_workload(other.spec):
+            found["workload"] = describe_workload(first.spec), describe_workload(other.spec)
     return found
+
+
+def _runs_only_programs(experiment: Experiment) -> bool:
+    return all(spec.algorithm.programs for spec in (experiment.spec, *experiment.digest.specs.values()) if spec)
 
 
 def _settings(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, str]]]:
     by_name: dict[str, list[tuple[str, str]]] = {}
     for change in changed_settings(old, new):
-        by_name.setdefault(change.name, []).append((change.old, change.new))
+        pair = (change.old, change.new) if change.old or change.new else ("from a file", "from a different file")
+        by_name.setdefault(change.name, []).append(pair)
     for name, values in by_name.items():
         before, after = (list(dict.fromkeys(side)) for side in zip(*values, strict=True))
         yield name, (_listed(before), _listed(after))

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from errno import EACCES, EADDRINUSE
 from ipaddress import ip_address
 from pathlib import Path
-from socket import AF_INET, AF_INET6, create_server, socket
+from socket import AF_INET, AF_INET6, create_server, getfqdn, gethostname, socket
 from typing import Annotated
 
 import typer
@@ -25,20 +26,28 @@ def serve(
     results: Annotated[Path, typer.Argument(callback=can_be, help="Results; one experiment's are enough.")] = USUAL,
     host: Annotated[str, typer.Option(help="The address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option(min=0, max=65535, help="The port to listen on; 0 takes a free one.")] = 8000,
+    allow_host: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Also answer to this host name; can be repeated.")
+    ] = None,
 ) -> None:
     """Show all results in a browser, also while runs go on. ^C ends it."""
     if not results.is_dir():
         raise UserError(f"{results} is no folder of results; run an experiment first, or name the folder it wrote to")
+    for name in allow_host or ():
+        if not re.fullmatch(r"[\w.*-]+", name):
+            raise UserError(f'--allow-host: "{name}" is not a host name; omit scheme and port, like "lab.example.org"')
     with _listener(host, port) as listener:
         from uvicorn import Config, Server
 
+        from testbed.browse.host_check import ANY_ADDRESS
         from testbed.browse.server import LOOPBACK, application
 
         address, number = listener.getsockname()[:2]
         own = ip_address(address).is_loopback
         shown = "localhost" if own or ip_address(address).is_unspecified else f"[{host}]" if ":" in host else host
         typer.echo(f"http://{shown}:{number} shows all results in {results}; ^C ends it")
-        pages = application(results, [*LOOPBACK, address] if own else ["*"])
+        external = [] if own else [ANY_ADDRESS, gethostname(), f"{gethostname()}.local", getfqdn()]
+        pages = application(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])
         config = Config(pages, log_level="warning", access_log=False, timeout_graceful_shutdown=GRACE)
         try:
             Server(config).run([listener])

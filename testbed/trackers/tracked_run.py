@@ -95,6 +95,8 @@ def parameters(run: RunSpec) -> dict[str, Value]:
     """The settings of a run by their place in its spec. Sites, links and events are left to the spec's file."""
     whole = {**to_plain(run), "workers": len(run.network.workers)}
     del whole["experiment"]
+    if run.algorithm.programs:  # they bring their own model and data
+        del whole["workload"], whole["horizon"]["evaluate_every"]
     return dict(_flattened(whole, ""))
 
 
