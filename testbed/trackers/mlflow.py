@@ -7,10 +7,13 @@ The step of a point is the number of samples, its timestamp the virtual time. So
 from __future__ import annotations
 
 import os
+import sqlite3
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.errors import UserError
 from testbed.trackers.tracked_run import CURVES, TrackedRun
 
 if TYPE_CHECKING:
@@ -28,12 +31,30 @@ def write(runs: Sequence[TrackedRun], folder: Path) -> None:
     # these are read when mlflow is imported
     os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
     os.environ.setdefault("MLFLOW_LOGGING_LEVEL", "WARNING")  # else it reports every table that it creates
-    from mlflow.tracking import MlflowClient
+    from mlflow.exceptions import MlflowException
+    from sqlalchemy.exc import SQLAlchemyError
 
     folder.mkdir(parents=True, exist_ok=True)
+    try:
+        with closing(sqlite3.connect(folder / STORE)) as store:  # MLflow retries an unreadable store for minutes
+            store.execute("PRAGMA schema_version")
+        _write_experiments(runs, folder)
+    except (MlflowException, SQLAlchemyError, sqlite3.Error) as error:
+        cause = str(error).partition("\n")[0].rstrip(".")
+        raise UserError(f"{folder / STORE} cannot be written: {cause}; name another folder with --into") from None
+
+
+def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
+    from mlflow.tracking import MlflowClient
+
     client = MlflowClient(f"sqlite:///{folder.resolve() / STORE}", registry_uri=str(folder.resolve()))
     for name in dict.fromkeys(run.experiment for run in runs):
         known = client.get_experiment_by_name(name)
+        if known and known.lifecycle_stage == "deleted":
+            # The name stays reserved. Restoring the experiment also restores all its runs, so delete them again.
+            client.restore_experiment(known.experiment_id)
+            for restored in client.search_runs([known.experiment_id], max_results=MOST):
+                client.delete_run(restored.info.run_id)
         number = known.experiment_id if known else client.create_experiment(name, (folder / "files").resolve().as_uri())
         earlier = {
             found.data.tags.get(KEY): found.info.run_id for found in client.search_runs([number], max_results=MOST)

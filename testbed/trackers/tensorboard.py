@@ -36,7 +36,10 @@ def _write_run(run: TrackedRun, folder: Path) -> None:
         for name, value in run.results.items():
             writer.add_scalar(f"results/{name}", value, 0, run.ended)
         results = {f"results/{name}": value for name, value in run.results.items()}
-        for summary in hparams(run.parameters, results):  # type: ignore[no-untyped-call]
+        # TensorBoard applies the first schema that it finds to all runs. Without any, it derives one from all of
+        # them, including those of other experiments in the same folder.
+        _schema, *session = hparams(run.parameters, results)  # type: ignore[no-untyped-call]
+        for summary in session:
             writer.file_writer.add_summary(summary, walltime=run.ended)
 
 
