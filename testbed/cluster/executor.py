@@ -18,7 +18,7 @@ from testbed.cluster.address import option_name
 from testbed.cluster.engine import ClusterEngine
 from testbed.cluster.likeness import Scope, traits
 from testbed.cluster.luggage import pack
-from testbed.cluster.roster import Roster
+from testbed.cluster.roster import ANSWER_TIMEOUT, Roster
 from testbed.errors import Unfinished, UserError
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
@@ -77,6 +77,9 @@ def connected(
         try:
             faults = roster.gather()
         except TimeoutError:
+            if client.nthreads():
+                cause = f"no Dask worker of {address} answered within {ANSWER_TIMEOUT:g} s"
+                raise UserError(f"{cause}; wait until one is idle, or start another: dask worker {address}") from None
             raise UserError(f"no Dask worker joined {address}; start one: dask worker {address}") from None
         if faults:
             raise UserError("\n".join(faults))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Mapping
 from typing import Any
@@ -14,7 +15,7 @@ from testbed.cluster.likeness import Traits, difference
 JOIN_TIMEOUT = 600.0
 """seconds to wait for a usable Dask worker; clusters with a queue may start them late."""
 ANSWER_TIMEOUT = 120.0
-"""seconds for the first Dask workers to describe their machines."""
+"""seconds for a Dask worker to describe its machine, from when it joins."""
 PAUSE = 0.2
 _START = "start its Dask worker in the project's environment"
 
@@ -28,12 +29,14 @@ class Roster:
         self._client, self._order, self._here = client, order, here
         self._asked: dict[str, Future[Any]] = {}
         self._threads: dict[str, int] = {}
+        self._last_join = 0.0
 
     def update(self) -> list[str]:
         """Add Dask workers that have joined, drop those that have left, and return faults of unusable ones."""
         present = self._client.nthreads()
         for address in present.keys() - self._threads.keys():
             self._asked[address] = send(self._client, self._order, address)
+            self._last_join = time.monotonic()
         for address in self._threads.keys() - present.keys():
             self._asked.pop(address, None)
             self.slots.pop(address, None)
@@ -46,10 +49,15 @@ class Roster:
 
         TimeoutError if none joins or none answers.
         """
-        began, faults = time.monotonic(), self.update()
+        join_deadline, faults = time.monotonic() + JOIN_TIMEOUT, self.update()
+        deadline = math.inf
         while not faults and (not self.slots or self._asked):
-            passed = time.monotonic() - began
-            if passed > (ANSWER_TIMEOUT if self._threads else JOIN_TIMEOUT):
+            answer_deadline = min(self._last_join, join_deadline) + ANSWER_TIMEOUT
+            if self.slots:  # further workers must not keep a usable cluster waiting
+                deadline = min(deadline, answer_deadline)
+            else:
+                deadline = answer_deadline if self._asked else join_deadline
+            if time.monotonic() > deadline:
                 if self.slots:
                     break  # the others are busy and may answer later
                 raise TimeoutError
