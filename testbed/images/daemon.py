@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -55,17 +55,22 @@ def handed_out(image: Any, progress: Progress) -> Iterator[Saved]:
 
 
 def handed_in(path: str) -> str:
-    """Return the identity of an image that is saved in a file, after loading it unless the daemon has it already."""
+    """Return the daemon's ID of an image that is saved in a file, after loading it unless the daemon has it already."""
     with saved(Path(path)) as found:
-        identity = found.identity
+        candidates = found.list_ids()
     if Path(path).is_dir():
         raise ImageFault(f"{path} is a folder, and a Docker daemon reads files; write one with: {HOW}")
-    client = docker.from_env(timeout=TIMEOUT)
     try:
-        client.images.get(identity)
-    except docker.errors.ImageNotFound:
-        with open(path, "rb") as archive:
-            client.images.load(archive)
-    finally:
-        client.close()
-    return identity
+        with closing(docker.from_env(timeout=TIMEOUT)) as client:
+            for candidate in candidates:
+                with suppress(docker.errors.NotFound):
+                    return str(client.images.get(candidate).id)
+            with open(path, "rb") as archive:
+                loaded = client.images.load(archive)
+    except (docker.errors.DockerException, OSError) as error:
+        raise ImageFault(
+            f"the Docker daemon cannot load {path} ({error}); check it with: docker load -i {path}"
+        ) from None
+    if not loaded:
+        raise ImageFault(f"the Docker daemon found no image in {path}; write one with: {HOW}")
+    return str(loaded[0].id)

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+import posixpath
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
 
@@ -39,10 +41,15 @@ class Files:
         self.place = place
         self._archive = None if place.is_dir() else tarfile.open(place, "r:")  # noqa: SIM115 `close` closes it
 
+    @cached_property
+    def _members(self) -> dict[str, tarfile.TarInfo]:
+        """The archive's members by normalised name: `tar -C folder .` prefixes every name with "./"."""
+        return {_normalise(member.name): member for member in self._archive or ()}
+
     def open(self, name: str) -> IO[bytes]:
         """Open a file. KeyError if there is none."""
         if self._archive is not None:
-            found = self._archive.extractfile(name)  # which follows links within the archive
+            found = self._archive.extractfile(self._members[_normalise(name)])  # follows links within the archive
         else:
             found = (self.place / name).open("rb") if (self.place / name).is_file() else None
         if found is None:
@@ -65,6 +72,10 @@ class Files:
             self._archive.close()
 
 
+def _normalise(name: str) -> str:
+    return posixpath.normpath(name).lstrip("/")
+
+
 @dataclass(frozen=True)
 class Saved:
     """An image in files."""
@@ -74,7 +85,15 @@ class Saved:
     layers: Sequence[str]
     """Names of the layers' files, the lowest first."""
     identity: str
-    """The digest of its configuration, by which a Docker daemon knows it."""
+    """The digest of its configuration, which is its ID in Docker's classic image store."""
+
+    def list_ids(self) -> list[str]:
+        """Return the IDs that a daemon may know the image by. The containerd store uses a digest from the OCI index."""
+        try:
+            (descriptor,) = {entry["digest"] for entry in self.files.json(OCI)["manifests"]}
+        except (KeyError, TypeError, ValueError):
+            return [self.identity]
+        return [self.identity, descriptor]
 
 
 @contextmanager
@@ -95,6 +114,10 @@ def saved(place: Path) -> Iterator[Saved]:
             found = _of_docker(files) if files.has(DOCKER) else _of_oci(files)
         except KeyError as missing:
             raise ImageFault(f"{place} is no whole image: it has no {missing.args[0]}; write one with: {HOW}") from None
+        except (tarfile.TarError, EOFError, RecursionError) as error:
+            raise ImageFault(f"{place} is truncated or damaged ({error}); write it again with: {HOW}") from None
+        except OSError as error:
+            raise ImageFault(f"the image {place} cannot be read: {error.strerror or error}") from None
         except (TypeError, ValueError, AttributeError) as error:
             raise ImageFault(f"{place} is no whole image: {error}; write one with: {HOW}") from None
         yield found
@@ -154,4 +177,6 @@ def _configured(files: Files, configuration: str, layers: Sequence[str]) -> Save
     description = described(files.place, content["os"], content["architecture"], digests, environment)
     if len(description.layers) != len(layers):
         raise ValueError(f"{len(layers)} layers instead of {len(description.layers)}")
+    for name in layers:
+        files.open(name).close()  # an archive may end between two members
     return Saved(files, description, layers, f"sha256:{hashlib.sha256(written).hexdigest()}")
