@@ -23,7 +23,7 @@ from testbed.spec.traffic import OtherTraffic, validate_traffic
 _LONGEST_HOST = 10
 """characters; "-eth12" is appended, and Linux limits the name of an interface to fifteen."""
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
-_HOST_RULE = f'use up to {_LONGEST_HOST} lowercase letters, digits and hyphens, starting with a letter, like "w1".'
+_HOST_RULE = f'use up to {_LONGEST_HOST} letters a to z, digits and hyphens, starting with a letter, like "w1".'
 
 T = TypeVar("T")
 

@@ -1,8 +1,8 @@
 """Read tables from text files, as people, programs and spreadsheets save them: CSV in its many forms.
 
 Cells may be separated by commas, semicolons, tabs or spaces, and may be quoted; numbers may have a decimal comma.
-Empty rows and columns and lines that begin with `#` are ignored. But `#N/A` and the like are spreadsheet errors:
-a value is missing there, so the file is rejected, as is everything else that could be misread.
+Empty rows and columns, titles above the header and lines that begin with `#` are ignored. But `#N/A` and the like are
+spreadsheet errors: a value is missing there, so the file is rejected, as is everything else that could be misread.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cached_property
-from itertools import islice
+from itertools import islice, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,7 +22,7 @@ from testbed.spec.file_text import read_text, refused
 from testbed.spec.heading import heading
 from testbed.spec.numerals import decimal_separators, is_number, number
 from testbed.spec.unit_words import possible_units
-from testbed.spec.units import RATE, Quantity, parse
+from testbed.spec.units import DURATION, RATE, Quantity, parse
 
 _ERROR = re.compile(
     r"#[^\sa-z]*[!?]|#[^\W\da-z]+/[^\W\da-z]+(?: N/A)?|#n/a|#(?:NV|YOK|HIÁNYZIK|GETTING_DATA|##+)|Err:\d{3}"
@@ -129,10 +129,35 @@ def read_table(path: Path) -> Table:
     if suspect:
         rows = [row for row in rows if not _is_comment(row.cells[0])]
         _refuse_faults(path, rows)
+    rows = rows[_count_title_rows(rows) :]
     width = _width(rows)
     ragged = any(len(row.cells) != width for row in rows)
     even = (Row(line, (*cells, *[""] * width)[:width]) for line, cells in rows) if ragged else rows
     return Table(path, tuple(even), separator)
+
+
+def _count_title_rows(rows: Sequence[Row]) -> int:
+    """Return the number of rows above the header, such as a spreadsheet's title and date.
+
+    The header is the widest row before the first measurement. Among equally wide rows it is the first that names a
+    unit. Rows with a measurement are never skipped, and neither is a header that only lacks some columns.
+    """
+    leading = list(takewhile(lambda row: not any(map(_is_measurement, row.cells)), rows[:_SAMPLE]))
+    ranks = [(sum(map(bool, row.cells)), any(map(_names_unit, row.cells))) for row in leading]
+    index = ranks.index(max(ranks)) if ranks else 0
+    if index and not ranks[index][1] and any(cells > 1 for cells, _ in ranks[:index]):
+        return 0
+    return index
+
+
+def _names_unit(cell: str) -> bool:
+    return any(_is_of(kind, heading(cell).unit) for kind in (DURATION, RATE))
+
+
+def _is_measurement(cell: str) -> bool:
+    """Return whether a cell is a number, with or without a unit of time or rate."""
+    match = _WITH_UNIT.fullmatch(cell)
+    return is_number(cell) or bool(match and is_number(match[1]) and _names_unit(match[2]) and " " not in match[2])
 
 
 def _is_comment(line: str) -> bool:

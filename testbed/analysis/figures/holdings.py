@@ -13,6 +13,7 @@ from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures.comparison import save
 from testbed.analysis.figures.inline import InlineFigure
+from testbed.analysis.figures.lettering import escape_text
 from testbed.analysis.figures.styles import COLOURS, GREY, INK, plain
 from testbed.analysis.measures.label_skew import skew_in_words
 from testbed.analysis.wording.learning import partition_in_words, shown_name
@@ -32,6 +33,7 @@ def draw_holdings(results: Results, folder: Path) -> list[Path]:
     return save(figure, folder, "partition") if figure else []
 
 
+@escape_text
 def holdings_figure(results: Results) -> Figure | None:
     """Draw a bubble per worker and class, and above them a bar per worker; only the bars where there are no classes.
 

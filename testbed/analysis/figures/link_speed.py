@@ -12,6 +12,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 
+from testbed.analysis.figures.lettering import escape_text
 from testbed.analysis.figures.over_time import score_marks
 from testbed.analysis.figures.sheet import LABEL, PAGE, Room, Sheet, heading, legend, panels, sheet
 from testbed.analysis.figures.styles import GREY, Style, styles_of
@@ -28,6 +29,7 @@ FORMULA = (0, (3, 2))
 """how its lines are dashed."""
 
 
+@escape_text
 def over_speeds(swept: Swept, example: Results) -> Figure:
     """Draw a panel for each combination of the matrix's other axes, for a screen."""
     across, down = _rows(swept.speeds)
@@ -36,6 +38,7 @@ def over_speeds(swept: Swept, example: Results) -> Figure:
     return room.figure
 
 
+@escape_text
 def link_speed(swept: Swept, example: Results, width: float = PAGE) -> Sheet:
     """Draw the same for a paper."""
     across, down = _rows(swept.speeds) if width == PAGE else (1, len(_places(swept.speeds)))

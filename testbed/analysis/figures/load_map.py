@@ -14,7 +14,7 @@ from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures.chosen import one_run, run_name, spec_of
 from testbed.analysis.figures.labels import HALO, Points
-from testbed.analysis.figures.lettering import short_place
+from testbed.analysis.figures.lettering import escape_text, short_place
 from testbed.analysis.figures.network_map import force_layout
 from testbed.analysis.figures.rates import (
     altered_ports,
@@ -40,6 +40,7 @@ MANY = 30
 """links from which on lines are thinner."""
 
 
+@escape_text
 def load_map(
     results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
 ) -> Sheet | None:

@@ -24,6 +24,7 @@ from matplotlib.lines import Line2D
 from testbed.analysis.figures.comparison import save
 from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.labels import Points, place_labels
+from testbed.analysis.figures.lettering import escape_text
 from testbed.analysis.figures.styles import GREY, INK
 from testbed.analysis.wording.network import headline, hosts_in_words, rate_in_words
 from testbed.network.model import Network
@@ -48,6 +49,7 @@ def draw_network(topology: Topology, folder: Path) -> list[Path]:
     return save(network_figure(topology), folder, re.sub(r"[^\w.-]", "-", topology.network.name), vector="svg")
 
 
+@escape_text
 def network_figure(topology: Topology) -> Figure:
     """Draw the network, with its name and source."""
     network = topology.network

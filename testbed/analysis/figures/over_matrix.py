@@ -13,6 +13,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
+from testbed.analysis.figures.lettering import escape_text
 from testbed.analysis.figures.link_speed import link_speed, over_speeds
 from testbed.analysis.figures.over_time import score_marks
 from testbed.analysis.figures.sheet import LABEL, PAGE, SMALL, Room, Sheet, heading, legend, panels, sheet
@@ -30,6 +31,7 @@ HIGHEST = 8.5
 """inches of a figure for a paper."""
 
 
+@escape_text
 def over_matrix(swept: Swept, example: Results) -> Figure:
     """Draw lines over the axis with the most values, for a screen.
 
@@ -47,6 +49,7 @@ def over_matrix(swept: Swept, example: Results) -> Figure:
     return room.figure
 
 
+@escape_text
 def sweep(swept: Swept, example: Results, width: float = PAGE) -> Sheet:
     """Draw the same for a paper."""
     if swept.speeds:

@@ -11,6 +11,7 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import SubFigure
 
 from testbed.analysis.figures.inline import InlineFigure
+from testbed.analysis.figures.lettering import legible
 from testbed.analysis.figures.styles import ALARM, GREY, INK
 from testbed.analysis.wording.caption import subtitle, warnings
 from testbed.record.results import Results
@@ -54,7 +55,7 @@ def titled_sheet(
 
 
 def _wrapped(lines: Sequence[str], width: float, per_inch: float) -> list[str]:
-    return [row for line in lines for row in textwrap.wrap(line, int((width - 0.2) * per_inch))]
+    return [legible(row) for line in lines for row in textwrap.wrap(line, int((width - 0.2) * per_inch))]
 
 
 def _inches(lines: Sequence[str], size: float) -> float:

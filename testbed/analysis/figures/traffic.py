@@ -11,7 +11,7 @@ from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures.chosen import one_run, ordered_nodes, run_name, spec_of
-from testbed.analysis.figures.lettering import legible, short_place
+from testbed.analysis.figures.lettering import escape_text, legible, short_place
 from testbed.analysis.figures.rates import port_rates
 from testbed.analysis.figures.sheet import (
     LABEL,
@@ -38,6 +38,7 @@ MOST_COLUMNS = 400
 """of the heat map; an hour's run has more samples than the figure has pixels."""
 
 
+@escape_text
 def traffic(
     results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
 ) -> Sheet | None:

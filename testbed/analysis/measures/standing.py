@@ -68,7 +68,7 @@ def _differ(one: Spread, other: Spread, resolution: float) -> bool:
     """Return whether two times differ significantly.
 
     `sweep.csv` keeps only the median and the range. They are treated as three unpaired runs, which is exact for the
-    atlas's three seeds and conservative for more.
+    atlas's three seeds, conservative for more, and optimistic for fewer.
     """
     mine, others = astuple(one), astuple(other)
     latest = [max(filter(math.isfinite, times), default=0.0) for times in (mine, others)]
