@@ -30,6 +30,8 @@ from testbed.api import (
     Message,
     Node,
     Vector,
+    count_fragment_values,
+    count_packed_bytes,
     fragments,
     outer_step,
     packed,
@@ -47,7 +49,7 @@ class Hyper:
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 24
     """H: steps in which every fragment has its turn once."""
     fragments: Annotated[int, Ge(1), Le(1024)] = 24
-    """How many fragments of whole tensors to form; at most as many as the model has tensors."""
+    """How many fragments of whole tensors to form; at most as many as the (payload) model has tensors."""
     under_way: Annotated[int, Ge(1), Le(1024)] = 2
     """t: fragments that are collected at the same time; all, if the model has fewer."""
     quorum: Annotated[int, Ge(1), Le(10_000)] = 1
@@ -77,7 +79,8 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         def follow(name: str, after: int = 0) -> Activity[Message]:
             return node.spawn(node.pull(node.server, name=name, after=after))
 
-        cuts = self.cuts(node)
+        cuts, bits = self.cuts(node), self.hyper.bits
+        lengths = count_fragment_values(node.payload_tensors, len(cuts), "balanced")
         asked = [follow(f"ask {number}") for number in range(len(cuts))]
         fresh = [follow(f"fragment {number}") for number in range(len(cuts))]
         model, begun, steps = node.initial_model(), node.initial_model(), [0] * len(cuts)
@@ -95,9 +98,11 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
                     version = (await asked[number]).version
                     asked[number] = follow(f"ask {number}", version)
                     meta = {"steps": steps[number], "samples": steps[number] * node.batch, "seconds": seconds}
-                    change = begun[cut] - model[cut]
-                    change = packed(change, self.hyper.bits) if self.hyper.bits else change
-                    node.spawn(node.send(node.server, f"change {number}", change, version=version, meta=meta))
+                    tag, change, size = f"change {number}", begun[cut] - model[cut], 4 * lengths[number]
+                    if bits:
+                        change, size = packed(change, bits), count_packed_bytes(lengths[number], bits)
+                        await node.charge_compression("quantisation", lengths[number] / sum(lengths))
+                    node.spawn(node.send(node.server, tag, change, version=version, meta=meta, payload_bytes=size))
                 else:
                     continue
                 begun[cut], steps[number] = model[cut], 0
@@ -106,6 +111,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         self.model, self.velocity = node.initial_model(), np.zeros_like(node.initial_model())
         self.step, self.quorum = 0.0, 0.0  # moving averages: seconds of a step, and until a quorum has answered
         cuts, under_way = self.cuts(node), list[Activity[None]]()
+        self.lengths = count_fragment_values(node.payload_tensors, len(cuts), "balanced")
         for version in count(1):
             await node.sleep(self.hyper.local_steps * self.step / len(cuts))
             if len(under_way) == min(self.hyper.under_way, len(cuts)):
@@ -128,7 +134,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
             self.model[cut], self.velocity[cut], self.mean(node, cut, answers),
             self.hyper.outer_lr, self.hyper.outer_momentum,
         )  # fmt: skip
-        node.publish(self.model[cut], version, name=f"fragment {number}")
+        node.publish(self.model[cut], version, name=f"fragment {number}", payload_bytes=4 * self.lengths[number])
         node.snapshot(self.model, version)
 
     def grace(self, seconds: float) -> float:
@@ -151,7 +157,8 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
 
     def cuts(self, node: Node) -> list[Indices]:
         """Return the indices of each fragment's numbers."""
-        return fragments(node.tensors, min(self.hyper.fragments, len(node.tensors)), "balanced")
+        number = min(self.hyper.fragments, len(node.payload_tensors), node.tensors[-1].stop)
+        return fragments(node.tensors, number, "balanced", like=node.payload_tensors)
 
 
 def radial_mean(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:

@@ -25,7 +25,7 @@ import numpy as np
 from annotated_types import Ge, Le
 from scipy.fft import dctn, idctn
 
-from testbed.api import Algorithm, Node, Tensor, Vector, largest, sparse_mean, sparse_vector
+from testbed.api import Algorithm, Node, Tensor, Vector, count_sparse_bytes, largest, sparse_mean, sparse_vector
 
 
 @dataclass(frozen=True)
@@ -79,6 +79,7 @@ class DeMo(Algorithm[Hyper]):
         tensors = [Chunks(tensor, self.hyper.side) for tensor in node.tensors]
         model, optimiser = node.initial_model(), node.optimiser()
         momentum = np.zeros_like(model)
+        size = self.count_bytes(node.payload_tensors)
         for version in count(1):
             gradient = optimiser.clip((await node.gradient(model, raw=True)).vector)
             momentum = np.float32(self.hyper.decay) * momentum + np.float32(node.lr) * gradient
@@ -86,11 +87,20 @@ class DeMo(Algorithm[Hyper]):
             chosen = np.concatenate([tensor.largest(coefficients, self.hyper.coefficients) for tensor in tensors])
             message = sparse_vector(chosen, coefficients[chosen], bits=32)
             momentum -= self.restored(tensors, [message], len(model))  # d_i = d_i - the inverse transform of q_i
-            gathered = await node.all_to_all(node.workers, f"coefficients {version}", [message] * len(node.workers))
+            await node.charge_compression("dct")
+            gathered = await node.all_to_all(
+                node.workers, f"coefficients {version}", [message] * len(node.workers), payload_bytes=size
+            )
             mean = self.restored(tensors, gathered, len(model))
             model = optimiser.decay_factor(node.lr, decouple=True) * model - np.float32(node.lr) * np.sign(mean)
             if node.rank == 0:  # all have the same model
                 node.snapshot(model, version)
+
+    def count_bytes(self, tensors: Sequence[Tensor]) -> int:
+        """Return the size of a message for a model."""
+        grids, k = [Chunks(tensor, self.hyper.side).grid for tensor in tensors], self.hyper.coefficients
+        entries = sum(down * across * min(k, height * width) for down, height, across, width in grids)
+        return count_sparse_bytes(entries, tensors[-1].stop, bits=32)
 
     def restored(self, tensors: Sequence[Chunks], messages: Sequence[Vector], size: int) -> Vector:
         """Return the inverse transform of the mean of some messages."""

@@ -26,7 +26,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, largest, sparse_mean, sparse_vector
+from testbed.api import Algorithm, Node, count_sparse_bytes, largest, sparse_mean, sparse_vector
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class DGC(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         hyper, beta, x = self.hyper, np.float32(self.hyper.beta), node.initial_model()
         velocity, kept, mean = np.zeros_like(x), np.zeros_like(x), np.zeros_like(x)  # u_i, v_i and S
-        optimiser = node.optimiser()
+        optimiser, parameters = node.optimiser(), node.payload_tensors[-1].stop
         for step in count(1):
             gradient = (await node.gradient(x, raw=True)).vector
             gradient = optimiser.regularise(x, optimiser.clip(gradient, scale=len(node.workers) ** -0.5))
@@ -67,8 +67,12 @@ class DGC(Algorithm[Hyper]):
             chosen = largest(kept, max(1, round(share * len(x))), chunk=len(x))
             message = sparse_vector(chosen, kept[chosen], bits=32)
             kept[chosen] = velocity[chosen] = 0
+            await node.charge_compression("top_k")
+            size = count_sparse_bytes(max(1, round(share * parameters)), parameters, bits=32)
             # Around a ring, messages as small as these would take N - 1 delays instead of one.
-            gathered = await node.all_to_all(node.workers, f"largest {step}", [message] * len(node.workers))
+            gathered = await node.all_to_all(
+                node.workers, f"largest {step}", [message] * len(node.workers), payload_bytes=size
+            )
             mean = sparse_mean(gathered, len(x))
             x = optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * mean
             if node.rank == 0:  # all have the same model

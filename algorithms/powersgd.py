@@ -51,13 +51,15 @@ class PowerSGD(Algorithm[Hyper]):
         rng = np.random.default_rng(0)  # the same on all
         right = [self.first_guess(tensor, rng) for tensor in matrices]  # Q of each matrix
         left_over = np.zeros_like(model)  # E_i
+        p_bytes, r_bytes = self.count_bytes(node.payload_tensors)
         for version in count(1):
             wanted = left_over + (await node.gradient(model, raw=True)).vector  # M_i
+            await node.charge_compression("low_rank")
             rows = [wanted[tensor.start : tensor.stop].reshape(tensor.shape[0], -1) for tensor in matrices]
-            left = await self.means(node, f"P {version}", [m @ q for m, q in zip(rows, right, strict=True)])
+            left = await self.means(node, f"P {version}", [m @ q for m, q in zip(rows, right, strict=True)], p_bytes)
             left = [np.linalg.qr(p)[0] for p in left]  # P of each, with orthonormal columns
             own = [m.T @ p for m, p in zip(rows, left, strict=True)]  # R_i
-            means = await self.means(node, f"R {version}", [*own, *(wanted[vector] for vector in vectors)])
+            means = await self.means(node, f"R {version}", [*own, *(wanted[vector] for vector in vectors)], r_bytes)
             right, whole = means[: len(own)], means[len(own) :]  # R, which is the next Q, and the vectors' mean
 
             mean, sent = np.empty_like(model), wanted.copy()
@@ -71,15 +73,31 @@ class PowerSGD(Algorithm[Hyper]):
             if node.rank == 0:  # all have the same model
                 node.snapshot(model, version)
 
+    def count_bytes(self, tensors: Sequence[Tensor]) -> tuple[int, int]:
+        """Return the sizes of the two all-reduces for a model: of all P, and of all R and the vectors."""
+        first = second = 0
+        for tensor in tensors:
+            size = tensor.stop - tensor.start
+            if len(tensor.shape) < 2:
+                second += size
+            else:
+                rows, columns = tensor.shape[0], size // tensor.shape[0]
+                rank = min(self.hyper.rank, rows, columns)
+                first, second = first + rows * rank, second + columns * rank
+        return 4 * first, 4 * second
+
     def first_guess(self, tensor: Tensor, rng: np.random.Generator) -> Matrix:
         """Return a random Q for a matrix."""
         rows, columns = tensor.shape[0], (tensor.stop - tensor.start) // tensor.shape[0]
         return rng.normal(size=(columns, min(self.hyper.rank, rows, columns))).astype(np.float32)
 
-    async def means(self, node: Node, tag: str, arrays: Sequence[Matrix]) -> list[Matrix]:
+    async def means(
+        self, node: Node, tag: str, arrays: Sequence[Matrix], payload_bytes: int | None = None
+    ) -> list[Matrix]:
         """Return the mean of each array over all workers, by a single all-reduce."""
         if not arrays:  # a model without matrices
             return []
-        total = await node.all_reduce(node.workers, tag, np.concatenate([array.ravel() for array in arrays]))
+        flat = np.concatenate([array.ravel() for array in arrays])
+        total = await node.all_reduce(node.workers, tag, flat, payload_bytes=payload_bytes)
         pieces = np.split(total / np.float32(len(node.workers)), np.cumsum([array.size for array in arrays])[:-1])
         return [piece.reshape(array.shape) for piece, array in zip(pieces, arrays, strict=True)]

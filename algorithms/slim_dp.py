@@ -68,6 +68,8 @@ class SlimDP(Algorithm[Hyper]):
         model = node.initial_model()
         for version in count(1):
             chosen = self.choose(model, version)
+            if (version - 1) % self.hyper.every == 0:  # the core was selected
+                await node.charge_compression("top_k")
             model = await node.train(model, 1, reset=False)
             await node.send(node.server, "part", model[chosen], version=version)
             model[chosen] = (await node.recv("part", node.server)).vector

@@ -21,7 +21,16 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, largest, sparse_mean, sparse_vector, split_sparse
+from testbed.api import (
+    Algorithm,
+    Node,
+    count_largest,
+    count_sparse_bytes,
+    largest,
+    sparse_mean,
+    sparse_vector,
+    split_sparse,
+)
 
 
 @dataclass(frozen=True)
@@ -53,6 +62,8 @@ class SparseLoCo(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         hyper, model = self.hyper, node.initial_model()
         kept = np.zeros_like(model)
+        parameters = node.payload_tensors[-1].stop
+        size = count_sparse_bytes(count_largest(parameters, hyper.entries), parameters, bits=hyper.bits)
         for version in count(1):
             change = model - await node.train(model, hyper.local_steps, reset=False)
             kept = np.float32(hyper.decay) * kept + change  # a_i = b a_i + D_i
@@ -60,7 +71,10 @@ class SparseLoCo(Algorithm[Hyper]):
             message = sparse_vector(chosen, kept[chosen], bits=hyper.bits)
             indices, values = split_sparse(message)  # as the others read them
             kept[indices] -= values  # a_i = a_i - s_i
-            gathered = await node.all_to_all(node.workers, f"largest {version}", [message] * len(node.workers))
+            await node.charge_compression("top_k")
+            gathered = await node.all_to_all(
+                node.workers, f"largest {version}", [message] * len(node.workers), payload_bytes=size
+            )
             mean = sparse_mean(gathered, len(model), of=hyper.mean)
             model = model - np.float32(hyper.outer_lr) * mean
             if node.rank == 0:  # all have the same model

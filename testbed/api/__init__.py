@@ -13,10 +13,10 @@ from testbed.api.errors import ComputeFailed, DeadlinePassed, PeerLost, TestbedE
 from testbed.api.graphs import Graph, GraphKind, graph_of, mixing_weights, ring
 from testbed.api.node import Activity, Node, Optimiser
 from testbed.api.outer import DelayedNesterov, outer_step
-from testbed.api.packing import packed, rounded, unpacked
-from testbed.api.sparse import largest, sparse_mean, sparse_vector, split_sparse
+from testbed.api.packing import count_packed_bytes, packed, rounded, unpacked
+from testbed.api.sparse import count_largest, count_sparse_bytes, largest, sparse_mean, sparse_vector, split_sparse
 from testbed.api.values import Gradient, Message, Tensor, Vector
-from testbed.api.vectors import fragments, parts, shares, weighted_mean
+from testbed.api.vectors import count_fragment_values, fragments, parts, shares, weighted_mean
 
 __all__ = [
     "Activity",
@@ -36,6 +36,10 @@ __all__ = [
     "Tensor",
     "TestbedError",
     "Vector",
+    "count_fragment_values",
+    "count_largest",
+    "count_packed_bytes",
+    "count_sparse_bytes",
     "fragments",
     "graph_of",
     "largest",

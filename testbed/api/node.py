@@ -3,12 +3,16 @@
 Every operation that waits takes a `deadline` in seconds from now; None waits until the run ends. DeadlinePassed is
 raised when the deadline passes, PeerLost when the peer that is waited for is gone or never existed. Nodes that have
 been in contact with a peer are notified of its end, one message delay later; others find out when they send to it.
+
+If the workload has a `payload`, a vector is charged in proportion to its length. Compressed vectors do not grow in
+proportion to the model, so operations that send them take `payload_bytes`: the size that the vector (or each part)
+would have for a model with the layout `node.payload_tensors`. It applies only if the payload is a named model.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Literal, Protocol, TypeVar
 
 import numpy as np
 
@@ -96,6 +100,8 @@ class Node(Protocol):
     """Mini-batch size of the workload."""
     tensors: Sequence[Tensor]
     """Layout of the model's tensors in the flat vector, without gaps."""
+    payload_tensors: Sequence[Tensor]
+    """Layout of the model that the workload's `payload` names, with numbered tensors; otherwise `tensors`."""
     rng: np.random.Generator
     """This node's own random stream, derived from the run's seed."""
 
@@ -161,6 +167,16 @@ class Node(Protocol):
         """
         ...
 
+    async def charge_compression(
+        self, method: Literal["quantisation", "top_k", "low_rank", "dct"], fraction: float = 1.0
+    ) -> None:
+        """Wait for the modelled time of encoding and decoding `fraction` of the model once.
+
+        Returns immediately unless the experiment sets `compute.compression`. `all_reduce(..., bits=...)` charges its
+        own quantisation, and aggregation is charged automatically when a vector arrives.
+        """
+        ...
+
     def snapshot(self, model: Vector, version: int) -> None:
         """Submit the current model for evaluation, which happens later and takes no time of the run.
 
@@ -185,6 +201,7 @@ class Node(Protocol):
         version: int = 0,
         meta: dict[str, Any] | None = None,
         deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
         """Send a message to a peer; returns when at most about one message is still unsent.
 
@@ -217,6 +234,7 @@ class Node(Protocol):
         version: int = 0,
         meta: dict[str, Any] | None = None,
         deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
         """Send the same message to several peers concurrently; this node may be one of them.
 
@@ -256,7 +274,7 @@ class Node(Protocol):
 
     # Snapshots that others pull without this node's involvement
 
-    def publish(self, vector: Vector, version: int, *, name: str = "model") -> None:
+    def publish(self, vector: Vector, version: int, *, name: str = "model", payload_bytes: int | None = None) -> None:
         """Make a snapshot available to `pull`, replacing the last one of that name. A pull gets one of them whole."""
         ...
 
@@ -338,13 +356,25 @@ class Node(Protocol):
         ...
 
     async def all_gather(
-        self, group: Sequence[str], tag: str, part: Vector, *, deadline: float | None = None
+        self,
+        group: Sequence[str],
+        tag: str,
+        part: Vector,
+        *,
+        deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> Vector:
         """Concatenate every member's part in the order of the group; lengths may differ. Also a ring algorithm."""
         ...
 
     async def all_to_all(
-        self, group: Sequence[str], tag: str, parts: Sequence[Vector], *, deadline: float | None = None
+        self,
+        group: Sequence[str],
+        tag: str,
+        parts: Sequence[Vector],
+        *,
+        deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> list[Vector]:
         """Send `parts[i]` to the i-th member, and return what each member sent here, in the order of the group.
 
@@ -353,11 +383,19 @@ class Node(Protocol):
         ...
 
     async def all_reduce(
-        self, group: Sequence[str], tag: str, vector: Vector, *, bits: int | None = None, deadline: float | None = None
+        self,
+        group: Sequence[str],
+        tag: str,
+        vector: Vector,
+        *,
+        bits: int | None = None,
+        deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> Vector:
         """Return the sum over the group, identical on every member to the last bit: reduce-scatter, then all-gather.
 
         With `bits`, numbers travel with 1, 2, 4 or 8 bits (see `packed`). Each member sums its own part of all vectors
         in float32, so every number is rounded twice, however large the group: before the sum and after it.
+        `payload_bytes` is the size before that quantisation.
         """
         ...

@@ -61,6 +61,11 @@ def unpacked(message: Vector, size: int, bits: int, block: int = 1024) -> Vector
     return vector
 
 
+def count_packed_bytes(size: int, bits: int, block: int = 1024) -> int:
+    """Return the size in bytes of the message that `packed` makes of `size` values."""
+    return 4 * sum(_layout(size, bits, block))
+
+
 def rounded(vector: Vector, bits: int, members: int = 1) -> Vector:
     """Return what arrives of a vector that a group of so many members sums with `all_reduce(..., bits=bits)`.
 

@@ -50,6 +50,20 @@ def sparse_vector(indices: Indices, values: Vector, *, bits: int | None = None) 
     return np.frombuffer(bytearray(message.ljust(4 * words, b"\0")), np.float32)
 
 
+def count_sparse_bytes(count: int, size: int, *, bits: int | None = None) -> int:
+    """Return the size in bytes of a `sparse_vector` of `count` entries that are spread over `size` values."""
+    if bits is None:
+        return 8 * count
+    values = 16 * -(-count // _BLOCK) + -(-count // 4) if bits == 2 else 4 * count
+    total = 4 + 2 * -(-size // CHUNK) + 3 * -(-count // 2) + values
+    return 4 * (-(-total // 4) | 1)
+
+
+def count_largest(size: int, count: int, chunk: int = CHUNK) -> int:
+    """Return the number of indices that `largest` selects from `size` values."""
+    return size // chunk * min(count, chunk) + min(count, size % chunk)
+
+
 def split_sparse(packed: Vector) -> tuple[npt.NDArray[np.int32], Vector]:
     """Return the indices and values packed by `sparse_vector`; if it was given `bits`, in the order of indices."""
     if len(packed) % 2 == 0:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import Literal
 
 import numpy as np
@@ -54,23 +54,46 @@ def shares(speeds: Sequence[float], total: int) -> list[int]:
 
 
 def fragments(
-    tensors: Sequence[Tensor], count: int, how: Literal["strided", "balanced"] = "strided"
+    tensors: Sequence[Tensor],
+    count: int,
+    how: Literal["strided", "balanced"] = "strided",
+    *,
+    like: Sequence[Tensor] | None = None,
 ) -> list[npt.NDArray[np.int64]]:
     """Share a model's tensors out to `count` fragments, and return the indices of each one's numbers.
 
     Strided: fragment p has the tensors p, p + count, p + 2 count, ... Balanced: the largest tensor goes first, each to
     the fragment that is the lightest so far. With more fragments than tensors, some are empty.
+
+    If `like` is the layout of another model, usually `node.payload_tensors`, that model is fragmented instead, and the
+    flat vector is cut into contiguous ranges with the same proportions.
     """
-    shares: list[list[Tensor]] = [[] for _ in range(count)]
+    if like is not None and [tensor.shape for tensor in like] != [tensor.shape for tensor in tensors]:
+        sizes = count_fragment_values(like, count, how)
+        lengths = iter(shares([size for size in sizes if size], tensors[-1].stop))
+        bounds = accumulate((next(lengths) if size else 0 for size in sizes), initial=0)
+        return [np.arange(start, stop) for start, stop in pairwise(bounds)]
+    ranges = [[np.arange(tensor.start, tensor.stop) for tensor in share] for share in _group(tensors, count, how)]
+    return [np.sort(np.concatenate(share or [np.arange(0)])) for share in ranges]
+
+
+def count_fragment_values(
+    tensors: Sequence[Tensor], count: int, how: Literal["strided", "balanced"] = "strided"
+) -> list[int]:
+    """Return the length of each of `fragments(tensors, count, how)` without building their indices."""
+    return [sum(tensor.stop - tensor.start for tensor in group) for group in _group(tensors, count, how)]
+
+
+def _group(tensors: Sequence[Tensor], count: int, how: str) -> list[list[Tensor]]:
+    groups: list[list[Tensor]] = [[] for _ in range(count)]
     if how == "strided":
-        shares = [list(tensors[first::count]) for first in range(count)]
+        groups = [list(tensors[first::count]) for first in range(count)]
     elif how == "balanced":
         weights = [0] * count
         for tensor in sorted(tensors, key=lambda one: one.start - one.stop):
             lightest = weights.index(min(weights))
-            shares[lightest].append(tensor)
+            groups[lightest].append(tensor)
             weights[lightest] += tensor.stop - tensor.start
     else:
         raise ValueError(f'fragments are "strided" or "balanced", not {how!r}')
-    ranges = [[np.arange(tensor.start, tensor.stop) for tensor in share] for share in shares]
-    return [np.sort(np.concatenate(share or [np.arange(0)])) for share in ranges]
+    return groups

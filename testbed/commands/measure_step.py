@@ -19,9 +19,10 @@ def measure_step(
         Path | None, typer.Option(help="Measure other sizes too, and write a profile there, like laptop.yaml.")
     ] = None,
 ) -> None:
-    """Measure how long a mini-batch takes on this machine."""
+    """Measure how long a mini-batch, compression and aggregation take on this machine."""
     from testbed.compute.measured_step import measure_steps
     from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
+    from testbed.compute.throughput_benchmark import measure_throughputs
 
     model, data = _resolved(model, data, batch)
     if write and (fault := path_fault(write)):
@@ -30,9 +31,15 @@ def measure_step(
         steps = measure_steps(model, data, sizes_around(batch) if write else [batch])
     except Exception as error:  # a model of the user's own may do anything
         raise UserError(f"{model} cannot be measured with {data}: {' '.join(str(error).split())}") from error
-    lines = steps[batch].report(model, data, batch)
+    throughputs = measure_throughputs()
+    *lines, step = steps[batch].report(model, data, batch)
+    lines += [
+        "throughputs on one thread, optional keys of compute:",
+        *(f"  {key}" for key in throughputs.format_keys()),
+    ]
+    lines.append(step)
     if write:
-        lines += StepProfile(model, data, steps).write(write)
+        lines += StepProfile(model, data, steps, throughputs).write(write)
     for line in lines:
         say_whole(line)
 

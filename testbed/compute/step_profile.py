@@ -9,6 +9,7 @@ from datetime import date
 from pathlib import Path
 
 from testbed.compute.measured_step import MeasuredStep
+from testbed.compute.throughput_benchmark import Throughputs
 from testbed.record.environment import environment
 from testbed.spec.profiles import PerSample, fitted, short
 from testbed.spec.run import AlgorithmChoice
@@ -36,8 +37,10 @@ def path_fault(path: Path) -> str:
 class StepProfile:
     """What steps of several batch sizes took, and the line fitted to their medians."""
 
-    def __init__(self, model: str, data: str, steps: Mapping[int, MeasuredStep]) -> None:
-        self._model, self._data, self._steps = model, data, steps
+    def __init__(
+        self, model: str, data: str, steps: Mapping[int, MeasuredStep], throughputs: Throughputs | None = None
+    ) -> None:
+        self._model, self._data, self._steps, self._throughputs = model, data, steps, throughputs
         self.line: PerSample = fitted({batch: step.median for batch, step in steps.items()})
         self.off = max(abs(self.line.of(batch) / step.median - 1) for batch, step in steps.items())
         """maximum relative error of the line at a median."""
@@ -68,6 +71,7 @@ class StepProfile:
                 f"data: {json.dumps(self._data)}",
                 f"# base + sample x batch; {self.off:.1%} off the medians below at most",
                 f"step: {{base: {short(self.line.base)}, sample: {short(self.line.sample)}}}",
+                *(self._throughputs.format_keys() if self._throughputs else ()),
                 "measured:   # nine steps in ten took `low` to `high`",
                 *rows,
                 f"torch: {json.dumps(made_with['packages']['torch'])}",

@@ -52,12 +52,12 @@ def catalogue() -> Catalogue:
     """Return every name that an experiment file may use."""
     from testbed.workload.datasets import DATASETS, data_fault
     from testbed.workload.holdings import metric_fault, partition_fault
-    from testbed.workload.layout import model_bytes, model_fault
+    from testbed.workload.layout import list_shapes, model_bytes, model_fault
     from testbed.workload.models import MODELS
 
     return Catalogue(
         _ProjectAlgorithms(), DATASETS, MODELS, partition_fault, data_fault, model_fault, metric_fault, model_bytes,
-        load=lambda path: _known(algorithm_of_file(path)),
+        load=lambda path: _known(algorithm_of_file(path)), model_shapes=list_shapes,
     )  # fmt: skip
 
 

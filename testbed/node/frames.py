@@ -45,6 +45,7 @@ class Frame:
     """Everything before the vector's own bytes."""
     vector: Vector | None
     padding: int
+    """Negative only on the simulated network, which can charge fewer bytes than the vector has."""
     has_meta: bool = True
     """Whether it carries metadata, which each receiver may change."""
     receivers: int = 1
@@ -69,7 +70,7 @@ class Frame:
     def _read(self) -> Head:
         unpacked = unpack(memoryview(self.head))
         assert unpacked is not None
-        return unpacked[0]
+        return unpacked[0] if self.padding >= 0 else unpacked[0]._replace(padding=self.padding, size=self.size)
 
     @cached_property
     def _shared(self) -> Head:
@@ -110,7 +111,7 @@ def pack(
             f"tag and meta take {len(name) + len(extra)} bytes, at most {LARGEST_HEAD} fit; send a vector instead"
         )
     size = 0 if vector is None else vector.nbytes
-    head = HEADER.pack(MAGIC, len(name), len(extra), version, sent, size, padding) + name + extra
+    head = HEADER.pack(MAGIC, len(name), len(extra), version, sent, size, max(padding, 0)) + name + extra
     return Frame(head.ljust(_aligned(len(head)), b"\0"), vector, padding, bool(extra))
 
 

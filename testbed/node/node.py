@@ -21,7 +21,9 @@ from testbed.node.activity import Running
 from testbed.node.carrier import Carrier, Records
 from testbed.node.frames import Frame, Head, pack
 from testbed.node.mailbox import Mailbox, Others
+from testbed.node.payload import Payload
 from testbed.node.places import Participants, Place
+from testbed.node.processing import MessageProcessor
 from testbed.node.quorum import Quorum
 from testbed.node.sharing import CONTROL, Sharing
 from testbed.spec.run import RunSpec
@@ -63,6 +65,10 @@ class RunningNode(Sharing):
         self._unevaluated: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
         self.samples = computer.samples
         self._set_up_sharing()
+        self._payload = Payload(run.workload, self.tensors, len(computer.initial))
+        self.payload_tensors = self._payload.tensors
+        slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
+        self._processing = MessageProcessor(run.compute, slowdown, self.activities, self._span)
 
     @property
     def lr(self) -> float:
@@ -157,6 +163,11 @@ class RunningNode(Sharing):
                 self.on_end()
             return made
 
+    async def charge_compression(self, method: str, fraction: float = 1.0) -> None:
+        if not 0 <= fraction < math.inf:
+            raise ValueError(f"the compressed fraction of the model must be finite and 0 or more, not {fraction}")
+        await self._processing.compress(method, round(fraction * self._payload.model_bytes))
+
     def _check(self, model: Vector) -> None:
         expected = self._computer.initial
         if model.shape != expected.shape or model.dtype != expected.dtype:
@@ -202,8 +213,11 @@ class RunningNode(Sharing):
         version: int = 0,
         meta: dict[str, Any] | None = None,
         deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
-        return self.broadcast([peer], tag, vector, version=version, meta=meta, deadline=deadline)
+        return self.broadcast(
+            [peer], tag, vector, version=version, meta=meta, deadline=deadline, payload_bytes=payload_bytes
+        )
 
     def broadcast(
         self,
@@ -214,13 +228,23 @@ class RunningNode(Sharing):
         version: int = 0,
         meta: dict[str, Any] | None = None,
         deadline: float | None = None,
+        payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
         # Copied because the caller may modify its own while this is in progress.
         own = None if vector is None else vector.copy()
-        padding = 0 if own is None else self._run.workload.padding(own.nbytes, 4 * len(self._computer.initial))
+        padding = 0 if own is None else self._pad(own.nbytes, payload_bytes)
         frame = pack(tag, version, self.now(), meta, own, padding)
         frame.receivers = len(peers)
         return self._send(list(peers), tag, frame, deadline)
+
+    def _pad(self, size: int, payload_bytes: int | None) -> int:
+        """Return the padding for a vector. Real sockets must carry all its bytes, so any excess is recorded."""
+        padding = self._payload.compute_padding(size, payload_bytes)
+        if self._run.engine == "sim":
+            return padding
+        if (excess := self._payload.track_excess(size, padding)) is not None:
+            self.note("payload_excess", excess)
+        return max(padding, 0)
 
     async def _send(self, peers: list[str], tag: str, frame: Frame, deadline: float | None) -> None:
         if self.name in peers:
@@ -340,7 +364,13 @@ class RunningNode(Sharing):
             "messages", source=sender, target=self.name, tag=head.tag, version=head.version,
             bytes=head.size, sent=head.sent, arrived=self.now(),
         )  # fmt: skip
-        self._put(Message(sender, head.tag, head.version, vector, head.meta))
+        message = Message(sender, head.tag, head.version, vector, head.meta)
+        unscaled = round((head.payload + head.padding) / self._run.workload.scale)
+        self._processing.aggregate(sender, unscaled, partial(self._put, message))
+
+    def lose(self, peer: str, why: str) -> None:
+        """Handle the loss of a peer once the messages that have already arrived from it are processed."""
+        self._processing.aggregate(peer, 0, partial(super().lose, peer, why))
 
     def _put(self, message: Message) -> None:
         if not (message.tag.startswith(CONTROL) and self.handle_control(message)):

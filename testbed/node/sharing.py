@@ -31,15 +31,24 @@ class Sharing(Groups):
 
     def _set_up_sharing(self) -> None:
         self.activities = Activities()
-        self._published: dict[str, tuple[int, Vector]] = {}
+        self._published: dict[str, tuple[int, Vector, int | None]] = {}
         self._pull_requests: list[Message] = []
         self._pulls: dict[int, tuple[str, asyncio.Future[Message]]] = {}
         self._pull_number = 0
         self._exchanges = Exchanges(self.name, self.numbers, self._post)
 
-    def _post(self, peer: str, tag: str, vector: Vector | None, version: int, meta: dict[str, Any]) -> None:
+    def _post(
+        self,
+        peer: str,
+        tag: str,
+        vector: Vector | None,
+        version: int,
+        meta: dict[str, Any],
+        payload_bytes: int | None = None,
+    ) -> None:
         """Send without waiting; a lost peer is no error here."""
-        self.activities.spawn(self._attempt(self.send(peer, tag, vector, version=version, meta=meta)))
+        sending = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=payload_bytes)
+        self.activities.spawn(self._attempt(sending))
 
     @staticmethod
     async def _attempt(sending: Coroutine[Any, Any, None]) -> None:
@@ -70,8 +79,8 @@ class Sharing(Groups):
 
     # Publish and pull
 
-    def publish(self, vector: Vector, version: int, *, name: str = "model") -> None:
-        self._published[name] = version, vector.copy()
+    def publish(self, vector: Vector, version: int, *, name: str = "model", payload_bytes: int | None = None) -> None:
+        self._published[name] = version, vector.copy(), payload_bytes
         self._pull_requests = [asked for asked in self._pull_requests if not self._answer_pull(asked)]
 
     def _answer_pull(self, asked: Message) -> bool:
@@ -79,7 +88,9 @@ class Sharing(Groups):
         after = asked.meta["after"]
         if held is None or (after is not None and held[0] <= after):
             return False
-        self._post(asked.sender, PULLED, held[1], held[0], {"pull": asked.meta["pull"], "name": asked.meta["name"]})
+        version, vector, payload_bytes = held
+        meta = {"pull": asked.meta["pull"], "name": asked.meta["name"]}
+        self._post(asked.sender, PULLED, vector, version, meta, payload_bytes)
         return True
 
     async def pull(

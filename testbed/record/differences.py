@@ -14,13 +14,14 @@ from testbed.record.own_code import with_paths_of
 from testbed.spec.metric import METRICS
 from testbed.spec.plain import to_plain
 from testbed.spec.run import Fidelity, FlowModel, RunSpec
+from testbed.spec.throughput import COMPRESSION_METHODS
 
 MOST = 3
 """differences that a message lists; the rest are only counted."""
 LONGEST = 8
 """list items that a message shows."""
 _UNITS = {
-    "RATE": ("rate",),
+    "RATE": ("rate", "aggregation", *COMPRESSION_METHODS),
     "DURATION": (
         "delay", "step", "base", "time", "evaluate_every", "at", "lasts", "on", "off", "round_trip", "flap", "period",
         "every", "last", "day",
@@ -66,6 +67,9 @@ def changed_settings(old: RunSpec, new: RunSpec) -> list[Change]:
     if _no_stricter(new, old):
         new = replace(new, fidelity=old.fidelity)
     before, after = (to_plain(_relevant(run)) for run in (old, new))
+    shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
+    if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
+        del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]
     if len(old.network.workers) != len(new.network.workers):  # the rest of the network follows from it
         before["network"], after["network"] = ({"workers": len(run.network.workers)} for run in (old, new))
     elif old.network.hosts != new.network.hosts:

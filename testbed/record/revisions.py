@@ -27,6 +27,7 @@ INCREMENTS: list[tuple[str, str]] = [
     ("workload.weight_decay.decoupled", "update rules that bypass the optimiser apply decoupled weight decay"),
     ("algorithm.diloco.warm_up", "synchronous steps average gradients instead of models"),
     ("algorithm.dse_sgd.variance_reduction", "the first batch of a round has distinct samples; AdamW's decay applies"),
+    ("workload.payload.shapes", "compressed messages and fragments have the sizes of the named payload model's"),
 ]  # fmt: skip
 """The component and the reason of every increment, oldest first. Entries are never removed."""
 
@@ -41,6 +42,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "network.streams": lambda run: run.tcp.streams > 1,
     "compute.jitter": lambda run: run.compute.jitter.kind != "none",
     "compute.stragglers": lambda run: run.compute.stragglers or run.compute.changes,
+    "compute.throughputs": lambda run: run.compute.aggregation or any(vars(run.compute.compression).values()),
     "compute.failures": lambda run: run.failures,
     "workload.clip": lambda run: run.workload.clip is not None,
     "workload.weight_decay": lambda run: run.workload.weight_decay,
@@ -65,6 +67,14 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     ),
     "workload.lr_schedule": lambda run: run.workload.lr_drops or run.workload.lr_warm_up or run.workload.lr_cosine,
     "workload.payload": lambda run: run.workload.payload is not None,
+    "workload.payload.shapes": lambda run: (
+        run.workload.payload
+        and run.workload.payload_shapes != ()
+        and (
+            run.algorithm.name in ("decoupled_diloco", "demo", "dgc", "powersgd", "sparseloco")
+            or run.algorithm.hyper.get("bits")
+        )
+    ),
     "workload.scale": lambda run: run.workload.scale != 1,
     "workload.validation": lambda run: run.workload.validation,
 }

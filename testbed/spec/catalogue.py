@@ -54,6 +54,8 @@ class Catalogue:
     """Bytes of a model's parameters for a data set; if none is named, for the one it is usually trained on."""
     load: Callable[[Path], KnownAlgorithm] = _no_user_files
     """Load the algorithm in the file at an absolute path; ValueError says what is wrong with it and what to do."""
+    model_shapes: Callable[[str], tuple[tuple[int, ...], ...]] = lambda model: ()
+    """Returns the tensor shapes of a built-in model for the dataset that it is usually trained on."""
 
     def known(self, choice: AlgorithmChoice) -> KnownAlgorithm:
         """The algorithm behind a choice that was read from a file."""

@@ -11,6 +11,8 @@
       jitter: {trace: ./steps.csv}                    or factors from measured steps, see `testbed.spec.step_trace`
       stragglers: {slow: 5, on: 10 s, off: 60 s}      slow phases, independent for each worker
       changes: [{at: 300 s, worker: w3, slow: 4, lasts: 60 s}]
+      compression: 500 MB/s                           encoding and decoding; or per method: {top_k: 200 MB/s}
+      aggregation: 5 GB/s                             summing or storing received vectors
 
 Factors that apply at the same time multiply. A step runs at the speed that applies when it starts.
 """
@@ -29,6 +31,8 @@ from testbed.spec.profiles import PerSample, Profile, published, read_profile
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
 from testbed.spec.section import Section
 from testbed.spec.step_trace import read_step_trace
+from testbed.spec.throughput import Compression
+from testbed.spec.throughput_keys import CompressionKey, ThroughputKey
 from testbed.spec.units import DURATION, Duration, parse
 
 BEYOND = 100
@@ -166,6 +170,8 @@ class ComputeSection(Section):
     changes: Annotated[
         tuple[ChangeSection, ...], Field(strict=False, examples=["[{at: 300 s, worker: w3, slow: 4}]"])
     ] = ()
+    compression: CompressionKey = None
+    aggregation: ThroughputKey = None
 
     def findings(self, workers: Sequence[str]) -> list[tuple[Place, str]]:
         """A finding for each unknown worker, and for a list of factors that does not have one per worker."""
@@ -185,6 +191,7 @@ class ComputeSection(Section):
             seconds, base = step.of(batch), step.base
         else:
             seconds, base = step if isinstance(step, float) else 0.0, 0.0
+        device = self.step if isinstance(self.step, Profile) else self
         return Compute(
             step=seconds,
             slowdown=self._slowdowns(workers),
@@ -194,6 +201,8 @@ class ComputeSection(Section):
             changes=tuple(SpeedChange(c.at, workers.index(c.worker), c.slow, c.lasts) for c in self.changes),
             measured=self.step == MEASURED,
             profile=self.step.name if isinstance(self.step, Profile) else "",
+            compression=self.compression or device.compression or Compression(),
+            aggregation=self.aggregation or device.aggregation,
         )
 
     def first_step_fault(self, workers: Sequence[str], batch: int, end: float) -> str:

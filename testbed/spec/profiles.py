@@ -24,6 +24,7 @@ from testbed.spec.faults import refusal, shown
 from testbed.spec.located import read, validated
 from testbed.spec.power import PowerSection
 from testbed.spec.section import Section
+from testbed.spec.throughput_keys import CompressionKey, ThroughputKey
 from testbed.spec.units import DURATION, Duration, format_quantity
 
 PUBLISHED = Path(__file__).with_name("profiles.yaml")
@@ -95,6 +96,8 @@ class Profile(Section):
     step: Annotated[PerSample | None, Field(examples=["{base: 10 ms, sample: 1 ms}"])] = None
     samples_per_s: Annotated[dict[int, float] | None, PlainValidator(_throughput), Field(examples=[_SAMPLE])] = None
     energy: Annotated[PowerSection | None, Field(examples=["{computing: 7 W, waiting: 2 W}"])] = None
+    compression: CompressionKey = None
+    aggregation: ThroughputKey = None
     source: str = ""
 
     # Added by `testbed measure-step` for readers of the file.

@@ -19,6 +19,7 @@ from testbed.network.traffic import Traffic, transfers
 from testbed.network.weather import Event, changes
 from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.purpose import Purpose
+from testbed.spec.throughput import Compression
 
 if TYPE_CHECKING:
     import numpy as np
@@ -69,6 +70,9 @@ class Workload:
     validation: float = 0.0
     """The fraction of the training data that is held out, and that models are evaluated on instead of the test set.
     Trials of learning rates have one; runs that are reported have none."""
+    payload_shapes: tuple[tuple[int, ...], ...] | None = None
+    """The tensor shapes of a named payload model. Empty if the payload is a plain size; None if there is no payload or
+    the run predates this field."""
 
     def padding(self, size: int, model: int) -> int:
         """Bytes to add to a vector of `size` bytes, if a whole model has `model` bytes."""
@@ -161,6 +165,9 @@ class Compute:
     """Whether a step takes as long as it really does on this machine, not `step`; such a run is not reproducible."""
     profile: str = ""
     """What the times come from, "ResNet-50 on Tesla P100"; empty if the file gives them itself."""
+    compression: Compression = field(default_factory=Compression)
+    aggregation: float | None = None
+    """The bit/s at which a node sums or stores the vectors that it receives. With None that takes no time."""
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ import re
 from collections import Counter
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, PlainValidator, ValidationInfo, field_validator, model_validator
+from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, ValidationInfo, field_validator, model_validator
 
 from testbed.network.model import Network
 from testbed.spec.catalogue import Context
@@ -89,6 +89,16 @@ class WorkloadSection(Section):
     partition_by: Annotated[Literal["worker", "site"], Field(examples=["site"])] = "worker"
     payload: Annotated[int | None, PlainValidator(_payload), Field(examples=["44.7 MB"])] = None
     scale: Annotated[float, PlainValidator(_scale), Field(examples=["1/100"])] = 1.0
+    _payload_shapes: tuple[tuple[int, ...], ...] | None = None
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _keep_payload_shapes(cls, value: Any, handler: ModelWrapValidatorHandler[Self], info: ValidationInfo) -> Self:
+        section = handler(value)
+        if isinstance(value, dict) and section.payload is not None:
+            catalogue, name = Context.of(info).catalogue, value["payload"]
+            section._payload_shapes = catalogue.model_shapes(name) if name in catalogue.models else ()
+        return section
 
     @field_validator("data", "model")
     @classmethod
@@ -137,4 +147,4 @@ class WorkloadSection(Section):
 
     def workload(self) -> Workload:
         """The workload as a run holds it."""
-        return Workload(**self.model_dump())
+        return Workload(**self.model_dump(), payload_shapes=self._payload_shapes)

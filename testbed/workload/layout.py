@@ -57,6 +57,11 @@ def model_bytes(model: str, data: str = "") -> int:
     return 4 * dimension(model, data or MODELS[model].usual)
 
 
+def list_shapes(model: str) -> tuple[tuple[int, ...], ...]:
+    """Return the tensor shapes of a built-in model for the dataset that it is usually trained on."""
+    return tuple(tensor.shape for tensor in tensors(model, MODELS[model].usual))
+
+
 def tensors(model: str, data: str) -> tuple[Tensor, ...]:
     """The model's tensors, in the order of the flat vector.
 

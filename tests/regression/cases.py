@@ -122,6 +122,7 @@ CASES: dict[str, Case] = {
     "compute.trace": {"compute": {"jitter": {"trace": "./steps.csv"}}},
     "compute.stragglers": {"compute": {"stragglers": {"slow": 3, "on": "0.2 s", "off": "0.5 s"}}},
     "compute.changes": {"compute": {"changes": [{"at": "0.5 s", "worker": "w1", "slow": 4}]}},
+    "compute.throughputs": {"compute": {"compression": "2 MB/s", "aggregation": "1 MB/s"}, **use_algorithm("powersgd")},
     "compute.failures": {"failures": {"w2": "0.7 s"}, **use_algorithm("asgd")},
     **{
         f"network.{preset}": {"network": {"preset": preset, "links": None, "link": LINK}}

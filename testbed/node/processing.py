@@ -1,0 +1,56 @@
+"""The modelled time that a node spends compressing updates and aggregating the vectors that it receives."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+
+from testbed.node.activity import Activities
+from testbed.spec.run import Compute
+from testbed.spec.throughput import COMPRESSION_METHODS
+
+RecordSpan = Callable[[str, str, int], AbstractContextManager[object]]
+"""Records the duration of its body, given a phase, a peer and a size in bytes."""
+
+
+class MessageProcessor:
+    """Models a node's communication thread, which runs one job at a time, concurrently with training steps.
+
+    A job without a configured throughput takes no time and does not yield to the event loop.
+    """
+
+    def __init__(self, compute: Compute, slowdown: float, activities: Activities, record: RecordSpan) -> None:
+        self._compute, self._slowdown, self._activities, self._record = compute, slowdown, activities, record
+        self._busy = asyncio.Lock()
+        self._pending: dict[str, deque[tuple[int, Callable[[], None]]]] = {}
+
+    async def compress(self, method: str, size: int) -> None:
+        """Wait for the time it takes to encode and decode `size` uncompressed bytes."""
+        if method not in COMPRESSION_METHODS:
+            raise ValueError(f"{method!r} is not a compression method; use one of {', '.join(COMPRESSION_METHODS)}")
+        await self._process("compress", "", size, getattr(self._compute.compression, method))
+
+    def aggregate(self, sender: str, size: int, callback: Callable[[], None]) -> None:
+        """Call `callback` once `size` received bytes and all earlier messages from `sender` have been processed."""
+        if sender in self._pending:
+            self._pending[sender].append((size, callback))
+        elif size and self._compute.aggregation:
+            self._pending[sender] = deque([(size, callback)])
+            self._activities.spawn(self._drain(sender))
+        else:
+            callback()
+
+    async def _drain(self, sender: str) -> None:
+        while self._pending[sender]:
+            size, callback = self._pending[sender].popleft()
+            await self._process("aggregate", sender, size, self._compute.aggregation)
+            callback()
+        del self._pending[sender]
+
+    async def _process(self, phase: str, peer: str, size: int, throughput: float | None) -> None:
+        if size and throughput:
+            async with self._busy:
+                with self._record(phase, peer, size):
+                    await asyncio.sleep(8 * size / throughput * self._slowdown)

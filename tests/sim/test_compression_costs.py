@@ -1,0 +1,169 @@
+"""Compressed messages have the payload model's sizes, and compression and aggregation take the configured time."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from testbed.api import Algorithm, Node, NoHyper, PeerLost, count_largest, count_sparse_bytes, largest, sparse_vector
+from testbed.engines.sim.trial import Trial, trial
+from testbed.network.model import Tcp
+from testbed.node.finder import find_algorithm
+from testbed.record.differences import differences
+from testbed.runner.reading import read_document
+from testbed.spec.faults import SpecError
+from testbed.spec.located import Document
+from testbed.spec.run import AlgorithmChoice, Compute, Failure, RunSpec
+from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
+from tests.sim.uneven import NAMES, SETTINGS
+
+# ResNet-18 for CIFAR-10: each convolution as (output channels, input channels x kernel area), then the linear layer.
+MATRICES = [(64, 27), *[(64, 576)] * 4]
+for width in (128, 256, 512):
+    MATRICES += [(width, 9 * width // 2), *[(width, 9 * width)] * 3, (width, width // 2)]
+VECTORS = 2 * sum(rows for rows, _ in MATRICES) + 10
+MATRICES.append((10, 512))
+POWERSGD_BYTES = 4 * (2 * sum(rows + columns for rows, columns in MATRICES) + VECTORS)
+HEADER = 64
+
+
+def build_run(compute: dict[str, Any] | None = None, **workload: Any) -> RunSpec:
+    experiment = {
+        "engine": "sim",
+        "network": {"preset": "star", "workers": 4, "links": {"rate": "100 Gbit/s", "delay": "1 ms"}},
+        "workload": {"data": "digits", "model": "softmax", "batch": 16, "lr": 0.01, **workload},
+        "compute": {"step": "20 ms", **(compute or {})},
+        "algorithms": ["ssgd"],
+        "horizon": {"time": "1 s", "evaluate_every": "1 s", "target": "80 %"},
+        "sim": {"slow_start": False},
+    }
+    return read_document(Document("costs", experiment), Path("costs.yaml")).runs[0]
+
+
+def simulate(name: str, run: RunSpec, horizon: float = 0.3, **hyper: Any) -> Trial:
+    kind = find_algorithm(AlgorithmChoice(name, name))
+    sections = {key: getattr(run, key) for key in ("network", "tcp", "workload", "compute", "sim")}
+    return trial(kind, kind.Hyper(**hyper), horizon=horizon, **sections)
+
+
+def find_first_round(result: Trial) -> float:
+    return min(snapshot.time for snapshot in result.snapshots if snapshot.version == 1)
+
+
+@pytest.mark.parametrize(("model", "scale", "streams"), [("softmax", 1, 1), ("mlp", 0.002, 1), ("mlp", 0.002, 3)])
+def test_powersgd_sends_the_factors_of_resnet18(model: str, scale: float, streams: int) -> None:
+    assert sum(rows * columns for rows, columns in MATRICES) + VECTORS == 11_173_962
+    run = replace(build_run(model=model, payload="resnet18", scale=scale), tcp=Tcp(streams=streams))
+    first = [row for row in simulate("powersgd", run).messages if row["tag"][1:4] == " 1\0" and row["source"] == "w1"]
+    sent = sum(row["bytes"] - streams * HEADER for row in first)
+    assert sent == pytest.approx(2 * 3 / 4 * POWERSGD_BYTES * scale, abs=6)
+
+
+@pytest.mark.parametrize(
+    ("name", "hyper"),
+    [
+        ("powersgd", {"rank": 12}),
+        ("demo", {}),
+        ("dgc", {"warm_up": 3}),
+        ("sparseloco", {"local_steps": 2}),
+        ("allreduce", {"bits": 1, "chunks": 2}),
+        ("streaming_diloco", {"bits": 2, "local_steps": 4, "delay": 1}),
+        ("decoupled_diloco", {"local_steps": 4}),
+        ("decoupled_diloco", {"local_steps": 4, "bits": 4}),
+    ],
+)
+def test_a_named_payload_sends_what_training_that_model_sends(name: str, hyper: dict[str, Any]) -> None:
+    def list_sizes(run: RunSpec) -> list[int]:
+        return sorted(row["bytes"] for row in simulate(name, run, **hyper).messages)
+
+    trained = list_sizes(build_run(data="fashion-mnist", model="lenet"))
+    assert len(trained) > 30
+    assert list_sizes(build_run(payload="lenet")) == pytest.approx(trained, abs=16)
+
+
+@pytest.mark.parametrize("bits", [None, 2, 32])
+@pytest.mark.parametrize(("size", "count"), [(5, 9), (4096, 1), (4099, 7), (50_000, 333)])
+def test_counted_bytes_are_those_of_the_encoder(size: int, count: int, bits: int | None) -> None:
+    vector = np.random.default_rng(0).standard_normal(size, np.float32)
+    indices = largest(vector, count)
+    message = sparse_vector(indices, vector[indices], bits=bits)
+    assert count_sparse_bytes(count_largest(size, count), size, bits=bits) == message.nbytes
+
+
+def test_shapes_are_stored_and_compared_unless_the_run_predates_them() -> None:
+    named = build_run({"compression": {"dct": "1 GB/s"}}, payload="resnet18")
+    assert read_spec_yaml(write_spec_yaml(named)) == named
+    assert not differences(replace(named, workload=replace(named.workload, payload_shapes=None)), named)
+    assert differences(replace(named, workload=build_run(payload="44695848 B").workload), named)
+
+
+@pytest.mark.parametrize("scale", [1, 0.01])
+@pytest.mark.parametrize(
+    ("name", "hyper", "compute", "models"),
+    [
+        ("ssgd", {}, {"aggregation": "10 MB/s"}, 1 + 4),  # workers store the model, the server sums four gradients
+        ("allreduce", {"chunks": 1}, {"aggregation": "10 MB/s"}, 2 * 3 / 4),
+        ("allreduce", {"chunks": 1, "bits": 4}, {"compression": {"quantisation": "10 MB/s"}}, 1 + 1 / 4),
+        ("allreduce", {}, {"compression": "10 MB/s"}, 0),
+        ("powersgd", {}, {"compression": {"low_rank": "10 MB/s"}}, 1),
+        ("powersgd", {}, {"compression": {"top_k": "10 MB/s"}}, 0),
+        ("demo", {}, {"compression": {"dct": "10 MB/s"}}, 1),
+        ("slim_dp", {}, {"compression": "10 MB/s"}, 1),
+        ("sparseloco", {"local_steps": 2}, {"compression": "10 MB/s"}, 1),
+        ("dgc", {}, {"compression": "10 MB/s", "slowdown": 3}, 3),
+    ],
+)
+def test_a_round_grows_by_bytes_over_throughput(
+    name: str, hyper: dict[str, Any], compute: dict[str, Any], models: float, scale: float
+) -> None:
+    free, charged = (
+        find_first_round(simulate(name, build_run(section, payload="1 MB", scale=scale), 0.6, **hyper))
+        for section in ({"slowdown": compute.get("slowdown", 1)}, compute)
+    )
+    assert charged - free == pytest.approx(0.1 * models, abs=1e-3)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_every_algorithm_makes_progress_with_both_costs(name: str) -> None:
+    run = build_run({"compression": "100 MB/s", "aggregation": "100 MB/s"}, payload="lenet")
+    result = simulate(name, run, 1.5, **SETTINGS.get(name, {}))
+    assert any(snapshot.time > 0.75 for snapshot in result.snapshots)
+    assert any(row["phase"] == "aggregate" for row in result.spans) == bool(result.messages)
+
+
+def test_messages_that_await_aggregation_keep_their_order_and_outlive_their_sender() -> None:
+    events: list[int | str] = []
+
+    class Pair(Algorithm[NoHyper]):
+        async def worker(self, node: Node) -> None:
+            if node.rank:
+                await node.send("w1", "data", node.initial_model(), version=1)
+                await node.send("w1", "data", node.initial_model()[:0], version=2)
+                await node.sleep(10)
+            try:
+                while True:
+                    events.append((await node.recv("data", "w2")).version)
+            except PeerLost:
+                events.append("lost")
+
+    trial(Pair, workers=2, horizon=3, compute=Compute(0.02, aggregation=8e4), failures=(Failure("w2", 0.5),))
+    assert events == [1, 2, "lost"]
+
+
+@pytest.mark.parametrize(
+    ("compute", "message"),
+    [
+        ({"aggregation": 5}, "compute.aggregation: 5 has no unit"),
+        ({"aggregation": "1 bit/s"}, "1 kB/s or more"),
+        ({"compression": "0 GB/s"}, "more than 0"),
+        ({"compression": {"topk": "1 GB/s"}}, 'did you mean "top_k"'),
+        ({"compression": {"dct": "1 ms"}}, "compute.compression.dct: .* is a duration"),
+    ],
+)
+def test_invalid_throughputs_are_rejected(compute: dict[str, Any], message: str) -> None:
+    with pytest.raises(SpecError, match=message):
+        build_run(compute)
