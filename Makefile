@@ -7,7 +7,7 @@ BIN := .venv/bin
 PYTHON ?= /usr/bin/python3
 # The PyTorch that pip is asked for. testbed/setup/environment.sh tells how to get the CPU build.
 TORCH ?= torch==2.13.0
-EXPERIMENT ?= experiments/quickstart.yaml
+EXPERIMENT ?= experiments/default.yaml
 # More arguments for pytest, for example PYTEST='-k fedavg'.
 PYTEST ?=
 
@@ -26,7 +26,7 @@ help:
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
 	@echo 'make claims [QUICK=1]                  hold what papers claim against runs of our own (hours, or minutes)'
 	@echo 'make atlas                             compare all algorithms on eight networks, for docs/atlas.md (hours)'
-	@echo 'make notebook                          open the results in Jupyter, step by step'
+	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
 	@echo 'make docs                              the manual as a website, in site/; fails on broken links'
 	@echo 'make check                             style, types and the direction of imports'
 	@echo 'make setup                             packages, Python environment, kernel, data sets'
@@ -96,10 +96,10 @@ atlas: setup
 	@$(BIN)/testbed atlas --page docs/atlas.md
 	@cp results/atlas/sweep.csv experiments/atlas.csv
 
-# Runs the quickstart first, if its results are not there yet.
+# Runs what is missing of the default experiment first.
 notebook: environment
 	@$(BIN)/python -c 'import jupyterlab' 2>/dev/null || $(BIN)/python -m pip install --quiet -e '.[notebook]'
-	@[ -d results/quickstart ] || $(MAKE) run-experiment
+	@$(MAKE) --no-print-directory run-experiment
 	@$(BIN)/jupyter lab --allow-root results/analysis.ipynb
 
 # `zensical serve` shows it with its search, which browsers forbid for pages opened from a folder.

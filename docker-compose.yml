@@ -33,7 +33,7 @@ services:
       target: testbed
       # As set by whoever builds: which PyTorch, and where pip finds it (testbed/setup/environment.sh).
       args: [TORCH, PIP_INDEX_URL, PIP_EXTRA_INDEX_URL, PIP_FIND_LINKS]
-    command: testbed run ${EXPERIMENT:-experiments/quickstart.yaml}
+    command: testbed run ${EXPERIMENT:-experiments/default.yaml}
     environment:
       XDG_CACHE_HOME: /wan-testbed/results/.cache
       TESTBED_CLUSTER: ${CLUSTER:-}

@@ -7,6 +7,7 @@ use_directory_urls: false # so that pages open from a folder, too
 nav:
   - Start: index.md
   - Tutorial: tutorial.md
+  - The default experiment: default-experiment.md
   - Gallery: gallery.md
   - Installing: installing.md
   - Write:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures.scores import limits
-from testbed.analysis.figures.styles import styles_of
+from testbed.analysis.figures.styles import CONTROL_GREY, styles_of
 from testbed.browse.digest import Curve
 from testbed.spec.metric import Metric
 
@@ -63,9 +63,9 @@ class Chart:
         return list(dict.fromkeys(line.stroke for line in self.lines))
 
 
-def strokes(labels: Iterable[str]) -> dict[str, Stroke]:
+def strokes(labels: Iterable[str], controls: Collection[str] = ()) -> dict[str, Stroke]:
     """A stroke for each algorithm, the same as in the figures of an experiment with these algorithms."""
-    styles = styles_of(sorted(set(labels)))
+    styles = styles_of(sorted(set(labels)), controls)
     return {label: Stroke(label, style.colour, DASHES[style.dash]) for label, style in styles.items()}
 
 
@@ -79,7 +79,8 @@ def draw(
     """Draw curves on common axes. Scores far worse than most, as those of the first models, are cut off."""
     goals = sorted(set(targets))
     horizon = horizon or 1.0  # if there are only initial models
-    low, high = _limits([curve.scores for _, curve in curves], metric, goals)
+    controls = [curve.scores[-1] for stroke, curve in curves if stroke.colour == CONTROL_GREY]
+    low, high = _limits([curve.scores for _, curve in curves], metric, goals, controls)
 
     def x(time: float) -> int:
         return round(FULL * min(1.0, time / horizon))
@@ -105,14 +106,16 @@ def draw(
     )
 
 
-def _limits(scores: Sequence[Sequence[float]], metric: Metric, goals: Sequence[float]) -> tuple[float, float]:
+def _limits(
+    scores: Sequence[Sequence[float]], metric: Metric, goals: Sequence[float], controls: Sequence[float] = ()
+) -> tuple[float, float]:
     """Return the lowest and the highest score to show, as figures do for each of the targets."""
     known = [finite for curve in scores if (finite := [score for score in curve if math.isfinite(score)])]
     if not known:
         return 0.0, 1.0
     best, worst = (pick(map(pick, known)) for pick in ((max, min) if metric.rises else (min, max)))
     finals = [curve[-1] for curve in known]
-    lows, highs = zip(*(limits(finals, best, worst, metric, goal) for goal in goals or [best]), strict=True)
+    lows, highs = zip(*(limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]), strict=True)
     return min(lows), max(highs)
 
 

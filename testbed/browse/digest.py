@@ -63,6 +63,11 @@ class Digest:
     specs: dict[str, RunSpec] = field(default_factory=dict)
     """the first seed's spec of each algorithm, by label."""
 
+    @property
+    def controls(self) -> list[str]:
+        """The labels of the controls."""
+        return [label for label, spec in self.specs.items() if spec.algorithm.is_control]
+
 
 def digest(folder: Path, state: State, version: str) -> Digest:
     """Read an experiment's finished runs, which are in this `state`, by this `version` of the project.

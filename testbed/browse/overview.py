@@ -21,7 +21,7 @@ from testbed.browse.side_by_side import Experiment, describe_workload
 from testbed.network.scaled import scaled_network
 from testbed.spec.faults import SpecError
 from testbed.spec.metric import METRICS
-from testbed.spec.run import RunSpec
+from testbed.spec.run import CONTROL, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 
 REPORTS = ("report.html", "sweep.png")
@@ -215,7 +215,7 @@ def thumbnail(title: str, runs: list[Run], digest: Digest | None, labels: Iterab
     curves = (digest.curves if digest is not None else ()) or live_curves(runs)
     if not curves:
         return None
-    style = strokes([*labels, *(curve.label for curve in curves)])
+    style = strokes([*labels, *(curve.label for curve in curves)], digest.controls if digest else [CONTROL])
     drawn = [(style[curve.label], curve) for curve in curves]
     if digest is not None and digest.summary is not None:
         summary = digest.summary

@@ -90,7 +90,11 @@ def _assign_strokes(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
     assigned: dict[str, Stroke] = {}
     for experiment in experiments:
         taken = {stroke.colour for stroke in assigned.values()}
-        added = {label: stroke for label, stroke in strokes(experiment.algorithms).items() if label not in assigned}
+        added = {
+            label: stroke
+            for label, stroke in strokes(experiment.algorithms, experiment.digest.controls).items()
+            if label not in assigned
+        }
         reserved = taken | {stroke.colour for stroke in added.values()}
         free = (colour for colour in COLOURS if colour not in reserved)
         for label, stroke in added.items():

@@ -20,7 +20,7 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.learning_rates import as_many_as_go_on, with_earlier_rates
     from testbed.runner.missing_runs import missing_runs
-    from testbed.runner.reading import read_experiment
+    from testbed.runner.reading import read_experiment, warn_about_ignored_settings
     from testbed.runner.scale_check import preview_scale_warning
     from testbed.runner.trials import trials
     from testbed.runner.tryout import try_own_algorithms
@@ -28,6 +28,7 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     sweep = read_experiment(file, engine)
     require_programs(sweep.runs)
     try_own_algorithms(sweep.runs)
+    warn_about_ignored_settings(sweep)
     experiment, runs, count = sweep.first, sweep.runs, len(as_many_as_go_on(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     clock = "seconds" if experiment.engine == Engine.live else "virtual seconds"

@@ -31,7 +31,7 @@ def new_algorithm(
 @new.command("experiment")
 def new_experiment(
     file: Annotated[Path, typer.Argument(help="The file to write, like first.yaml.", show_default=False)],
-    like: Annotated[str, typer.Option(help="The experiment of the project to start from.")] = "quickstart",
+    like: Annotated[str, typer.Option(help="The experiment of the project to start from.")] = "template",
 ) -> None:
     """Write a working experiment, with comments on its other settings."""
     from testbed.templates.writing import start_experiment

@@ -20,7 +20,7 @@ from testbed.runner.executor import carry_out, executor_for
 from testbed.runner.forecast import beyond_limit, forecast_of
 from testbed.runner.learning_rates import as_many_as_go_on, keep_rates, refuse_foreign, tuned, with_earlier_rates
 from testbed.runner.missing_runs import missing_or_outdated
-from testbed.runner.reading import holds_runs, no_results, read_experiment
+from testbed.runner.reading import holds_runs, no_results, read_experiment, warn_about_ignored_settings
 from testbed.runner.trials import missing_trials, try_out
 from testbed.runner.tryout import try_own_algorithms
 
@@ -121,6 +121,7 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     planned = plan(sweep, results, options)
     kernel = require_engines(planned.specs)
     try_own_algorithms(planned.specs)
+    warn_about_ignored_settings(sweep)
     if planned.specs and (scaling := preview_scale_warning(sweep, results)):
         log.warning("%s.", scaling)
     folder, trials = results / sweep.name, results / sweep.trials

@@ -18,7 +18,7 @@ def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
 
     The file may lack every section but `network`.
     """
-    from testbed.runner.reading import only_one, read_document
+    from testbed.runner.reading import only_one, read_document, warn_about_ignored_settings
     from testbed.spec.located import read
 
     document = read(file)
@@ -26,5 +26,7 @@ def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
     if written:
         needed = {key: value for key, value in written.items() if key != "algorithms"}
         document = replace(document, value={**NOT_NEEDED, **needed})
-    experiment, (run, *_) = only_one(read_document(document, file, "virtual"), file)
+    sweep = read_document(document, file, "virtual")
+    experiment, (run, *_) = only_one(sweep, file)
+    warn_about_ignored_settings(sweep)
     return run, [*experiment.algorithms] if "programs" in written else []

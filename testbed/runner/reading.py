@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -42,6 +43,14 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
         _refuse_programs(part.experiment, document.file)
         _refuse_too_large(part.experiment, document.file)
     return sweep
+
+
+def warn_about_ignored_settings(sweep: Sweep) -> None:
+    """Log a warning for each container setting that the engine ignores."""
+    from testbed.spec.expand import container_warnings
+
+    for warning in dict.fromkeys(text for part in sweep.parts for text in container_warnings(part.experiment)):
+        logging.getLogger(__name__).warning(warning)
 
 
 def read_single(file: Path, engine: str | None = None) -> tuple[Experiment, list[RunSpec]]:

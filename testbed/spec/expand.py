@@ -82,7 +82,8 @@ def container_warnings(experiment: Experiment) -> list[str]:
             if container.image
             else "programs and the live engine need an image, like container: {image: wan-testbed}"
         )
-        warnings.append(f"workers.container is ignored for {', '.join(labels)}, which use plain processes; {hint}")
+        scope = f" for {', '.join(labels)}" if len(labels) < len(experiment.algorithms) else ""
+        warnings.append(f"workers.container is ignored{scope}, so workers are plain processes; {hint}")
     if container.cpus is not None and experiment.engine == "virtual" and len(labels) < len(experiment.algorithms):
         warnings.append("workers.container.cpus is ignored on the virtual engine; use compute.slowdown")
     return warnings

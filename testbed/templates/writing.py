@@ -76,6 +76,7 @@ def start_experiment(file: Path, like: str) -> Path:
     from testbed.workload.datasets import source
 
     known = {path.stem: path for path in EXPERIMENTS.glob("*.yaml") if "\nnetwork:" in path.read_text(encoding="utf-8")}
+    known["template"] = Path(__file__).with_name("experiment.yaml")
     if like not in known:
         raise CannotStart(unknown(like, "an experiment of the project", known))
     if not file.name:

@@ -20,6 +20,7 @@ workload: {data: digits, model: softmax, batch: 32, lr: 0.5}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1]
+workers: {container: installed}
 horizon: {time: TIME, evaluate_every: 1 s, target: 50 %}
 """
 

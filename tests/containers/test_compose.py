@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import time
 import urllib.error
@@ -52,6 +53,7 @@ def test_the_experiment_ends_well(up: Project) -> None:
     code = up.daemon.docker("inspect", "--format", "{{.State.ExitCode}}", container).stdout.strip()
     assert code == "0", up.compose("logs", "testbed")
     assert (up.folder / "results/small/ssgd/seed=1/DONE").exists()
+    assert json.loads((up.folder / "results/small/ssgd/seed=1/fidelity.json").read_text())["containers"] is True
 
 
 def test_an_image_for_other_machines_needs_no_folders(project: Project, image: str) -> None:
@@ -108,7 +110,7 @@ def test_jupyter_prints_an_address_that_opens_the_notebook(up: Project) -> None:
     notebook = f"{found[1]}api/contents/analysis.ipynb"
     with pytest.raises(urllib.error.HTTPError, match="403"):
         read(notebook)
-    assert "Why does the winner win?" in read(f"{notebook}?token={found[2]}")
+    assert "NBSync, NetMax, FedAvg, AD-PSGD and SSGD" in read(f"{notebook}?token={found[2]}")
 
 
 def test_the_live_engine_runs_as_the_caller_too(up: Project) -> None:

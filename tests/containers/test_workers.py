@@ -13,8 +13,12 @@ import pandas as pd
 import pytest
 
 import algorithms
+from testbed.analysis.measures.summary import summarise
 from testbed.engines.live.containers import LABEL
 from testbed.network.model import Channel, Link, Network, Site
+from testbed.places import EXPERIMENTS
+from testbed.record import load
+from testbed.runner.reading import read_single
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Workload
 from tests.containers.daemon import Daemon
@@ -101,4 +105,17 @@ def test_a_worker_without_enough_memory_is_named(daemon: Daemon, image: str, tmp
     done = carry_out(tmp_path, four_workers(image, memory=60_000_000))
     assert not done.done
     assert "killed by SIGKILL: was it short of memory?" in (done.failure or "")
+    assert ours(daemon) == []
+
+
+@pytest.mark.parametrize("algorithm", ["nbsync", "netmax", "fedavg", "adpsgd", "ssgd", "local"])
+def test_the_shipped_docker_experiment(daemon: Daemon, image: str, tmp_path: Path, algorithm: str) -> None:
+    """A worker holds five of the ten classes, so only communication gets its model to 80 %."""
+    _, runs = read_single(EXPERIMENTS / "docker.yaml")
+    (run,) = (run for run in runs if run.algorithm.name == algorithm)
+    done = carry_out(tmp_path, run)
+    assert done.done, done.failure
+    assert json.loads((done.path / "env.json").read_text())["image"]["name"] == image
+    (result,) = summarise(load(done.path.parents[1])).algorithms
+    assert result.reached == (algorithm != "local")
     assert ours(daemon) == []

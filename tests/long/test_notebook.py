@@ -19,13 +19,13 @@ from testbed.spec.experiment import load_experiment
 
 NOTEBOOK = Path(__file__).parents[2] / "results" / "analysis.ipynb"
 EXPERIMENT = """
-name: quickstart
+name: default
 network: {preset: star, workers: 3, links: {rate: 5 Mbit/s, rtt: 40 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms, slowdown: {w3: 4}}
-algorithms: [ssgd, fedavg]
+algorithms: [nbsync, {netmax: {period: 2}}, fedavg, adpsgd, ssgd, local]
 seeds: [1, 2]
-horizon: {time: 20 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 10 s, evaluate_every: 1 s, target: 80 %}
 engine: sim
 """
 
@@ -49,13 +49,23 @@ def test_it_runs_and_gives_the_answer(folder: Path) -> None:
         for output in cell.get("outputs", [])
         if output.get("name") == "stdout"
     ]
-    assert said == [answer(summarise(load(folder / "quickstart"))) + "\n"]
+    assert said == [answer(summarise(load(folder / "default"))) + "\n"]
     pictures = [o for cell in notebook.cells for o in cell.get("outputs", []) if "image/png" in o.get("data", {})]
-    assert len(pictures) == 3
+    assert len(pictures) == 6
 
 
 def test_it_comes_with_its_pictures() -> None:
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
-    assert sum("image/png" in output.get("data", {}) for output in outputs) == 3
+    assert sum("image/png" in output.get("data", {}) for output in outputs) == 6
     assert not [output for output in outputs if output["output_type"] == "error" or output.get("name") == "stderr"]
+
+
+def test_figures_display_inline_in_a_fresh_kernel(folder: Path) -> None:
+    sources = [
+        "import testbed as tb\nresults = tb.load('default')\nresults.figure",
+        "from testbed.analysis.figures.timeline import timeline\ntimeline(results.records, 'fedavg', start=2, end=4)",
+    ]
+    notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(source) for source in sources])
+    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(folder)}}).execute()
+    assert ["image/png" in cell.outputs[-1]["data"] for cell in notebook.cells] == [True, True]

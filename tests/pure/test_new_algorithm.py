@@ -120,9 +120,11 @@ def test_an_experiment_to_start_from_can_be_checked_at_once(tmp_path: Path) -> N
     done = command(tmp_path, "new", "experiment", "a first one")
     assert done.returncode == 0 and "testbed run 'a first one.yaml' --engine sim" in done.stdout
     assert command(tmp_path, "check", "a first one.yaml").returncode == 0
+    experiment = read_experiment(tmp_path / "a first one.yaml").first
+    assert (experiment.controls, experiment.horizon.sustain) == (["local"], 3)
 
 
-@pytest.mark.parametrize("like", ["quickstart", "mesh", "non-iid", "slow-wan", "sweep"])
+@pytest.mark.parametrize("like", ["template", "default", "quickstart", "mesh", "non-iid", "slow-wan", "sweep"])
 def test_an_experiment_to_start_from_needs_no_data_that_are_not_there(
     like: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

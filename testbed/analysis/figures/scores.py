@@ -20,23 +20,27 @@ WHOLE_DESCENT = 100.0
 def score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tuple[float, float]:
     """Return the ends of an axis for `steps`, as `score_steps` returns them; see `limits`."""
     scores = steps["score"]
-    return limits(_finals(steps), float(scores.max() if metric.rises else scores.min()), _first(steps), metric, target)
+    controls = _finals(steps[steps["is_control"]]).to_list() if "is_control" in steps else []
+    best = float(scores.max() if metric.rises else scores.min())
+    return limits(_finals(steps), best, _first(steps), metric, target, controls)
 
 
-def limits(finals: Iterable[float], best: float, worst: float, metric: Metric, target: float) -> tuple[float, float]:
+def limits(
+    finals: Iterable[float], best: float, worst: float, metric: Metric, target: float, controls: Iterable[float] = ()
+) -> tuple[float, float]:
     """Return the ends of an axis for algorithms that end with the scores `finals`.
 
     It begins at twice the target's error (60 % for a target of 80 %), or lower where an algorithm ends lower. One that
-    does not even get half the way to the target stays outside.
+    does not even get half the way to the target stays outside, unless its score is one of `controls`.
     """
     if metric.rises:
         best = max(best, target)
-        near = [final for final in finals if final >= target / 2]
+        near = [final for final in finals if final >= target / 2] + list(controls)
         low = max(2 * target - 1, target / 2) if near else 0.0
         low = min([low, *(end - MARGIN * (best - end) - 0.01 for end in near)])
         return low, min(best + MARGIN * (best - low), 1 + MARGIN * (1 - low) / 2)
     best = min(best, target)
-    near = [final for final in finals if final <= 4 * target]
+    near = [final for final in finals if final <= 4 * target] + [final for final in controls if np.isfinite(final)]
     high = max([2 * target, *(final * (1 + MARGIN) for final in near)]) if near else (1 + MARGIN) * worst
     return best - MARGIN * (high - best), high
 

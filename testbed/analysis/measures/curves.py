@@ -47,9 +47,10 @@ def score_steps(
 
 
 def deciding_steps(results: Results) -> pd.DataFrame:
-    """Return `score_steps` for the horizon, metric and score of the experiment."""
+    """Return `score_steps` for the horizon, metric and score of the experiment, with a column `is_control`."""
     horizon = results.horizon
-    return score_steps(results.metrics, horizon.time, METRICS[horizon.metric], horizon.score)
+    steps = score_steps(results.metrics, horizon.time, METRICS[horizon.metric], horizon.score)
+    return steps.assign(is_control=steps["algorithm"].isin(results.controls))
 
 
 def _steps_of_run(run: pd.DataFrame, score: str = CONSENSUS) -> pd.DataFrame:

@@ -170,8 +170,9 @@ def subtitle(results: Results) -> list[str]:
         )
     rounds = f"runs end after round {run.last_round}" if run.last_round else ""
     notes = (stand_in_in_words(run.workload), tuned_in_words(results), replicas_in_words(results))
+    containers = "each worker runs in a container" if run.container and not results.done["degraded"].any() else ""
     samples = f"runs end after {run.last_sample:,} samples" if run.last_sample else ""
-    optional = (*notes, gpu, early, rounds, samples, truth_in_words(results))
+    optional = (*notes, gpu, containers, early, rounds, samples, truth_in_words(results))
     return [f"{lines[0]}; {lines[1]}", lines[2], *filter(None, optional)]
 
 

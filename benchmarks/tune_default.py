@@ -1,0 +1,92 @@
+"""Tune the algorithms of experiments/default.yaml with equal budgets.
+
+    python benchmarks/tune_default.py [--jobs N] [--results DIR]
+
+Every algorithm tries 12 configurations on the sim engine, with two seeds that the experiment does not use, and is
+evaluated on 10 % of the training data, which is held out. The shortest mean time to target wins; the final accuracy
+breaks ties. Writes all trials to experiments/default-tuning.csv, the best of each first. Finished trials are kept.
+"""
+
+from __future__ import annotations
+
+from testbed.compute.arithmetic import pin_arithmetic
+
+pin_arithmetic()  # before NumPy is imported
+# ruff: noqa: E402
+
+import argparse
+import json
+from dataclasses import replace
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+
+from testbed.analysis.measures.summary import summarise
+from testbed.engines.sim.engine import SimEngine
+from testbed.places import EXPERIMENTS
+from testbed.record import load_results
+from testbed.runner.missing_runs import missing_runs
+from testbed.runner.reading import read_single
+from testbed.spec.run import AlgorithmChoice, RunSpec
+
+SEEDS, VALIDATION = (1001, 1002), 0.1
+RATES = (0.005, 0.01, 0.02, 0.04)
+FINE_RATES = (0.005, 0.007, 0.01, 0.014, 0.02, 0.028, 0.04, 0.056, 0.08, 0.11, 0.16, 0.22)
+"""For algorithms whose only hyperparameter is the learning rate."""
+SEARCH_SPACES: dict[str, tuple[tuple[float, ...], list[dict[str, Any]]]] = {
+    "nbsync": ((0.01, 0.02, 0.04, 0.08), [{}, {"normalise": True}, {"normalise": True, "server_lr": 0.5}]),
+    "fedavg": ((0.01, 0.02, 0.04, 0.08), [{"local_steps": steps} for steps in (2, 5, 10)]),
+    "ssgd": (FINE_RATES, [{}]),
+    "adpsgd": (RATES, [{"graph": "ring"}, {"graph": "ring", "paced": "all"}, {"graph": "exponential"}]),
+    "netmax": (RATES, [{"period": period} for period in (5.0, 15.0, 45.0)]),
+    "local": (FINE_RATES, [{}]),
+}
+
+
+def run_trials(base: RunSpec, name: str, results: Path, jobs: int | None) -> pd.DataFrame:
+    """Run all configurations of one algorithm and return a row for each, best first."""
+    choices = {}
+    for lr, hyper in product(*SEARCH_SPACES[name]):
+        label = "-".join([f"lr-{lr}", *(f"{key}-{value}" for key, value in hyper.items())])
+        choices[label] = AlgorithmChoice(name, label, hyper, lr=lr)
+    if name == "local":  # stays far below the target, so only its final accuracy matters
+        base = replace(base, horizon=replace(base.horizon, evaluate_every=base.horizon.time / 4))
+    runs = [
+        replace(
+            base, experiment=name, algorithm=choice, seed=seed,
+            workload=replace(base.workload, lr=choice.lr, validation=VALIDATION),
+        )
+        for choice, seed in product(choices.values(), SEEDS)
+    ]  # fmt: skip
+    if SimEngine(lambda progress: None, at_once=jobs).run(missing_runs(runs, results)):
+        raise SystemExit(f"a trial failed; see {results / name}")
+    rows = [
+        {
+            "algorithm": name,
+            "lr": choices[result.algorithm].lr,
+            "hyperparameters": json.dumps(choices[result.algorithm].hyper),
+            "time": round(sum(result.times.values()) / len(SEEDS), 1),
+            "final": round(result.final.middle, 4),
+        }
+        for result in summarise(load_results(results, name, product(choices, SEEDS))).algorithms
+    ]
+    return pd.DataFrame(rows).sort_values(["time", "final"], ascending=[True, False])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--jobs", type=int, help="trials to run in parallel (default: one per core)")
+    parser.add_argument("--results", type=Path, default=Path("results/default-tuning"))
+    arguments = parser.parse_args()
+    _, (base, *_) = read_single(EXPERIMENTS / "default.yaml", "sim")
+    tables = []
+    for name in SEARCH_SPACES:
+        tables.append(run_trials(base, name, arguments.results, arguments.jobs))
+        print(tables[-1].to_string(index=False), end="\n\n", flush=True)
+    pd.concat(tables).to_csv(EXPERIMENTS / "default-tuning.csv", index=False)
+
+
+if __name__ == "__main__":
+    main()

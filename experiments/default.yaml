@@ -1,0 +1,42 @@
+# Which of NBSync, NetMax, FedAvg, AD-PSGD and SSGD reaches 75 % first with heterogeneous links and workers and non-IID
+# data?
+#
+#   testbed run experiments/default.yaml
+
+network: four-regions    # topologies/four-regions.yaml: eight workers, links of 1 to 100 Mbit/s
+
+workers: {container: installed}    # a container for each worker; needs no daemon, root or image
+
+workload:
+  data: fashion-mnist
+  model: softmax
+  batch: 32
+  lr: 0.02
+  partition: {classes: 4}    # each worker holds four of the ten classes
+  payload: 200 kB            # the size of a model on the network
+
+compute:
+  step: 250 ms
+  slowdown: [1, 2, 1, 1.5, 1, 2, 1, 1.5]
+  jitter: {lognormal: 0.1}
+
+# The best of 12 configurations each, on validation data and other seeds: python benchmarks/tune_default.py
+algorithms:
+  - nbsync
+  - netmax
+  - fedavg
+  - adpsgd
+  - ssgd
+  - local
+
+seeds: 1..3
+
+horizon:
+  time: 400 s
+  evaluate_every: 4 s
+  target: 75 %
+  sustain: 3        # consecutive evaluations that must meet the target
+  score: workers    # decentralised methods: the mean accuracy of the workers' own models
+  until_target: true
+
+engine: virtual

@@ -1,0 +1,54 @@
+# Which algorithm reaches 75 % first with heterogeneous links and non-IID data?
+#
+#   testbed run experiments/template.yaml
+#
+# Every quantity has a unit: bit/s to Gbit/s; us, ms, s, min, h; B, kB, KiB, MB, GB; %.
+
+network:
+  preset: star        # the server in the middle and one site per worker; `testbed network list` has other networks
+  workers: 4
+  links:              # one per worker, or a single mapping for all
+    # Optional: `loss: 0.1 %`, `jitter: 1 ms`, `queue: 64 kB`, `discipline: fq_codel`, `up: {...}`, `down: {...}`.
+    - {rate: 100 Mbit/s, rtt: 20 ms}
+    - {rate: 50 Mbit/s, rtt: 40 ms}
+    - {rate: 20 Mbit/s, rtt: 80 ms}
+    - {rate: 10 Mbit/s, rtt: 120 ms}
+  tcp: {congestion: cubic}    # or bbr, reno
+  # events: [{every: 30 s, slow: [2, 100]}]           # links that change
+  # traffic: [{between: [w1, w2], rate: 5 Mbit/s}]    # background traffic
+
+workload:
+  data: fashion-mnist # see `testbed data list`, or a custom dataset: ./mine.py:load
+  model: mlp          # see `testbed models`, or a custom model: ./mine.py:net
+  batch: 32
+  lr: 0.1
+  partition: {classes: 5}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
+  # optimiser: adamw  # or sgd, nesterov, adam
+  # payload: resnet18 # send messages as large as those of another model
+
+compute:
+  step: 80 ms         # the time of one mini-batch; or a device from `testbed profiles`
+  slowdown: [1, 1, 1.5, 2]    # one per worker; or {w4: 2}
+  jitter: {lognormal: 0.1}
+  # stragglers: {slow: 5, on: 10 s, off: 60 s}
+
+algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_idea.py
+  - ssgd
+  - fedavg: {local_steps: 10}
+  # - {use: fedavg, label: fedavg-50, local_steps: 50}    # a second configuration needs a label
+  - local             # the control: if it reaches the target, the task needs no communication
+
+seeds: 1..3
+# tune: {lr: [0.02, 0.05, 0.1, 0.2]}    # choose each algorithm's learning rate on validation data
+
+horizon:
+  time: 120 s
+  evaluate_every: 3 s
+  target: 75 %        # or {loss: 0.5}, {perplexity: 6}, {worst: 70 %}
+  sustain: 3          # consecutive evaluations that must meet the target
+  score: workers      # decentralised methods: the mean score of the workers' models; or consensus, the averaged model
+
+engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a flow-level simulation
+# workers: {container: installed}    # a container for each worker
+# failures: {w3: 30 s}               # processes that die during the run
+# energy: {computing: 10 W, waiting: 3 W}
