@@ -28,6 +28,7 @@ from testbed.emulation.shape import shape
 from testbed.engines.emulated.ports import PortRecorder, sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import say
+from testbed.engines.pidfd import pidfd_open
 from testbed.engines.programs.processes import METRIC, Program
 from testbed.engines.programs.start import start, training_steps
 from testbed.engines.programs.surroundings import PRIORITY, furnish, own_clock, prioritise
@@ -217,7 +218,7 @@ class _End:
     descriptor: int = field(init=False)
 
     def __post_init__(self) -> None:
-        self.descriptor = os.pidfd_open(self.process.pid)
+        self.descriptor = pidfd_open(self.process.pid)
 
     def read(self) -> Iterator[dict[str, Any]]:
         self.closed = True
