@@ -150,6 +150,7 @@ def _notes(summary: Summary) -> list[str]:
     if summary.truth:
         notes.append(f"Simulated times. {summary.truth}.")
     notes += summary.unlike
+    notes += [f"{line}." for line in summary.payload_warnings]
     notes += [f"Not counted: {run}" for run in summary.lost]
     notes += [f"Degraded: {run}" for run in summary.degraded]
     if scaling := format_scale_warning(summary.scale_errors):

@@ -10,6 +10,7 @@ from typer.testing import CliRunner
 from testbed.cli import app
 from testbed.compute.measured_step import MeasuredStep, measure_steps
 from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
+from testbed.compute.throughput_benchmark import measure_throughputs
 from testbed.errors import UserError
 from testbed.spec.expand import expand
 from tests.pure.small_experiment import FILE, load
@@ -43,6 +44,15 @@ def test_a_profile_is_written_and_used(tmp_path: Path) -> None:
     (run,) = expand(load(tmp_path, FILE.replace("step: 40 ms", "step: ./laptop.yaml")))
     assert (run.compute.step, run.compute.base) == pytest.approx((0.52e-3, 0.2e-3), rel=1e-9)
     assert run.compute.profile.startswith("mlp on ")
+
+
+def test_measured_throughputs_apply_through_a_profile_unless_overridden(tmp_path: Path) -> None:
+    measured = measure_throughputs()
+    StepProfile("mlp", "digits", {32: MeasuredStep(1e-3, 1e-3, 1e-3, 9, 1.0)}, measured).write(tmp_path / "cpu.yaml")
+    for override, aggregation in (("", measured.aggregation), (", aggregation: 3 MB/s", 24e6)):
+        (run,) = expand(load(tmp_path, FILE.replace("step: 40 ms", f"step: ./cpu.yaml{override}")))
+        assert vars(run.compute.compression) == pytest.approx(vars(measured.compression), rel=0.005)
+        assert run.compute.aggregation == pytest.approx(aggregation, rel=0.005)
 
 
 def test_nothing_is_overwritten(tmp_path: Path) -> None:

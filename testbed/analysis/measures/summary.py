@@ -19,6 +19,7 @@ from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
 from testbed.analysis.measures.outcomes import degraded_in_words, lost_in_words, unfinished
+from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.phases import phase_shares
 from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_scores, replicas_at_the_end
 from testbed.analysis.measures.resampling import interval, mean, median
@@ -148,6 +149,8 @@ class Summary:
     """The estimated error of `workload.scale` for each scaled algorithm."""
     degraded_counts: Mapping[str, int] = field(default_factory=dict)
     """The number of degraded runs of each algorithm."""
+    payload_warnings: tuple[str, ...] = ()
+    """Warnings about messages whose sizes are not those of the payload model."""
 
     @property
     def ranked(self) -> tuple[AlgorithmSummary, ...]:
@@ -207,6 +210,7 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         truth=truth_in_words(results),
         unlike=results.unlike,
         scale_errors=collect_scale_errors(results),
+        payload_warnings=tuple(list_payload_warnings(results)),
         degraded_counts=count_degraded(results),
         undelivered=undelivered_in_words(results),
         left_out=omissions(results),

@@ -97,7 +97,8 @@ class Swept:
             prefix = "".join(f"{axis}={value}, " for axis, value in values.items())
             degraded += [prefix + run for run in summary.degraded]
             errors.update({prefix + label: error for label, error in summary.scale_errors.items()})
-        return format_caveats(degraded, errors)
+        payload = dict.fromkeys(line for _, summary in self.parts for line in summary.payload_warnings)
+        return [*format_caveats(degraded, errors), *payload]
 
     def frame(self) -> pd.DataFrame:
         """Return a row for each combination and algorithm.

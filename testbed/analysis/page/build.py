@@ -39,6 +39,7 @@ from testbed.analysis.page.traces import Chart, colours, figures_json
 from testbed.analysis.wording.answer import NOTHING, answer
 from testbed.analysis.wording.caption import subtitle, warnings
 from testbed.analysis.wording.causes import lead_in_words, pace_in_words, workers_time
+from testbed.analysis.wording.costs import describe_zero_costs
 from testbed.analysis.wording.learning import stand_in_in_words
 from testbed.analysis.wording.scores import format_score_note, format_score_table
 from testbed.record.results import Results
@@ -185,7 +186,7 @@ def _provenance(results: Results) -> dict[str, Any]:
     hyper = {label: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
     return {
         "experiment": results.experiment,
-        "subtitle": [line for line in subtitle(results) if line not in (*doubts, truth)],
+        "subtitle": [line for line in subtitle(results) if line not in (*doubts, truth)] + describe_zero_costs(results),
         "warnings": [*filter(None, doubts), *warnings(results)],
         "reasons": lost_in_words(results) + degraded_in_words(results),
         "fidelity": fidelity_in_words(results, measured),

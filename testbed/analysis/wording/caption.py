@@ -7,9 +7,11 @@ from dataclasses import replace
 from itertools import combinations
 
 from testbed.analysis.measures.outcomes import outcome
+from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.simulated import omissions, truth_in_words
 from testbed.analysis.measures.timing_caveats import collect_scale_errors
 from testbed.analysis.measures.undelivered import undelivered_in_words
+from testbed.analysis.wording.costs import format_throughputs
 from testbed.analysis.wording.events import LOSS, events_in_words
 from testbed.analysis.wording.learning import learning_in_words, stand_in_in_words
 from testbed.analysis.wording.tuned import tuned_in_words
@@ -112,7 +114,7 @@ def compute_in_words(compute: Compute) -> str:
         words += f", stragglers {_short(compute.stragglers.slow)}x"
     if changing := len({change.rank for change in compute.changes}):
         words += f", {changing} worker{'s' if changing != 1 else ''} changing speed"
-    return words
+    return ", ".join([words, *format_throughputs(compute)])
 
 
 def tcp_in_words(tcp: Tcp) -> str:
@@ -207,6 +209,7 @@ def warnings(results: Results) -> list[str]:
         lines.append(f"Degraded, but shown: {_shortened(degraded)}")
     if scaling := format_scale_warning(collect_scale_errors(results)):
         lines.append(scaling)
+    lines += [line for line in list_payload_warnings(results) if line not in results.unlike]
     return [*lines, *results.unlike]
 
 
