@@ -20,6 +20,7 @@ from pathlib import Path
 
 from testbed.engines.emulated.folders import OWNER, PREFIX, abandoned, erase, is_held, mounts_below
 from testbed.engines.needs import as_root
+from testbed.engines.pidfd import pidfd_open, pidfd_send_signal
 from testbed.images.cache import half_unpacked
 
 SESSIONS = ("testbed.engines.virtual.init", "testbed.engines.live.session", "testbed.engines.live.program_session")
@@ -118,10 +119,10 @@ def _seen_by(entry: Path, folder: Path) -> Path:
 def _kill(entry: Path) -> None:
     """Kill the process, unless its number belongs to another one by now."""
     with suppress(ProcessLookupError):
-        process = os.pidfd_open(int(entry.name))
+        process = pidfd_open(int(entry.name))
         try:
             if _orphaned_module(entry):
-                signal.pidfd_send_signal(process, signal.SIGKILL)
+                pidfd_send_signal(process, signal.SIGKILL)
                 if not select.select([process], [], [], KILL_TIMEOUT)[0]:
                     raise TimeoutError(f"still running {KILL_TIMEOUT:g} s after SIGKILL")
         finally:

@@ -9,12 +9,12 @@ _SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN = 424, 434  # the same on x86-64 and AAr
 
 
 def pidfd_open(pid: int) -> int:
-    """Return a descriptor that refers to a process and becomes readable when it exits; see pidfd_open(2)."""
+    """Return a descriptor that refers to a process and becomes readable when it exits."""
     return _syscall(_SYS_PIDFD_OPEN, pid, 0)
 
 
 def pidfd_send_signal(pidfd: int, signal: int) -> None:
-    """Send a signal to the process that `pidfd` refers to; see pidfd_send_signal(2)."""
+    """Send a signal to the process that `pidfd` refers to."""
     _syscall(_SYS_PIDFD_SEND_SIGNAL, pidfd, signal, 0, 0)
 
 

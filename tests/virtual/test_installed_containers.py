@@ -13,7 +13,8 @@ from tests.virtual.small import carry_out, scenes, small
 INSTALLED = Container("")
 
 
-def test_workers_are_isolated_from_each_other(kernel, tmp_path):
+def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
+    monkeypatch.delattr("os.pidfd_open", raising=False)  # as in conda's Python
     (folder,), _ = carry_out(kernel, tmp_path, [scenes("inspect_container", 5, container=INSTALLED)])
     assert folder.failure is None
     notes = pd.read_parquet(folder.table("notes"))

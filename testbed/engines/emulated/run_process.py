@@ -18,6 +18,7 @@ from testbed.compute.service import ServiceHandles
 from testbed.compute.slots import Slots
 from testbed.engines.emulated.folders import PrivateFolder
 from testbed.engines.emulated.status import MARK
+from testbed.engines.pidfd import pidfd_open
 from testbed.network.layout import plan
 from testbed.network.plan import Plan
 from testbed.spec.run import RunSpec
@@ -58,7 +59,7 @@ class RunProcess(ABC):
 
     def pidfd(self) -> int:
         """A descriptor that becomes readable when the process ends; the caller closes it."""
-        return os.pidfd_open(self.pid)
+        return pidfd_open(self.pid)
 
     @property
     def pid(self) -> int:
