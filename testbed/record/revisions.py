@@ -28,6 +28,7 @@ INCREMENTS: list[tuple[str, str]] = [
     ("algorithm.diloco.warm_up", "synchronous steps average gradients instead of models"),
     ("algorithm.dse_sgd.variance_reduction", "the first batch of a round has distinct samples; AdamW's decay applies"),
     ("workload.payload.shapes", "compressed messages and fragments have the sizes of the named payload model's"),
+    ("engine.virtual.large_payload", "guests are sized for their socket buffers, which used to exhaust TCP memory"),
 ]  # fmt: skip
 """The component and the reason of every increment, oldest first. Entries are never removed."""
 
@@ -36,6 +37,9 @@ _AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd",
 FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "flow_model": lambda run: run.engine == "sim",
     "engine.programs": lambda run: run.algorithm.programs,
+    "engine.virtual.large_payload": lambda run: (
+        run.engine == "virtual" and len(run.network.workers) * (run.workload.payload or 0) * run.workload.scale > 128e6
+    ),
     "network.sdn": lambda run: run.network.forwarding == "sdn" and run.engine != "sim",
     "network.events": lambda run: run.events,
     "network.traffic": lambda run: run.traffic,

@@ -69,10 +69,12 @@ def tracked_runs(experiment: str, values: Mapping[str, str], found: Results, fig
         results = {f"{quantity}_to_target": float(taken[quantity]) for quantity in QUANTITIES}
         results |= {"time_per_epoch": float(taken[EPOCH])} if EPOCH in taken else {}
         results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in CURVES if name in curve}
+        marks = {"degraded": run["degraded"]} if run["degraded"] else {}
+        marks |= {f"matrix.{axis}": value for axis, value in values.items()}
         files = (folder.path / "spec.yaml", figure)
         yield TrackedRun(
             experiment, ", ".join(f"{axis}={value}" for axis, value in values.items()), label, seed, folder.ended,
-            {**{f"matrix.{axis}": value for axis, value in values.items()}, **parameters(found.specs[label, seed])},
+            {**marks, **parameters(found.specs[label, seed])},
             curve, {name: value for name, value in results.items() if math.isfinite(value)},
             tuple(file for file in files if file.is_file()),
         )  # fmt: skip

@@ -11,6 +11,7 @@ from matplotlib.text import Text
 
 from testbed.analysis.exports import export
 from testbed.analysis.measures.sweep import summarise_sweep
+from testbed.analysis.trace.timeline import write_trace
 from testbed.analysis.wording.caption import format_buffers, warnings
 from testbed.network.settings import sysctls
 from testbed.record.results import load_results
@@ -21,6 +22,7 @@ from testbed.runner.scale_simulation import compare_messages
 from testbed.spec.faults import SpecError
 from testbed.spec.sweep import Sweep
 from testbed.terminal.sweep_table import sweep_table
+from testbed.trackers.tracked_run import tracked_runs
 from tests.commands import command
 from tests.pure.made_up_results import MadeUp
 
@@ -87,6 +89,10 @@ def test_degraded_run_is_marked_in_exports_and_sweeps(tmp_path: Path) -> None:
     table, *formatted = export(parts[1][1], tmp_path)
     assert set(pd.read_csv(table)["degraded"]) == {1}
     assert all("Degraded: fedavg seed 1: TCP memory pressure" in path.read_text() for path in formatted)
+    (tracked,) = tracked_runs("demo", *parts[1], tmp_path / "figure.png")
+    assert tracked.parameters["degraded"] == "TCP memory pressure"
+    write_trace(folders[1], tmp_path / "trace.json")
+    assert json.loads((tmp_path / "trace.json").read_text())["otherData"]["degraded"] == ["TCP memory pressure"]
 
     swept = summarise_sweep("demo", parts)
     expected = "Degraded: case=b, fedavg seed 1: TCP memory pressure"

@@ -139,6 +139,7 @@ CASES: dict[str, Case] = {
     "network.reno": {"network": {"tcp": {"congestion": "reno"}, "links": LINK | {"loss": "3 %"}}},
     "network.no_slow_start": {"sim": {"slow_start": False}},
     "virtual.fedavg": VIRTUAL,
+    "virtual.large_payload": VIRTUAL | PAYLOAD | {"horizon": {"rounds": 1}},
     "virtual.events": VIRTUAL | SLOW_LINK,
     "virtual.fq_codel": VIRTUAL | {"network": {"links": LINK | {"discipline": "fq_codel"}}},
     "virtual.sdn": VIRTUAL | {"network": {"forwarding": "sdn"}},
