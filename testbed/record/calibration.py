@@ -87,6 +87,7 @@ class Calibration:
 def settings_digest(run: RunSpec) -> str:
     """SHA-256 of the settings that all runs of an experiment share, whatever the engine."""
     shared = replace(run, experiment="", algorithm=AlgorithmChoice("", ""), seed=0, engine="", torch=Torch())
+    shared = replace(shared, workload=replace(run.workload, payload_shapes=None))  # derived from the payload
     return hashlib.sha256(json.dumps(omit_new_defaults(shared), sort_keys=True).encode()).hexdigest()
 
 

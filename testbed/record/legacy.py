@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
+from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -60,8 +60,14 @@ def omit_new_defaults(value: Any) -> Any:
     if not is_dataclass(value):
         return to_plain(value)
     old = _load("legacy_fields.json").get(type(value).__name__, ())
-    names = [field.name for field in fields(value) if field.name in old or getattr(value, field.name) != field.default]
+    names = [
+        field.name for field in fields(value) if field.name in old or getattr(value, field.name) != _get_default(field)
+    ]
     return {name: omit_new_defaults(getattr(value, name)) for name in names}
+
+
+def _get_default(field: Field[Any]) -> Any:
+    return field.default if field.default_factory is MISSING else field.default_factory()
 
 
 @cache

@@ -10,6 +10,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from functools import cache
 from importlib.metadata import PackageNotFoundError, packages_distributions, version
 from pathlib import Path
@@ -27,7 +28,7 @@ from testbed.record.own_code import (
     program_files,
     with_imports,
 )
-from testbed.record.revisions import CORE, find_algorithm_component, get_revision, list_components
+from testbed.record.revisions import CORE, VERSIONED_ALGORITHMS, find_algorithm_component, get_revision, list_components
 from testbed.record.sense import code_digest
 from testbed.spec.outside import is_user_code
 from testbed.spec.run import RunSpec
@@ -51,7 +52,7 @@ def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
     sources = _algorithm(run)
     if is_user_code(run.workload.model):
         sources |= {name: text for name, text in code_of_function(run.workload.model).items() if name not in sources}
-    components = [*list_components(run), *filter(None, map(find_algorithm_component, sources))]
+    components = _list_all_components(run, filter(None, map(find_algorithm_component, sources)))
     digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return {
         "revisions": {component: get_revision(component) for component in components},
@@ -62,8 +63,22 @@ def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
 
 def _deserialise(environment: Mapping[str, Any], run: RunSpec) -> Provenance:
     """Read provenance from the content of an `env.json`. Components that were defined later count as revision 1."""
-    revisions = dict.fromkeys(list_components(run), 1) | dict(environment.get("revisions", {}))
-    return {name: str(revision) for name, revision in revisions.items()} | translate_code(dict(environment["code"]))
+    stored = {name: str(revision) for name, revision in dict(environment.get("revisions", {})).items()}
+    stored |= translate_code(dict(environment["code"]))
+    return dict.fromkeys(_list_all_components(run, stored), "1") | stored
+
+
+def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
+    """Return a run's components, and those that the built-in algorithms among `keys` would use with its settings.
+
+    A subclass of a built-in algorithm thereby becomes stale with any fix to its base class.
+    """
+    components = list_components(run)
+    for key in keys:
+        kind, _, name = key.partition(".")
+        if kind == "algorithm" and name in VERSIONED_ALGORITHMS and key not in components:
+            components += list_components(replace(run, algorithm=replace(run.algorithm, name=name, file="")))
+    return components
 
 
 def own_part(run: RunSpec) -> Provenance:

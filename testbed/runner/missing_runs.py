@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
@@ -119,7 +120,7 @@ class _CurrentCode:
         from testbed.record.revisions import list_components
 
         load, choice = run.workload, run.algorithm
-        key = *list_components(run), load.data, load.model, choice.name, choice.file, choice.programs, run.container
+        key = *list_components(run), repr(replace(load, lr=0.0)), repr(replace(choice, lr=None)), run.container
         if key not in self._known:
             made_with = environment(_kernel() if run.engine == "virtual" else None, choice)
             self._known[key] = provenance(run, made_with | describe_inputs(run))

@@ -52,8 +52,6 @@ VARIANTS = [
 ]  # fmt: skip
 UNGUARDED = {"engine.live", "dataset.cifar10", "dataset.cifar100", "dataset.tiny-shakespeare"}
 """Components without a reference: real time is not reproducible, and `make setup` does not install these datasets."""
-LOSS_TOLERANCES: dict[str, float] = {}
-"""Relative tolerances for cases that amplify rounding errors."""
 TRACE_CASES = {"network.trace", "compute.trace"}
 """Cases that also depend on the component `parser`."""
 

@@ -15,7 +15,9 @@ import pytest
 from testbed.record import load, revisions
 from testbed.record.calibration import settings_digest
 from testbed.record.folder import RunFolder
+from testbed.record.provenance import provenance, provenance_differences
 from testbed.runner.missing_runs import missing_runs
+from testbed.spec.run import AlgorithmChoice
 from tests.aftermath import ROOT
 from tests.regression.cases import build_run
 from tests.regression.reference import run_case
@@ -93,3 +95,14 @@ def test_new_spec_fields_keep_stored_calibrations_valid() -> None:
     written_by_0_2_637 = "05fc2c602d085454293fcf72be346664a8a92531db86e02985416e27cf2d51ac"
     assert settings_digest(run) == written_by_0_2_637
     assert settings_digest(replace(run, horizon=replace(run.horizon, sustain=2))) != written_by_0_2_637
+
+
+@pytest.mark.usefixtures("revision_one")
+def test_a_subclass_inherits_the_components_of_its_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "mine.py").write_text("import algorithms.ssgd")
+    run = replace(build_run("algorithm.ssgd"), algorithm=AlgorithmChoice("mine", "mine", {}, str(tmp_path / "mine.py")))
+    folder = RunFolder.of(tmp_path, run)
+    folder.begin(run, {})
+    monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.algorithm.name == "ssgd")
+    revisions.INCREMENTS.append(("workload.new", "a fix"))
+    assert provenance_differences(folder.provenance(run), provenance(run, {})) == ["workload.new 1 -> 2"]
