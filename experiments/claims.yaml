@@ -121,7 +121,7 @@ studies:
     experiment: paper/netmax-long.yaml
     answer: |
       Yes. Until 83 % the slow link moves three times or more instead of once, and NetMax is 1.4 times faster than
-      Prague (interval 1.3 to 1.9), 1.5 times faster than Allreduce-SGD (1.3 to 2.5) and 1.4 times faster than an
+      Prague (range 1.3 to 1.9), 1.5 times faster than Allreduce-SGD (1.3 to 2.5) and 1.4 times faster than an
       AD-PSGD whose passive workers wait for exchanges (1.2 to 1.7). Until 80 % it was 1.1, 1.2 and 0.9 times. It does
       not grow to the paper's factors: here each pair of workers has a link of its own, and the ring of Allreduce-SGD
       uses 8 of these 28, so a slow one can hold it up for two sevenths of the time and not for longer. AD-PSGD whose

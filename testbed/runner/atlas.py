@@ -63,6 +63,7 @@ def _suite(file: Path, engine: str | None = None) -> Sweep:
 def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None) -> None:
     """Write a page on who is first in each combination of a suite, and why. UserError if runs are missing."""
     from testbed.analysis.page.atlas import HEAD, atlas_chapters
+    from testbed.spec.file_text import read_text
 
     suite, shown = _suite(file, engine), relative_path(file)
     sweep, drawn = finished(shown, suite, results, engine)
@@ -70,5 +71,6 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     assert comparison is not None
     figure = f"{page.stem}/winners.png"
     again = run_command(shown, engine, Path("results"))  # readers of the page have no other folder
-    chapters = atlas_chapters(comparison.swept, suite, figure, again)
+    limits = file.with_suffix(".limits.md")
+    chapters = atlas_chapters(comparison.swept, suite, figure, again, read_text(limits) if limits.is_file() else "")
     write_markdown(page, HEAD, chapters, {figure: drawn}, "write another --page")

@@ -76,6 +76,7 @@ def test_figures_say_how_learning_rates_were_found(suite: Path) -> None:
 
 
 def test_the_page_names_who_is_first_and_why(suite: Path) -> None:
+    (suite / "small.limits.md").write_text("* Only digits were tried.\n")
     done = command(suite, "atlas", "small.yaml")
     assert (done.returncode, done.stdout) == (0, "atlas.md\n")
     page = (suite / "atlas.md").read_text()
@@ -91,9 +92,10 @@ def test_the_page_names_who_is_first_and_why(suite: Path) -> None:
     pace, samples = (float(factor) for factor in re.findall(r"([\d.]+)x", why))
     assert why.startswith("allreduce: ")
     assert samples / pace == pytest.approx(times["allreduce"] / times["fedavg"], rel=0.1)  # two digits each
-    choices = [[cell.strip() for cell in line.split("|")[1:5]] for line in page.splitlines() if line.count("|") == 5]
+    choices = [[cell.strip() for cell in line.split("|")[1:3]] for line in page.splitlines() if line.count("|") == 3]
     links = "3 workers, star, 2 Mbit/s, RTT to the server 20 ms"
-    assert ["thin links", links, "fedavg", "1x"] in choices  # there is one kind of training
+    assert ["thin links", links] in choices
+    assert "safest" not in page.lower() and "* Only digits were tried." in page.partition("## Limits")[2]
     assert "* **short:** digits (iid), softmax, batch 16, to 70 %" in page
     assert (suite / "atlas" / "winners.png").read_bytes().startswith(b"\x89PNG")
 

@@ -8,7 +8,7 @@ from textwrap import fill
 
 from tabulate import tabulate
 
-from testbed.analysis.measures.safest import safest
+from testbed.analysis.measures.resampling import interval_name
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import Swept, ahead_in, leaders
 from testbed.analysis.page.gallery import WIDTH
@@ -22,9 +22,9 @@ from testbed.spec.metric import METRICS
 from testbed.spec.sweep import Sweep
 
 HEAD = "# Which algorithm on which network?\n"
-SAFEST = (
-    "The safest choice reaches the target in every kind of training. The last column says how much longer than the "
-    "fastest algorithm it takes where it does worst. If you know what you train, look for a faster one below."
+LIMITS = (
+    "The rankings hold for these tasks, targets and hyperparameters only. They say nothing about longer training or "
+    "larger models, and a task that the control `local` solves cannot rank communication methods."
 )
 LEGEND = (
     "A question mark means that the gap to the fastest is not significant, so the order is not certain. The "
@@ -35,16 +35,20 @@ OTHERS = 4
 """algorithms that are named beside the fastest."""
 
 
-def atlas_chapters(swept: Swept, suite: Sweep, figure: str, command: str) -> Iterator[str]:
-    """Yield the safest choices, the map and the whole field, then a chapter for each value of the first axis.
+def atlas_chapters(swept: Swept, suite: Sweep, figure: str, command: str, limits: str = "") -> Iterator[str]:
+    """Yield the limits, the networks, the map and all algorithms, then a chapter for each value of the first axis.
 
     Of a single axis, there is one table. `suite` has all algorithms, those included that trials have left out.
+    `limits` is Markdown on the limits of this suite.
     """
     axis, *others = swept.axes
     yield f"{fill(_conditions(swept, suite.first), WIDTH)}\n\nTo run it again: `{command}`\n"
+    yield f"## Limits\n\n{fill(LIMITS, WIDTH)}\n"
+    if limits.strip():
+        yield f"{limits.strip()}\n"
+    yield "## Overview\n"
     if others:
-        yield f"{fill(SAFEST, WIDTH)}\n"
-        yield _safest_choices(swept, suite, axis)
+        yield _tabulate_links(swept, suite, axis)
         yield from _kinds(suite, others)
     shades = "Darker cells mean a larger lead. White ones have no clear winner.\n" * swept.crowded
     yield f"![Who is first on which network]({figure})\n\n{shades}"
@@ -61,8 +65,8 @@ def atlas_chapters(swept: Swept, suite: Sweep, figure: str, command: str) -> Ite
 def _conditions(swept: Swept, experiment: Experiment) -> str:
     """Say what was compared, and how."""
     able, tune = len(experiment.algorithms), experiment.tune
-    number = max(one.seeds for _, summary in swept.parts for one in summary.algorithms)
-    where = f"{'a simulated' if swept.truth else 'an emulated'} network with {number} seed{'s' * (number > 1)}"
+    seeds = max(one.seeds for _, summary in swept.parts for one in summary.algorithms)
+    where = f"{'a simulated' if swept.truth else 'an emulated'} network with {seeds} seed{'s' * (seeds > 1)}"
     words = f"{able} algorithms ran on {where} in each combination."
     if tune is not None:
         *lower, highest = (f"{rate:g}" for rate in sorted(tune.lr))
@@ -71,6 +75,8 @@ def _conditions(swept: Swept, experiment: Experiment) -> str:
         words = f"{able} algorithms tried {rates} in each combination. Then {who} ran on {where}."
         if lower and (number := _fastest_with(swept, max(tune.lr))):
             words += f" In {number} of {len(swept.parts)}, the fastest took {highest}; a higher one may suit it better."
+    if seeds > 1:
+        words += f" Times are medians, with {interval_name(seeds)}."
     if experiment.workload.payload:
         words += " The models are small, but their messages weigh as much as those of a larger one."
     return words + "".join(f" {line}." for line in swept.caveats)
@@ -84,14 +90,10 @@ def _fastest_with(swept: Swept, rate: float) -> int:
     )
 
 
-def _safest_choices(swept: Swept, suite: Sweep, axis: str) -> str:
-    """Name the algorithm for each value of an axis that is never far behind, whatever the other values are."""
-    rows = []
-    for value in swept.axes[axis]:
-        found = safest([summary for values, summary in swept.parts if values[axis] == value])
-        choice = (found[0], f"{found[1]:.2g}x") if found else ("it depends, see below", NOTHING)
-        rows.append((value, _shared(_links, suite, axis, value), *choice))
-    head = (_capital(axis), "Links", "Safest choice", "Longer by at most")
+def _tabulate_links(swept: Swept, suite: Sweep, axis: str) -> str:
+    """Return a table with the links of each value of an axis."""
+    rows = [(value, _shared(_links, suite, axis, value)) for value in swept.axes[axis]]
+    head = (_capital(axis), "Links")
     return f"{tabulate(rows, headers=head, tablefmt='github')}\n"
 
 

@@ -34,8 +34,9 @@ decide. The rule is applied to the time to the target, and to the time per epoch
 final score is reproduced if ours is within {CLOSE:.0%} of it.
 
 What is compared are this project's own implementations, on small models and emulated networks, in regimes that we
-chose. It shows which algorithm is faster there, and why. It cannot refute what a paper has measured with large models,
-in long training, against its authors' own baselines."""
+chose. A verdict holds for the baselines' stated settings only, and says little if the control `local` also reaches the
+target. It can neither confirm nor refute what a paper has measured with large models, in long training, against its
+authors' own baselines."""
 
 
 @dataclass(frozen=True)
