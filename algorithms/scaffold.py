@@ -71,6 +71,6 @@ class SCAFFOLD(Algorithm[Hyper]):
             await node.send(node.server, "own", np.append(y, own) if self.hyper.control else y, version=version)
             mean = (await node.recv("mean", node.server)).vector
             before, x = x, mean[: len(x)]
-            direction = (decay**steps * before - x) / (e * np.float32(steps))
+            direction = (np.float32(decay**steps) * before - x) / (e * np.float32(steps))
             if self.hyper.control:
                 common = mean[len(x) :]
