@@ -2,7 +2,16 @@
 # `testbed claims` holds them against each other; `make claims` runs the experiments first.
 
 summary: |
-  NBSync is faster than its rivals by as much as its paper claims. NetMax is not: its epochs are 1.2 to 2.8 times
+  **These experiments confirm neither paper's claim.** NBSync reaches its paper's factors only against baselines whose
+  local steps were not tuned. Its 1.69x over FedAsync is 1.17x when FedAsync takes 60 local steps instead of 10
+  ([details](../docs/claims.md#limits)).
+
+  **Neither headline task needs communication.** The control `local`, which sends nothing and is scored on the workers'
+  average model, reaches NBSync's target in 54 s, against 91.8 s for NBSync
+  (`testbed run experiments/paper/nbsync-tuned.yaml`). It reaches NetMax's in 30 s, against 70 s for NetMax and 40 s for
+  the winner, AD-PSGD (`testbed run experiments/paper/netmax-control.yaml`). The long training runs have no control.
+
+  NetMax does not reach its paper's factors: its epochs are 1.2 to 2.8 times
   shorter than those of Prague, Allreduce-SGD and an AD-PSGD whose workers all wait, since a slow link holds up a
   single pull and not a whole group. To the target less of that is left, because NetMax needs more epochs: it is 1.1
   to 1.2 times faster in a minute of training, and 1.3 to 2.2 times in long training. An AD-PSGD whose passive workers
@@ -23,7 +32,8 @@ claims:
       1.4 s, it ends: there FedAvg is as fast with equal workers, and ESync with very unequal ones. At 50 Mbit/s
       hardly anybody else arrives at all. Against SSGD the factor is larger than the claim, as SSGD pays that way for
       every single step. FedAvg and FedAsync take ten local steps a round throughout; 30 make FedAvg a tenth faster
-      (below).
+      (below). With 60, FedAsync cuts the speed-up to less than the claim, so "reproduced" holds for untuned
+      baselines only.
 
   - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD where one link is slow at a time"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"

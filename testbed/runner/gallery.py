@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 HEAD = "# Gallery\n"
 INTRODUCTION = """\
-Each experiment begins with a question. Its answer gives the median time over seeds, with their range in parentheses (from
-six seeds on, a 95 % confidence interval). Brackets hold the 95 % confidence interval of the speed-up, unless a chapter
+Each experiment begins with a question. Its answer gives the median time, with the range over seeds in parentheses
+(from six seeds on, a 95 % confidence interval). Brackets hold the speed-up's 95 % confidence interval, unless a chapter
 says otherwise. These are demonstrations: on an easy IID task, such as `quickstart`, workers that never communicate can
 reach the target first.
 """
