@@ -11,7 +11,7 @@ workload:
   data: fashion-mnist
   model: softmax
   batch: 32
-  lr: 0.02
+  lr: 0.02                   # for algorithms that do not set their own
   partition: {classes: 4}    # each worker holds four of the ten classes
   payload: 200 kB            # the size of a model on the network
 
@@ -22,12 +22,12 @@ compute:
 
 # The best of 12 configurations each, on validation data and other seeds: python benchmarks/tune_default.py
 algorithms:
-  - nbsync
-  - netmax
-  - fedavg
-  - adpsgd
-  - ssgd
-  - local
+  - nbsync: {lr: 0.08, normalise: true, server_lr: 0.5}
+  - netmax: {lr: 0.02, period: 45}
+  - fedavg: {lr: 0.08, local_steps: 5}
+  - adpsgd: {lr: 0.01, graph: ring}
+  - ssgd: {lr: 0.04}
+  - local: {lr: 0.014}    # the control: no communication
 
 seeds: 1..3
 
