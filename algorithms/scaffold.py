@@ -70,7 +70,8 @@ class SCAFFOLD(Algorithm[Hyper]):
                 own = total / np.float32(steps)
             await node.send(node.server, "own", np.append(y, own) if self.hyper.control else y, version=version)
             mean = (await node.recv("mean", node.server)).vector
+            x *= decay**steps  # keeps weight decay out of G
             before, x = x, mean[: len(x)]
-            direction = (np.float32(decay**steps) * before - x) / (e * np.float32(steps))
+            direction = (before - x) / (e * np.float32(steps))
             if self.hyper.control:
                 common = mean[len(x) :]
