@@ -179,7 +179,7 @@ def test_a_sweep_is_one_card_and_a_page_of_its_combinations(results: Path, first
             MadeUp(label, 1, [(10.0, 0.4), (reached, 0.81)], experiment=f"sweep/rate={rate}").write(results)
     page = once_read(first_page)
     assert page.count("<article") == 1
-    assert "fedavg reaches 80 % first in 1 of 2 combinations, ssgd in 1." in page
+    assert "fedavg reaches 80 % first in 1 of 2 combinations, ssgd in 1. With one seed, the spread is unknown." in page
     page = once_read(f"{first_page}sweep/")
     assert page.count("<article") == 2
     assert 'href="../sweep/rate%3D5-Mbit-s/"' in page

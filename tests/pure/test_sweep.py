@@ -118,7 +118,8 @@ def test_a_sweep_says_who_wins_where() -> None:
         ({"rate": "5"}, comparison(a=10.0, b=10.9)),  # models were evaluated a second apart
     ]
     swept = Swept("x", tuple(parts))
-    assert verdict(swept) == "a reaches 80 % first in 2 of 5 combinations, b in 1; 2 are undecided."
+    wins = "a reaches 80 % first in 2 of 5 combinations, b in 1; 2 are undecided."
+    assert verdict(swept) == f"{wins} With one seed, the spread is unknown."
     alone = "a reaches 80 % first: 10.0 s, 4.00x faster than b; one seed, so the spread is unknown."
     assert verdict(Swept("x", tuple(parts[:1]))) == alone
     frame = swept.frame().set_index(["rate", "algorithm"])

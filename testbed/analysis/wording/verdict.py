@@ -23,6 +23,8 @@ def verdict(swept: Swept) -> str:
     if len(swept.parts) == 1:
         return answer(swept.parts[0][1])
     ranking = _count_wins(swept)
+    if any(one.seeds == 1 for _, summary in swept.parts for one in summary.algorithms):
+        ranking += " With one seed, the spread is unknown."
     if solved := sum(summary.control_reached for _, summary in swept.parts):
         where = f"in {solved} of {len(swept.parts)} combinations"
         return f"{ranking} The control reaches {swept.goal} without communicating {where}, where {CANNOT_RANK}."
