@@ -210,7 +210,7 @@ def test_headline_figures_are_those_of_the_manual() -> None:
     points = text.split("\n* ")[1:]
     assert points
     for point in points:
-        (page,) = set(re.findall(r"\((docs/\w+\.md)", point))
+        (page,) = set(re.findall(r"\((docs/[\w-]+\.md)", point))
         numbers = re.findall(r"\d+(?:\.\d+)?", re.sub(r"\([^)]*\)", "", point))
         missing = [
             number
