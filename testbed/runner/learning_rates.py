@@ -64,7 +64,10 @@ def tuned(sweep: Sweep, results: Path) -> Sweep:
         if part.experiment.tune is not None:
             name, one = part.experiment.name, replace(sweep, parts=(part,))
             shares[name], known = so_far(one, results)
-            if missing(trial_runs(one, shares), results):
+            if left := missing(trial_runs(one, shares), results):
+                for _, folder in left:
+                    if folder.done and (damage := folder.find_damage()):
+                        raise UserError(f"{damage}; run the experiment again to repeat that trial")
                 raise UserError(f"the learning rates of {sweep.name} have not all been tried; run the experiment first")
             outcomes[name] = known or tried(one, results, shares)[name]
     by_tests = any(judged_by_tests(RunFolder.of(results, run)) for run in trial_runs(sweep, shares))

@@ -146,8 +146,9 @@ def test_a_gallery_without_runs_is_refused(tmp_path: Path) -> None:
 def test_no_rate_is_chosen_without_a_damaged_trial(folder: Path) -> None:
     (folder / TRIAL / "metrics.parquet").write_text("rubbish")
     said = refused(folder, "report", "x.yaml")
-    assert said.startswith(f"{TRIAL} is damaged: ")
-    assert said.endswith("; remove that folder and run the experiment again\n")
+    assert said.startswith(f"{TRIAL}/metrics.parquet is damaged: ")
+    assert said.endswith("; run the experiment again to repeat that trial\n")
+    assert command(folder, "run", "x.yaml").returncode == 0
 
 
 def test_what_is_explained_is_not_said_of_another_engine(folder: Path) -> None:
