@@ -10,15 +10,16 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import astuple, dataclass
 from itertools import pairwise
+from pathlib import Path
 from random import Random
 from typing import Any
 
 from testbed.emulation.echo import PACKET, Echoes, Probe
-from testbed.emulation.namespaces import connect
+from testbed.emulation.namespaces import connect, inside
 from testbed.network.model import Channel
 from testbed.network.plan import Expectation, Plan
 from testbed.spec.run import Fidelity
@@ -144,7 +145,8 @@ def goodput(
     if expected.loss or expected.jitter or bottleneck.discipline != "fifo":  # one flow cannot fill these
         ideal = None
     endpoint = net.get(target).IP(), _PORT
-    sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
+    with _allow_window(net.get(target).namespace, plan, window):
+        sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
     with sender, receiver:
         # While the window opens, whatever exceeds the link's rate accumulates in its queue.
         margin = min(_PACING_MARGIN, queue / 4 / bdp) if bdp else _PACING_MARGIN
@@ -176,6 +178,27 @@ def bottleneck_pairs(plan: Plan, most: int | None = None, seed: int = 0) -> tupl
     cuts = [round(part * len(pairs) / most) for part in range(most + 1)]
     rng = Random(seed)
     return tuple(rng.choice(pairs[begin:end]) for begin, end in pairwise(cuts))
+
+
+@contextmanager
+def _allow_window(namespace: int, plan: Plan, window: int) -> Iterator[None]:
+    """Raise a host's `tcp_rmem` during a handshake if it is below `window` bytes.
+
+    The handshake derives the window scale from this limit (RFC 7323), and no socket option can raise it afterwards.
+    """
+    key = "net/ipv4/tcp_rmem"
+    limits = next((sysctl.value.split() for sysctl in plan.sysctls if sysctl.key == key), None)
+    if limits is None or int(limits[2]) >= window:
+        yield
+        return
+    setting = Path("/proc/sys", key)
+    with inside(namespace):
+        setting.write_text(f"{limits[0]} {limits[1]} {2 * window}")
+    try:
+        yield
+    finally:
+        with inside(namespace):
+            setting.write_text(" ".join(limits))
 
 
 def _fix_window(sender: socket.socket, receiver: socket.socket, rate: float, window: int) -> None:

@@ -101,7 +101,10 @@ def test_connecting_may_take_minutes(kernel: Path, tmp_path: Path) -> None:
 def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     """Stock Linux advertises half of its 6 MiB receive buffer, and a window is sent once per round trip."""
     network = "{preset: star, workers: 1, links: {rate: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
-    (folder,), _ = carry_out(kernel, tmp_path, [read_run(tmp_path, network, "fedavg")])
+    # The goodput probe needs a window of 25 MB, and must leave the limits as they were.
+    run = replace(read_run(tmp_path, network, "fedavg"), fidelity=Fidelity(flows=2))
+    (folder,), _ = carry_out(kernel, tmp_path, [run])
+    assert folder.done, folder.failure
     first = min(row["arrived"] for row in read_rows(folder.table("messages")))
     slow_start = 8  # round trips from 14 kB to 3 MiB
     assert first == pytest.approx((slow_start + 44.7e6 / (3 * 2**20)) * 0.2, rel=0.15)
