@@ -46,10 +46,11 @@ def main() -> None:
             checkpoint.get(f"{network} {algorithm} {run.workload.scale}", partial(record_messages, run)) for run in runs
         ]
         measured, estimate = compare_messages(*tables), estimate_scale_error(*runs)
+        verdict = estimate.unknown or VERDICTS[measured.magnitude > TOLERANCE, estimate.magnitude > TOLERANCE]
         print(
             f"{network:16}{algorithm:10}1/{divisor:<6}{measured.elapsed:+10.0%}{estimate.elapsed:+10.0%}"
             f"{measured.transfer:+10.0%}{estimate.transfer:+10.0%}  "
-            f"{VERDICTS[measured.magnitude > TOLERANCE, estimate.magnitude > TOLERANCE]}",
+            f"{verdict}",
             flush=True,
         )
 

@@ -25,7 +25,7 @@ class ScaleError:
     transfer: float = 0.0
     """Error of the mean transfer time of these messages."""
     unknown: str = ""
-    """Why there is no estimate; empty if there is one."""
+    """Why there is no reliable estimate; empty if there is one."""
     digest: str = ""
     """Identifies the settings and code that the estimate is valid for."""
 

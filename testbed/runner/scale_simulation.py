@@ -28,6 +28,8 @@ MODELS_PER_WORKER = 6
 """Traffic after which a simulation ends: three rounds of FedAvg."""
 MAX_MESSAGES, MAX_GRADIENTS, MAX_GRADIENT_VALUES = 3000, 10_000, 10**9
 """Limits on the work of one simulation. They are counts, so that estimates are reproducible."""
+LARGE_WINDOW = 3e6
+"""Bytes. CUBIC needs over 10 s to regain such a window after a loss, so a small estimate is not trustworthy."""
 CPU_TIMEOUT = 30.0
 """Seconds per estimate, for algorithms that never yield."""
 
@@ -60,6 +62,10 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleError:
             return ScaleError(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
         if estimate.magnitude <= TOLERANCE:
             return ScaleError(unknown="tcp.buffer limits the window, which the flow model leaves out")
+    if estimate.magnitude <= TOLERANCE and scaled.engine != "sim":
+        window = min(full.workload.payload or 0, largest_bdp(full.network, full.changes))
+        if window > LARGE_WINDOW:
+            return replace(estimate, unknown="the flow model underestimates loss recovery on fast, long paths")
     return estimate
 
 

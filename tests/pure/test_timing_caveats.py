@@ -59,6 +59,15 @@ def test_buffer_that_cannot_be_scaled_is_reported(tmp_path: Path) -> None:
     assert "tcp.buffer limits the window" in preview_scale_warning(sweep, tmp_path)
 
 
+def test_small_estimate_is_not_trusted_with_large_windows(tmp_path: Path) -> None:
+    """On the virtual engine, this run takes half as long as at full size."""
+    (tmp_path / "x.yaml").write_text(
+        "network: aws10\nworkload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18, scale: 1/10}\n"
+        "compute: {step: 200 ms}\nalgorithms: [dga]\nhorizon: {rounds: 2, time: 1 h, evaluate_every: 1 h, target: 99 %}"
+    )
+    assert "loss recovery" in preview_scale_warning(read_experiment(tmp_path / "x.yaml"), tmp_path)
+
+
 def test_control_messages_and_surplus_messages_are_not_compared() -> None:
     scaled = [("poll", 48, 0, 1), ("model", 1000, 2, 3), ("model", 1000, 4, 9)]
     full = [("poll", 48, 0, 1), ("model", 9000, 2, 6)]

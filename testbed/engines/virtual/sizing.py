@@ -24,7 +24,7 @@ MIN_PROGRAM_MEMORY, PROGRAM_MEMORY_PER_HOST = 4 * GIB, 512 * MIB
 """Bytes for the processes of user programs, whose needs are unknown."""
 MAX_SPARE_TCP_MEMORY = 16 * GIB
 """Cap on the allowance for all-to-all traffic. Page descriptors cost 1.6% of a guest's size even if it is unused."""
-EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODELS = 256 * MIB, 16 * MIB, 3
+EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODELS = 256 * MIB, 28 * MIB, 3
 """Typical use: bytes for the kernel and the session, bytes per node, and model copies per node."""
 
 
