@@ -93,7 +93,7 @@ def _row(one: AlgorithmSummary, summary: Summary) -> list[Text]:
         _cell(Text(seconds(one.time.middle, one.limit), style="bold"), *time_notes(one)),
         *[_cell(Text(NOTHING if one.epoch is None else three_digits(one.epoch.middle)))] * _tells_epochs(summary),
         _cell(Text("control" if one.control else short_factor(one.speedup))),
-        _cell(Text(megabytes(one.payload_to_target)), f"of {megabytes(one.payload)}", *energy),
+        _cell(Text(megabytes(one.payload_to_target)), "" if one.control else f"of {megabytes(one.payload)}", *energy),
         _cell(Text(_count(one.rounds)), _count(one.samples)),
         _cell(Text(end[0]), *end[1:]),
         _cell(Text(NOTHING if shares is None else "/".join(f"{100 * s:.0f}" for s in shares.values()) + " %")),

@@ -128,6 +128,15 @@ def _over_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
     score_axis(axes, steps, summary.metric, summary.target)
     axes.set_xlim(0, max(summary.ends.get(one.algorithm, horizon) for one in summary.algorithms))
     axes.set_xlabel(clock(results))
+    times = {result.algorithm: result.time.middle for result in summary.ranked if np.isfinite(result.time.middle)}
+    if results.horizon.until_target and times:
+        # These curves all end at the target, so their names are listed by rank and not by final score.
+        ends |= {label: summary.target * (1 - 1e-6 * rank) for rank, label in enumerate(times)}
+        if max(times.values()) > LOG_FROM * min(times.values()) > 0:
+            axes.set_xlim(left=min(times.values()) / LOG_FROM)
+            axes.set_xscale("log")
+            axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
+            axes.set_xlabel(f"{clock(results)}, logarithmic")
     axes.set_ylabel(summary.metric.words)
     _heading(axes, "over time" + (": mean and range over seeds" if _seeds(summary) > 1 else ""))
     for one in summary.ranked:
