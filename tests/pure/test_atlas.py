@@ -33,7 +33,7 @@ matrix:
     short: {horizon.target: 70 %}
 algorithms: [ssgd, {fedavg: {local_steps: 20}}, allreduce]
 tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}
-seeds: 1..2
+seeds: 1..4
 horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80 %, until_target: true}
 engine: sim
 """
@@ -45,7 +45,7 @@ def suite(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("atlas")
     (folder / "small.yaml").write_text(SUITE)
     before = command(folder, "run", "small.yaml", "--dry-run")
-    assert "\n20 runs, about" in before.stdout  # trials of 2 rates by 3 algorithms, and 2 seeds of 2, on 2 networks
+    assert "\n28 runs, about" in before.stdout  # trials of 2 rates by 3 algorithms, and 4 seeds of 2, on 2 networks
     done = command(folder, "run", "small.yaml")
     assert done.returncode == 0, done.stderr
     shutil.copy(folder / "results/small/sweep.csv", folder / "small.csv")
@@ -64,7 +64,7 @@ def test_only_the_fastest_in_trials_go_on(suite: Path) -> None:
     assert "every run of small is done already" in command(suite, "run", "small.yaml").stdout
     assert not plan(read_experiment(suite / "small.yaml"), suite / "results", Options()).specs  # so nothing is needed
     said = " ".join(command(suite, "check", "small.yaml").stdout.split())
-    assert "8 runs of ssgd, fedavg, allreduce over 2 seeds" in said and "12 trials of learning rates, which" in said
+    assert "16 runs of ssgd, fedavg, allreduce over 4 seeds" in said and "12 trials of learning rates, which" in said
 
 
 def test_figures_say_how_learning_rates_were_found(suite: Path) -> None:
@@ -102,7 +102,7 @@ def test_the_page_names_who_is_first_and_why(suite: Path) -> None:
 
 def test_a_suite_can_have_one_axis_with_numbers_and_no_trials(suite: Path) -> None:
     matrix, rest = SUITE.partition("matrix:")[0], SUITE.partition("algorithms:")[2]
-    rest = rest.replace("tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}\n", "").replace("1..2", "[1]")
+    rest = rest.replace("tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}\n", "").replace("1..4", "[1]")
     (suite / "plain.yaml").write_text(f"{matrix}matrix: {{workload.batch: [8, 32]}}\nalgorithms:{rest}")
     assert command(suite, "run", "plain.yaml").returncode == 0
     done = command(suite, "atlas", "plain.yaml", "--page", "plain.md")

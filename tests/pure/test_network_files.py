@@ -162,7 +162,7 @@ links:
         ("paris: {", "pa>ris: {", "net.yaml:3: sites.pa>ris: ", '"pa>ris" cannot name a site'),
         ("paris: {", "HUB: {", "net.yaml:3: sites.HUB: ", '"HUB" is already a site of this network'),
         ("[w2]", "[w_2]", "net.yaml:3: sites.paris.hosts[0]: ", '"w_2" cannot name a host'),
-        ("[w2]", "[worker-0000]", "net.yaml:3: sites.paris.hosts[0]: ", "use up to 10 lowercase letters"),
+        ("[w2]", "[worker-0000]", "net.yaml:3: sites.paris.hosts[0]: ", "use up to 10 letters a to z"),
         ("[w2]", "[w1]", "net.yaml:3: sites.paris.hosts[0]: ", '"w1" is already a host of this network'),
         ("[w2]", "[hub]", "net.yaml:3: sites.paris.hosts[0]: ", '"hub" is already a site of this network'),
         ("[hub, paris]", "[hub, pari]", "net.yaml:5: links[0].between[1]: ", 'did you mean "paris"?'),
