@@ -118,7 +118,9 @@ test: test-fast test-guests test-alone test-long
 # pytest ends with 5 where $(PYTEST) chooses none of the tests.
 SIDE_BY_SIDE := $(BIN)/pytest -n auto --dist worksteal
 
+# Tests start hundreds of processes, each of which would compile the project where PYTHONDONTWRITEBYTECODE is set.
 test-fast: setup check
+	@$(BIN)/python -m compileall -q testbed algorithms
 	@$(SIDE_BY_SIDE) tests/pure tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
 
 # Tests that measure this machine, or want its cores.

@@ -10,10 +10,10 @@ network:
   preset: star
   workers: 4
   links:
-    - {rate: 20 Mbit/s}
-    - {rate: 10 Mbit/s}
-    - {rate: 8 Mbit/s}
-    - {rate: 4 Mbit/s}
+    - {rate: 20 Mbit/s, rtt: 0 ms}
+    - {rate: 10 Mbit/s, rtt: 0 ms}
+    - {rate: 8 Mbit/s, rtt: 0 ms}
+    - {rate: 4 Mbit/s, rtt: 0 ms}
 
 workers:
   container: {image: wan-testbed, cpus: 0.5, memory: 1 GB}

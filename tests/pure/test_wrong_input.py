@@ -124,7 +124,7 @@ def test_a_gallery_shows_question_answer_figure_and_command(folder: Path) -> Non
     assert (done.returncode, done.stdout, done.stderr) == (0, "gallery.md\n", "")
     head, _, name, question, answer, figure, last = (folder / "gallery.md").read_text().strip().split("\n\n")
     assert (head, name, question) == ("# Gallery", "## x", "*Who is first, and why?*")
-    assert answer in command(folder, "report", "x.yaml").stdout.replace("\n", " ")
+    assert answer.replace("\n", " ") in command(folder, "report", "x.yaml").stdout.replace("\n", " ")
     assert figure == "![x: accuracy over time](gallery/x.png)"
     drawn = folder / "results" / "x" / "time_to_accuracy.png"
     assert (folder / "gallery" / "x.png").read_bytes() == drawn.read_bytes()
@@ -236,6 +236,7 @@ def test_results_of_another_file_are_found_out_before_any_trial(folder: Path) ->
 
 
 def test_claims_need_a_figure_for_the_target_of_their_experiment(folder: Path) -> None:
-    (folder / "x.yaml").write_text(re.sub(r"target: \d+ %", "target: 12 %", SMALL))
+    tuned = SMALL.replace("lr: 0.1", "lr: 0.2")  # the rate that the finished runs have
+    (folder / "x.yaml").write_text(re.sub(r"target: \d+ %", "target: 12 %", tuned))
     said = "results/x/time_to_accuracy.png is for another target than x.yaml; redraw it with: testbed run x.yaml\n"
     assert refused(folder, "claims", "c.yaml") == said
