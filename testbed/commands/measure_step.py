@@ -19,7 +19,7 @@ def measure_step(
         Path | None, typer.Option(help="Measure other sizes too, and write a profile there, like laptop.yaml.")
     ] = None,
 ) -> None:
-    """Measure how long a mini-batch, compression and aggregation take on this machine."""
+    """Time a training step, compression and aggregation."""
     from testbed.compute.measured_step import measure_steps
     from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
     from testbed.compute.throughput_benchmark import measure_throughputs
