@@ -103,6 +103,8 @@ def test_a_run_that_ends_at_its_target_is_the_beginning_of_the_whole_one(
     reached = long["time"][long["accuracy"] >= 0.9].min()
     assert reached < 10
     assert short["time"].max() <= reached + 0.5 + 1  # the next look, and the word that it is over
+    # The final evaluation adds a row for each worker's own model.
+    short = short[(short["time"] < short["time"].max()) | ~short["node"].str.startswith("w")]
     pd.testing.assert_frame_equal(short, long.iloc[: len(short)], check_exact=False, rtol=1e-5)  # some microseconds
     ends = [pd.read_parquet(folder.table("links"))["time"].max() for folder in folders]
     assert ends[0] == 12 and reached + 1 <= ends[1] <= reached + 1.5

@@ -82,7 +82,9 @@ def test_ssgd_over_tcp_learns_what_one_process_learns(folders: dict[str, RunFold
 def test_snapshots_are_as_far_apart_as_asked(folders: dict[str, RunFolder]) -> None:
     metrics = table(folders["fedavg"], "metrics")
     assert metrics["time"].iloc[0] < 1e-3 and metrics["version"].iloc[0] == 0
-    assert (np.floor(metrics["time"]).diff().dropna() >= 1).all()
+    assert (np.floor(metrics["time"].iloc[:-1]).diff().dropna() >= 1).all()
+    uploads = table(folders["fedavg"], "messages").query("tag == 'trained'").groupby("version").size()
+    assert metrics["version"].iloc[-1] == (uploads == 3).sum()  # the last row is the model of the last complete round
 
 
 def test_a_transfer_takes_what_the_link_allows(folders: dict[str, RunFolder]) -> None:
