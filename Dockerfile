@@ -6,7 +6,7 @@ FROM debian:bookworm-slim AS kernel
 WORKDIR /wan-testbed
 COPY testbed/setup/packages.sh testbed/setup/steps.sh testbed/setup/
 RUN testbed/setup/packages.sh kernel && apt-get install -q -y --no-install-recommends python3-rich
-COPY testbed/places.py testbed/errors.py testbed/
+COPY testbed/paths.py testbed/errors.py testbed/
 COPY testbed/engines/virtual/kernel testbed/engines/virtual/kernel
 ENV XDG_CACHE_HOME=/var/cache
 RUN python3 -m testbed.engines.virtual.kernel \

@@ -17,7 +17,7 @@ from typing import Any
 from checkpoint import Checkpoint, make_parser
 
 from testbed.engines.virtual.sizing import expected_memory, guest_size
-from testbed.places import NETWORKS
+from testbed.paths import NETWORKS
 from testbed.record.json_file import read_json
 from testbed.record.tables import read_rows
 from testbed.runner.differential import run_temporarily

@@ -25,7 +25,7 @@ import pandas as pd
 
 from testbed.analysis.measures.summary import summarise
 from testbed.engines.sim.engine import SimEngine
-from testbed.places import EXPERIMENTS
+from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.missing_runs import missing_runs
 from testbed.runner.reading import read_single

@@ -12,7 +12,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from testbed import former_names
+from testbed import compat
 
 if TYPE_CHECKING:
     from testbed.api import Algorithm, Node
@@ -30,7 +30,7 @@ _PLACES = {
     "load": "testbed.scripting.run", "run": "testbed.scripting.run",
 }  # fmt: skip
 
-former_names.install()
+compat.install()
 
 
 def __getattr__(name: str) -> Any:

@@ -18,9 +18,9 @@ from testbed.analysis.measures.speedup import compare, scale_resolution, slowest
 from testbed.analysis.measures.summary import censoring_time, summarise, time_limits, time_resolution
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded, format_caveats
 from testbed.analysis.wording.answer import NOTHING, control_warning, factor_range, kilojoules, megabytes, three_digits
+from testbed.atomic_write import write_whole
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
-from testbed.whole_file import write_whole
 
 FORMATS: dict[str, tuple[str, Callable[[float], str]]] = {
     "time": ("s", "{:.1f}".format), "bytes": ("", megabytes),

@@ -8,14 +8,14 @@ during the call and not kept: both sides may modify theirs afterwards, even whil
 """
 
 from testbed.api.algorithm import Algorithm, NoHyper
-from testbed.api.clocks import Clocks
+from testbed.api.datatypes import Gradient, Message, Tensor, Vector
 from testbed.api.errors import ComputeFailed, DeadlinePassed, PeerLost, TestbedError
 from testbed.api.graphs import Graph, GraphKind, graph_of, mixing_weights, ring
 from testbed.api.node import Activity, Node, Optimiser
-from testbed.api.outer import DelayedNesterov, outer_step
-from testbed.api.packing import count_packed_bytes, packed, rounded, unpacked
+from testbed.api.outer_optimisers import DelayedNesterov, outer_step
+from testbed.api.quantisation import count_packed_bytes, packed, rounded, unpacked
 from testbed.api.sparse import count_largest, count_sparse_bytes, largest, sparse_mean, sparse_vector, split_sparse
-from testbed.api.values import Gradient, Message, Tensor, Vector
+from testbed.api.staleness import Clocks
 from testbed.api.vectors import count_fragment_values, fragments, parts, shares, weighted_mean
 
 __all__ = [

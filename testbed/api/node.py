@@ -16,7 +16,7 @@ from typing import Any, Literal, Protocol, TypeVar
 
 import numpy as np
 
-from testbed.api.values import Gradient, Message, Tensor, Vector
+from testbed.api.datatypes import Gradient, Message, Tensor, Vector
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)

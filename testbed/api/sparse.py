@@ -17,8 +17,8 @@ from typing import Literal
 import numpy as np
 import numpy.typing as npt
 
-from testbed.api.packing import joined
-from testbed.api.values import Vector
+from testbed.api.datatypes import Vector
+from testbed.api.quantisation import joined
 
 CHUNK = 4096
 _BLOCK = 1024

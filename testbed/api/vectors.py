@@ -9,7 +9,7 @@ from typing import Literal
 import numpy as np
 import numpy.typing as npt
 
-from testbed.api.values import Tensor, Vector
+from testbed.api.datatypes import Tensor, Vector
 
 
 def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float] | None = None) -> Vector:

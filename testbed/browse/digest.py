@@ -20,7 +20,7 @@ from testbed.analysis.wording.caption import subtitle, warnings
 from testbed.analysis.wording.causes import without_messages
 from testbed.browse.runs import Run
 from testbed.errors import UserError
-from testbed.places import cache_folder
+from testbed.paths import cache_folder
 from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.results import Results, load_results
 from testbed.spec.run import RunSpec

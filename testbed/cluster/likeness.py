@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from testbed.compute.last_digits import last_digits
-from testbed.places import ALGORITHMS, PACKAGE
+from testbed.paths import ALGORITHMS, PACKAGE
 from testbed.record.environment import environment
 from testbed.spec.run import AlgorithmChoice, RunSpec
 

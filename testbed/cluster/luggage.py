@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.places import cache_folder
+from testbed.atomic_write import write_whole
+from testbed.paths import cache_folder
 from testbed.record.own_code import code_of_function, with_imports
 from testbed.spec.outside import FILES, is_user_code
 from testbed.spec.run import RunSpec
-from testbed.whole_file import write_whole
 
 Files: TypeAlias = Mapping[str, bytes]
 """Contents of files by their paths, relative to the folder from which Python imports them."""

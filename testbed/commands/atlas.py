@@ -10,7 +10,7 @@ import typer
 from testbed.commands.options import WHAT, AtOnce, Limit, OtherEngine, ResultsFolder, can_be
 from testbed.commands.run import interruptible
 from testbed.errors import UserError
-from testbed.places import EXPERIMENTS
+from testbed.paths import EXPERIMENTS
 from testbed.terminal.console import say, say_whole
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from testbed.commands.options import OtherEngine, ResultsFolder
-from testbed.places import EXPERIMENTS
+from testbed.paths import EXPERIMENTS
 from testbed.terminal.console import say, say_whole
 
 

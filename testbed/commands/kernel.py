@@ -7,7 +7,7 @@ import subprocess
 import typer
 
 from testbed.errors import UserError
-from testbed.places import PACKAGE, SETUP
+from testbed.paths import PACKAGE, SETUP
 
 kernel = typer.Typer(no_args_is_help=True, help="Build the kernel that guests run, or print where it is.")
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from testbed.errors import UserError
-from testbed.places import NETWORKS
+from testbed.paths import NETWORKS
 from testbed.terminal.console import out, say, show
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from testbed.engines.needs import Need
-from testbed.places import IMPORTED_FROM
+from testbed.paths import IMPORTED_FROM
 
 PROJECT = "wan-testbed"
 

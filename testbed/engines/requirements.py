@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.places import SETUP
+from testbed.paths import SETUP
 from testbed.spec.run import RunSpec
 
 

@@ -22,7 +22,7 @@ from typing import IO
 from testbed.images.fault import ImageFault
 from testbed.images.layers import AT_ONCE, Readable, add_layer
 from testbed.images.saved import Saved
-from testbed.places import cache_folder
+from testbed.paths import cache_folder
 
 Progress = Callable[[float], None]
 """Is called with the part that is done, from 0 to 1."""

@@ -18,7 +18,7 @@ from typing import Any
 
 from testbed.api import Algorithm
 from testbed.errors import UserError
-from testbed.places import ALGORITHMS
+from testbed.paths import ALGORITHMS
 from testbed.spec.catalogue import Catalogue, KnownAlgorithm
 from testbed.spec.outside import CannotUse, import_failed, module_of_file
 from testbed.spec.plain import from_plain

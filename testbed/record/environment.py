@@ -10,7 +10,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from testbed.places import ALGORITHMS
+from testbed.paths import ALGORITHMS
 from testbed.record.project_code import hash_package
 from testbed.record.revisions import FLOW_MODEL, get_revision
 from testbed.spec.run import AlgorithmChoice

@@ -36,6 +36,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from testbed.atomic_write import write_whole
 from testbed.errors import UserError
 from testbed.record.input_files import drop_outputs, stamp_inputs
 from testbed.record.json_file import read_json
@@ -49,7 +50,6 @@ from testbed.record.superseded import is_rerun, supersede
 from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
-from testbed.whole_file import write_whole
 
 
 class InUse(UserError):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+from testbed.atomic_write import write_whole
 from testbed.record.json_file import read_json
-from testbed.whole_file import write_whole
 
 FILE = "invocation.json"
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 
+from testbed.atomic_write import write_whole
 from testbed.record.differences import differences, from_data_file, site_name_differences
 from testbed.record.project_code import reading_digest
 from testbed.spec.faults import SpecError
@@ -16,7 +17,6 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
-from testbed.whole_file import write_whole
 
 _HORIZON = re.compile(r"^horizon:\n(?:  .*\n)+", re.MULTILINE)
 _read = lru_cache(maxsize=1024)(read_spec_yaml)

@@ -13,7 +13,7 @@ from dataclasses import replace
 from importlib.machinery import PathFinder
 from pathlib import Path
 
-from testbed.places import ALGORITHMS, IMPORTED_FROM
+from testbed.paths import ALGORITHMS, IMPORTED_FROM
 from testbed.spec.outside import FILES, code_files, is_user_code
 from testbed.spec.run import AlgorithmChoice, RunSpec
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from functools import cache
 
-from testbed.places import PACKAGE
+from testbed.paths import PACKAGE
 from testbed.record.revisions import CORE, PARSER, get_revision, list_components
 from testbed.spec.run import RunSpec
 

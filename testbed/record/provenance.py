@@ -16,7 +16,7 @@ from importlib.metadata import PackageNotFoundError, packages_distributions, ver
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from testbed.places import ALGORITHMS
+from testbed.paths import ALGORITHMS
 from testbed.record.input_files import hash_inputs
 from testbed.record.legacy import translate_code
 from testbed.record.own_code import (

@@ -16,11 +16,11 @@ from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING, TypeAlias
 
+from testbed.atomic_write import write_whole
 from testbed.record.folder import RunFolder, run_folders
 from testbed.record.progress import Progress
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
-from testbed.whole_file import write_whole
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter

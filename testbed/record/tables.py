@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.whole_file import replacing
+from testbed.atomic_write import replacing
 
 TABLES: dict[str, dict[str, str]] = {
     "metrics": {

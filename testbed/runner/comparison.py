@@ -12,9 +12,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
+from testbed.atomic_write import write_whole
 from testbed.errors import UserError, writing
 from testbed.runner.finished_runs import code_differences, update_power, update_targets, with_changes_since
-from testbed.whole_file import write_whole
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

@@ -12,7 +12,7 @@ from threading import Event, Thread
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
-from testbed.places import cache_folder, owned_by_caller
+from testbed.paths import cache_folder, owned_by_caller
 from testbed.record.invocation import choose_other_results, read_command, write_command
 from testbed.runner.comparison import Comparison, aim_at, compare, write_report
 from testbed.runner.events import Listener

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.network.plan import MOST_SITES
-from testbed.places import NETWORKS
+from testbed.paths import NETWORKS
 
 if TYPE_CHECKING:
     from testbed.spec.experiment import Experiment

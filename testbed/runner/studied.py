@@ -8,14 +8,14 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.atomic_write import write_whole
 from testbed.errors import UserError, writing
-from testbed.places import PROJECT
+from testbed.paths import PROJECT
 from testbed.runner.finished_runs import code_differences, complete_results, update_targets
 from testbed.runner.learning_rates import tuned
 from testbed.runner.missing_runs import missing_runs
 from testbed.runner.reading import no_results, run_command
 from testbed.runner.trials import trials_so_far
-from testbed.whole_file import write_whole
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.sweep import Swept

@@ -21,7 +21,7 @@ from typing import Any, TypeAlias
 
 from testbed.api import Algorithm
 from testbed.errors import UserError
-from testbed.places import cache_folder
+from testbed.paths import cache_folder
 
 Definition: TypeAlias = type | FunctionType
 _REMEDY = "define it in a file, and use the name of that, like ./mine.py"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.node.finder import algorithm_names
-from testbed.places import EXPERIMENTS, PROJECT
+from testbed.paths import EXPERIMENTS, PROJECT
 from testbed.spec.faults import shown, unknown
 
 log = logging.getLogger(__name__)

@@ -12,8 +12,8 @@ from typing import Any
 
 import numpy as np
 
-from testbed.places import cache_folder
-from testbed.whole_file import replacing, write_whole
+from testbed.atomic_write import replacing, write_whole
+from testbed.paths import cache_folder
 from testbed.workload.data import Array, DataMissing
 
 _FACTS = "facts.json"

@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from testbed.places import cache_folder
+from testbed.paths import cache_folder
 from tests.containers.daemon import Daemon
 
 NAME = "debian:bookworm-slim"

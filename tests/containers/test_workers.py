@@ -16,7 +16,7 @@ import algorithms
 from testbed.analysis.measures.summary import summarise
 from testbed.engines.live.containers import LABEL
 from testbed.network.model import Channel, Link, Network, Site
-from testbed.places import EXPERIMENTS
+from testbed.paths import EXPERIMENTS
 from testbed.record import load
 from testbed.runner.reading import read_single
 from testbed.spec.horizon import Horizon

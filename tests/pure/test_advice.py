@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.errors import UserError
-from testbed.places import ALGORITHMS
+from testbed.paths import ALGORITHMS
 from testbed.runner import advice
 from testbed.runner.advice import _settings, advise, experiment_in, name_of
 from testbed.runner.experiment import Options

@@ -5,7 +5,7 @@ import json
 import pandas as pd
 import pytest
 
-from testbed.places import EXPERIMENTS
+from testbed.paths import EXPERIMENTS
 from testbed.runner.reading import read_single
 from testbed.spec.expand import container_warnings
 

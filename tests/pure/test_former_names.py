@@ -6,7 +6,7 @@ import importlib
 
 import pytest
 
-from testbed.former_names import FORMER
+from testbed.compat import FORMER
 
 
 @pytest.mark.parametrize(("former", "name"), FORMER.items())

@@ -14,7 +14,7 @@ import pytest
 from testbed.analysis.measures.speedup import Speedup
 from testbed.analysis.page.claims import Finding, judged, overview
 from testbed.analysis.wording.tuned import tuned_in_words
-from testbed.places import EXPERIMENTS
+from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.experiment import Options, plan
 from testbed.runner.learning_rates import best, refuse_foreign, tuned

@@ -12,9 +12,9 @@ import pytest
 from matplotlib.figure import Figure
 
 from testbed.analysis.figures.comparison import save
+from testbed.atomic_write import write_whole
 from testbed.errors import UserError, writing
 from testbed.record.folder import RunFolder
-from testbed.whole_file import write_whole
 
 
 @pytest.fixture

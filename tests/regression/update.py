@@ -9,8 +9,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from testbed.atomic_write import write_whole
 from testbed.engines.sim.server import start_server
-from testbed.whole_file import write_whole
 from tests.regression import reference
 from tests.regression.cases import CASES, build_run
 

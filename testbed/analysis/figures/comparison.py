@@ -28,8 +28,8 @@ from testbed.analysis.measures.curves import EXACT, deciding_steps, mean_curve, 
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
 from testbed.analysis.wording.answer import answer, seconds, unit_of_bytes
 from testbed.analysis.wording.caption import replicas_in_words
+from testbed.atomic_write import write_whole
 from testbed.record.results import Results
-from testbed.whole_file import write_whole
 
 WIDTH = 10.0
 """inches."""

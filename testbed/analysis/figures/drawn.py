@@ -24,8 +24,8 @@ from testbed.analysis.figures.staleness import staleness
 from testbed.analysis.figures.time_to_target import time_to_target
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import traffic
+from testbed.atomic_write import write_whole
 from testbed.record.results import Results
-from testbed.whole_file import write_whole
 
 COMPARISONS = (
     time_to_target, epochs, over_time, speedups, over_rounds, energy_to_accuracy, breakdown, policy, local_steps,

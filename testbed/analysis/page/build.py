@@ -42,9 +42,9 @@ from testbed.analysis.wording.causes import lead_in_words, pace_in_words, worker
 from testbed.analysis.wording.costs import describe_zero_costs
 from testbed.analysis.wording.learning import stand_in_in_words
 from testbed.analysis.wording.scores import format_score_note, format_score_table
+from testbed.atomic_write import write_whole
 from testbed.record.results import Results
 from testbed.spec.metric import Metric
-from testbed.whole_file import write_whole
 
 
 def write_page(

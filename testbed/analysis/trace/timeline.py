@@ -19,6 +19,7 @@ import pandas as pd
 
 from testbed.analysis.trace.format import Tracks, event
 from testbed.analysis.trace.nodes import nodes
+from testbed.atomic_write import replacing
 from testbed.record.folder import RunFolder
 from testbed.record.json_file import read_json
 from testbed.record.results import read_table
@@ -26,7 +27,6 @@ from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
-from testbed.whole_file import replacing
 
 MICRO = 1e6
 

@@ -7,7 +7,7 @@ import sys
 from importlib.util import find_spec
 
 from testbed.emulation.sdn.vswitch import PROGRAMS, SCHEMA
-from testbed.places import SETUP
+from testbed.paths import SETUP
 
 
 def missing() -> str | None:

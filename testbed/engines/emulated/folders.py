@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import IO
 
 from testbed.errors import UserError
-from testbed.places import IMPORTED_FROM
+from testbed.paths import IMPORTED_FROM
 
 PREFIX = "wan-testbed-run-"
 """Of folders that are already locked. While one is being created, its name begins with a dot."""

@@ -7,7 +7,7 @@ from importlib.metadata import PackageNotFoundError, version
 from testbed.emulation.sdn.needs import missing
 from testbed.engines.needs import Need
 from testbed.engines.packages import install
-from testbed.places import SETUP
+from testbed.paths import SETUP
 
 
 def mininet() -> Need:

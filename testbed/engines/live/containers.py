@@ -18,7 +18,7 @@ from testbed.compute.arithmetic import SETTINGS
 from testbed.engines.emulated.participants import Child, Participants, RunFailed
 from testbed.engines.emulated.status import say
 from testbed.images.daemon import handed_in
-from testbed.places import ALGORITHMS, IMPORTED_FROM, PACKAGE, cache_folder
+from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE, cache_folder
 from testbed.record.own_code import own_files
 from testbed.spec.run import Container, RunSpec
 

@@ -20,7 +20,7 @@ from testbed.emulation.namespaces import current
 from testbed.emulation.netlink import Netlink, attribute, text, traffic
 from testbed.emulation.queues import DISCIPLINES
 from testbed.network.model import Channel
-from testbed.places import IMPORTED_FROM
+from testbed.paths import IMPORTED_FROM
 
 TIMEOUT = 20.0
 """seconds; one or two are usual where the kernel has to load modules."""

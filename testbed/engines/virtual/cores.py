@@ -12,7 +12,7 @@ import struct
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.places import cache_folder
+from testbed.paths import cache_folder
 
 MOST_CORES = 65536
 """of a machine; the file has this many bytes for its cores, one each."""

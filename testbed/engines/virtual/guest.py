@@ -18,7 +18,7 @@ from testbed.compute.slots import Slots
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.virtual.sizing import MEMORY, MODELS_IN_HAND, PARTICIPANT_MEMORY, guest_size
 from testbed.images.image import unpacked
-from testbed.places import ALGORITHMS, IMPORTED_FROM, PACKAGE
+from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
 from testbed.spec.run import RunSpec
 
 MOST_MODELS = 500_000_000

@@ -23,7 +23,7 @@ from testbed.emulation.namespaces import bind, bind_read_only, change_root, ente
 from testbed.engines.emulated.participants import Child, fork
 from testbed.node.participant import Pipes, RunContext, live
 from testbed.node.places import Place
-from testbed.places import ALGORITHMS, IMPORTED_FROM, PACKAGE
+from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
 
 NEW_ROOT = "/run/container"
 """Where each worker assembles its root file system, in its own mount namespace."""

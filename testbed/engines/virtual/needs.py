@@ -18,7 +18,7 @@ from testbed.engines.packages import python_need
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.engines.virtual.kernel.configuration import lost_options
 from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, read_recipe
-from testbed.places import SETUP
+from testbed.paths import SETUP
 
 LEAST_ROOM = 512 * 2**20
 """free bytes for the memory of a guest, which is a file; a small run takes most of them."""

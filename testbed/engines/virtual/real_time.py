@@ -15,7 +15,7 @@ from pathlib import Path
 
 from testbed.engines.virtual.guest import FIXED, Guest
 from testbed.engines.virtual.init import RESULTS
-from testbed.places import PACKAGE
+from testbed.paths import PACKAGE
 
 
 class CommandFailed(Exception):

@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from testbed.places import PACKAGE, cache_folder
+from testbed.paths import PACKAGE, cache_folder
 from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
 from testbed.spec.outside import code_files, module_of_file
 

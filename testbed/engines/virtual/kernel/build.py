@@ -27,7 +27,7 @@ from testbed.engines.virtual.kernel.recipe import (
     Recipe,
     read_recipe,
 )
-from testbed.places import SETUP, cache_folder
+from testbed.paths import SETUP, cache_folder
 
 # the stage, objects compiled so far, objects expected (a count from 6.1; others differ a little)
 Progress: TypeAlias = Callable[[str, int, int], None]

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.places import SETUP
+from testbed.paths import SETUP
 
 HERE = Path(__file__).parent
 FRAGMENT = HERE / "guest.config"

@@ -14,7 +14,7 @@ from functools import cache
 import numpy as np
 import numpy.typing as npt
 
-from testbed.api.values import Vector
+from testbed.api.datatypes import Vector
 from testbed.api.vectors import parts
 
 SIZES = (1, 2, 4, 8)

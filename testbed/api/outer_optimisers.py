@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from testbed.api.values import Vector
+from testbed.api.datatypes import Vector
 
 
 def outer_step(
