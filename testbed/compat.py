@@ -10,7 +10,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 FORMER = {
-    "testbed.analysis.answer": "testbed.analysis.wording.answer",
+    "testbed.analysis.answer": "testbed.analysis.text.headline",
     "testbed.analysis.figure": "testbed.analysis.figures.comparison",
     "testbed.analysis.milestones": "testbed.analysis.measures.milestones",
     "testbed.analysis.summary": "testbed.analysis.measures.summary",

@@ -56,7 +56,7 @@ def _server() -> subprocess.Popen[str]:
 
 def _serve() -> None:
     import testbed.analysis.figures.comparison
-    import testbed.analysis.page.build
+    import testbed.analysis.report.build
     import testbed.cli
     import testbed.node.finder
     import testbed.spec.sweep  # noqa: F401

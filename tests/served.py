@@ -11,7 +11,7 @@ from socket import create_server
 
 from uvicorn import Config, Server
 
-from testbed.browse.server import LOOPBACK, application
+from testbed.web.server import LOOPBACK, application
 
 
 @contextmanager

@@ -10,14 +10,14 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME, interval, interval_name, median, ratio_interval
 from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
-from testbed.analysis.measures.outcomes import degraded_in_words
-from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME, interval, interval_name, median, ratio_interval
-from testbed.analysis.measures.simulated import omissions, truth_in_words
+from testbed.analysis.measures.run_status import degraded_in_words
+from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
 from testbed.analysis.measures.speedup import compare, scale_resolution, slowest, times_less
 from testbed.analysis.measures.summary import censoring_time, summarise, time_limits, time_resolution
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded, format_caveats
-from testbed.analysis.wording.answer import NOTHING, control_warning, factor_range, kilojoules, megabytes, three_digits
+from testbed.analysis.text.headline import NOTHING, control_warning, factor_range, kilojoules, megabytes, three_digits
 from testbed.atomic_write import write_whole
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS

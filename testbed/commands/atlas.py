@@ -43,7 +43,7 @@ def atlas(
         raise UserError("--add names no algorithm; write it like my_idea")
     if engine:
         raise UserError("--add is held against runs of the file's own engine; leave out --engine")
-    from testbed.analysis.wording.standing import standing_in_words
+    from testbed.analysis.text.standing import standing_in_words
 
     with interruptible():
         found = add_to_atlas(add, file, results, Options(at_once, limit), RunsInTerminal())

@@ -63,7 +63,7 @@ def check_network(
     file: Annotated[Path, typer.Argument(help="A network's file.", show_default=False)],
 ) -> None:
     """Check a network's file, and say what it describes. Nothing is written."""
-    from testbed.analysis.wording.network import headline
+    from testbed.analysis.text.network import headline
     from testbed.spec.topology import load_topology
 
     found = load_topology(file)

@@ -39,8 +39,8 @@ def serve(
     with _listener(host, port) as listener:
         from uvicorn import Config, Server
 
-        from testbed.browse.host_check import ANY_ADDRESS
-        from testbed.browse.server import LOOPBACK, application
+        from testbed.web.host_check import ANY_ADDRESS
+        from testbed.web.server import LOOPBACK, application
 
         address, number = listener.getsockname()[:2]
         own = ip_address(address).is_loopback

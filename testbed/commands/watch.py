@@ -38,7 +38,7 @@ def watch(
 
     If none is under way, wait for the first one. ^C ends only the watching.
     """
-    from testbed.analysis.measures.outcomes import outcome
+    from testbed.analysis.measures.run_status import outcome
 
     if folder != USUAL and not os.path.isdir(folder):  # unlike that of Path, it accepts any name
         raise UserError(f"{folder} is not a folder of results; name the one that the runs are written to")

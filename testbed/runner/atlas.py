@@ -13,7 +13,7 @@ from testbed.runner.studied import finished, relative_path, write_markdown
 from testbed.spec.catalogue import is_path
 
 if TYPE_CHECKING:
-    from testbed.analysis.measures.standing import Standing
+    from testbed.analysis.measures.leaderboard import Standing
     from testbed.runner.events import Listener
     from testbed.spec.sweep import Sweep
 
@@ -24,7 +24,7 @@ def add_to_atlas(idea: str, file: Path, results: Path, options: Options, listene
     `idea` is a name, or a file with or without its ending. What it is held against is the table beside the suite, a
     copy of the `sweep.csv` of its results. UserError if one of them cannot be used, or if no run finishes.
     """
-    from testbed.analysis.measures.standing import earlier_times, standings
+    from testbed.analysis.measures.leaderboard import earlier_times, standings
     from testbed.node.finder import algorithm_names
     from testbed.spec.experiment import named_after
     from testbed.spec.faults import SpecError
@@ -62,7 +62,7 @@ def _suite(file: Path, engine: str | None = None) -> Sweep:
 
 def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None) -> None:
     """Write a page on who is first in each combination of a suite, and why. UserError if runs are missing."""
-    from testbed.analysis.page.atlas import HEAD, atlas_chapters
+    from testbed.analysis.markdown.atlas import HEAD, atlas_chapters
     from testbed.spec.file_text import read_text
 
     suite, shown = _suite(file, engine), relative_path(file)

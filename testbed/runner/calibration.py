@@ -78,7 +78,7 @@ def _compared(results: Path, experiment: Experiment, virtual: str, failed: int) 
     """Compare the two engines' records, store the result, and redraw the simulated figure."""
     from testbed.analysis.figures.comparison import draw
     from testbed.analysis.measures.calibration import compare_engines
-    from testbed.analysis.measures.simulated import truth_in_words
+    from testbed.analysis.measures.sim_caveats import truth_in_words
     from testbed.record import load_results
     from testbed.record.calibration import PROBES, write_calibration
 

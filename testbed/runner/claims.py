@@ -13,9 +13,9 @@ from testbed.runner.reading import read_experiment
 from testbed.runner.studied import MODEL, relative_path, studied_in, write_markdown
 
 if TYPE_CHECKING:
+    from testbed.analysis.markdown.claims import Finding, Studied
     from testbed.analysis.measures.summary import Summary
     from testbed.analysis.measures.sweep import Swept
-    from testbed.analysis.page.claims import Finding, Studied
     from testbed.spec.claim import Claim, Ending
     from testbed.spec.experiment import Experiment
     from testbed.spec.sweep import Sweep
@@ -35,7 +35,7 @@ class Judged:
 
 def judge_claims(file: Path, results: Path, engine: str | None = None) -> Judged:
     """Check the claims in a file against finished runs, and write a page named like the file beside the results."""
-    from testbed.analysis.page.claims import (
+    from testbed.analysis.markdown.claims import (
         RULE,
         claim_chapter,
         ending_chapter,

@@ -49,14 +49,14 @@ class OneExperiment:
     @property
     def answer(self) -> str:
         """Which algorithm reaches the target first, by how much, and how sure that is."""
-        from testbed.analysis.wording.answer import answer
+        from testbed.analysis.text.headline import answer
 
         return answer(self.summary)
 
     @property
     def reason(self) -> str:
         """Why the first algorithm is ahead of the second; empty where one of them does not reach the target."""
-        from testbed.analysis.wording.causes import pace_in_words
+        from testbed.analysis.text.explanation import pace_in_words
 
         labels = [result.algorithm for result in self.summary.ranked]
         return pace_in_words(self.results, *labels[:2]) if len(labels) > 1 else ""
@@ -80,10 +80,10 @@ class OneExperiment:
 
     def files(self) -> Iterator[Path]:
         """Write the figures and the page, and yield each file once it is written."""
+        from testbed.analysis.figures.class_distribution import draw_holdings
         from testbed.analysis.figures.comparison import draw
         from testbed.analysis.figures.energy import draw_energy
-        from testbed.analysis.figures.holdings import draw_holdings
-        from testbed.analysis.page.build import write_page
+        from testbed.analysis.report.build import write_page
 
         folder = self.folder / self.target
         folder.mkdir(exist_ok=True)
@@ -97,7 +97,7 @@ class OneExperiment:
     def write_paper(self) -> tuple[Path, int]:
         """Write tables and all figures for a paper; return their folder and how many files there are."""
         from testbed.analysis.exports import export
-        from testbed.analysis.figures.drawn import draw_figures
+        from testbed.analysis.figures.render import draw_figures
 
         folder = self.folder / self.target / "paper"
         with writing(COPY):
@@ -120,7 +120,7 @@ class WholeSweep:
     @property
     def answer(self) -> str:
         """Which algorithm reaches the target first, and in how many combinations."""
-        from testbed.analysis.wording.verdict import verdict
+        from testbed.analysis.text.sweep import verdict
 
         return verdict(self.swept)
 
@@ -136,7 +136,7 @@ class WholeSweep:
 
     def figure(self) -> Figure:
         """Draw the time to target over the matrix."""
-        from testbed.analysis.figures.over_matrix import over_matrix
+        from testbed.analysis.figures.sweep import over_matrix
 
         return over_matrix(self.swept, self._build_example())
 
@@ -145,7 +145,7 @@ class WholeSweep:
         from testbed.analysis.exports import as_cells
         from testbed.analysis.figures.comparison import save
         from testbed.analysis.measures.link_speed import speed_frame
-        from testbed.analysis.wording.link_speed import TABLE, speeds_in_markdown
+        from testbed.analysis.text.link_speed import TABLE, speeds_in_markdown
 
         folder = self.folder / self.target
         folder.mkdir(exist_ok=True)
@@ -158,8 +158,8 @@ class WholeSweep:
 
     def write_paper(self) -> tuple[Path, int]:
         """Write the figure for a paper; its folder, and how many files it got."""
-        from testbed.analysis.figures.drawn import write_figures
-        from testbed.analysis.figures.over_matrix import sweep
+        from testbed.analysis.figures.render import write_figures
+        from testbed.analysis.figures.sweep import sweep
 
         folder, example = self.folder / self.target / "paper", self._build_example()
         with writing(COPY):
@@ -171,7 +171,7 @@ Comparison: TypeAlias = OneExperiment | WholeSweep
 
 def aim_at(comparison: Comparison, written: str) -> Comparison:
     """The same runs, compared by another target, like "75 %" or "loss 0.5". UserError if they cannot be."""
-    from testbed.analysis.measures.another_target import aimed_at
+    from testbed.analysis.measures.retarget import aimed_at
     from testbed.analysis.measures.summary import summarise
     from testbed.analysis.measures.sweep import summarise_sweep
     from testbed.spec.goal import read_goal
@@ -333,7 +333,7 @@ def _purposes(found: Results) -> dict[str, str]:
 
 def log_lost_runs(*every: Results) -> None:
     """Log which runs are missing, and why."""
-    from testbed.analysis.measures.outcomes import lost_in_words
+    from testbed.analysis.measures.run_status import lost_in_words
 
     for found in every:
         where = f"{found.experiment}: " if len(every) > 1 else ""

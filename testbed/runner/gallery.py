@@ -13,7 +13,7 @@ from testbed.runner.reading import read_experiment
 from testbed.runner.studied import MODEL, relative_path, studied_in, write_markdown
 
 if TYPE_CHECKING:
-    from testbed.analysis.page.claims import Studied
+    from testbed.analysis.markdown.claims import Studied
 
 HEAD = "# Gallery\n"
 INTRODUCTION = """\
@@ -30,7 +30,7 @@ def write_gallery(files: Sequence[Path], results: Path, page: Path, engine: str 
     Without an `engine`, simulated results are shown where the file's own engine has not finished. UserError if neither
     has.
     """
-    from testbed.analysis.page.gallery import gallery_chapter
+    from testbed.analysis.markdown.gallery import gallery_chapter
 
     figures: dict[str, Path] = {}
     chapters = _chapters_of(page)

@@ -18,8 +18,8 @@ from testbed.runner.reading import no_results, run_command
 from testbed.runner.trials import trials_so_far
 
 if TYPE_CHECKING:
+    from testbed.analysis.markdown.claims import Studied
     from testbed.analysis.measures.sweep import Swept
-    from testbed.analysis.page.claims import Studied
     from testbed.spec.sweep import Sweep
 
 MODEL = "sim"
@@ -60,7 +60,7 @@ def studied_in(file: Path, sweep: Sweep, results: Path, engine: str | None, unli
 
     UserError if some are not finished, or belong to another experiment file.
     """
-    from testbed.analysis.page.claims import Studied
+    from testbed.analysis.markdown.claims import Studied
     from testbed.record.folder import RunFolder
     from testbed.record.reports import FILE as REPORT
     from testbed.record.reports import read_report

@@ -6,7 +6,7 @@ from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.measures.simulated import signed
+from testbed.analysis.measures.sim_caveats import signed
 from testbed.record.calibration import Calibration, Compared
 
 TOLERANCE = 0.10

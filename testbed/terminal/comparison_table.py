@@ -6,9 +6,9 @@ from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.measures.resampling import interval_name
+from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.wording.answer import (
+from testbed.analysis.text.headline import (
     NOTHING,
     joules,
     megabytes,
@@ -18,7 +18,7 @@ from testbed.analysis.wording.answer import (
     three_digits,
     time_notes,
 )
-from testbed.analysis.wording.scores import format_score_note, format_score_table
+from testbed.analysis.text.scores import format_score_note, format_score_table
 from testbed.record.scale_error import format_scale_warning
 from testbed.spec.metric import ACCURACY
 

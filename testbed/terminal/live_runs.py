@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.durations import in_words
-from testbed.analysis.measures.outcomes import outcome
+from testbed.analysis.measures.run_status import outcome
 from testbed.record.progress import Progress
 from testbed.spec.metric import ACCURACY, Metric
 

@@ -10,8 +10,8 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.wording.caption import span, unit_of
-from testbed.analysis.wording.network import channel_in_words, headline, hosts_in_words, rate_in_words
+from testbed.analysis.text.caption import span, unit_of
+from testbed.analysis.text.network import channel_in_words, headline, hosts_in_words, rate_in_words
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
 from testbed.spec.topology import Topology

@@ -10,9 +10,9 @@ from rich.text import Text
 
 from testbed.analysis.measures.link_speed import SHARES
 from testbed.analysis.measures.sweep import Swept, winner
-from testbed.analysis.wording.answer import NOTHING, seconds, three_digits
-from testbed.analysis.wording.leaders import first_in_words, lead_in_words
-from testbed.analysis.wording.link_speed import FORMULA, MEASURED, needed_speeds, speed_notes
+from testbed.analysis.text.headline import NOTHING, seconds, three_digits
+from testbed.analysis.text.leaders import first_in_words, lead_in_words
+from testbed.analysis.text.link_speed import FORMULA, MEASURED, needed_speeds, speed_notes
 
 NARROW = 80
 """columns of a usual terminal."""

@@ -10,9 +10,9 @@ from typing import Any
 
 import pandas as pd
 
-from testbed.analysis.measures.crossing import crossing
 from testbed.analysis.measures.curves import RUN, score_steps, with_payload, with_progress
 from testbed.analysis.measures.milestones import EPOCH, QUANTITIES, milestones
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.record.folder import RunFolder
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from testbed.analysis.page.build import write_page
+from testbed.analysis.report.build import write_page
 from testbed.record import load_results
 from tests.pure.made_up_results import three_against_three
 

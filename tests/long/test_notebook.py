@@ -9,7 +9,7 @@ import pytest
 from nbclient import NotebookClient
 
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.wording.answer import answer
+from testbed.analysis.text.headline import answer
 from testbed.engines.sim.engine import SimEngine
 from testbed.node.finder import catalogue
 from testbed.record import load

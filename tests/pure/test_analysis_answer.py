@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.measures.summary import Spread, summarise
-from testbed.analysis.wording.answer import answer, seconds
+from testbed.analysis.text.headline import answer, seconds
 from testbed.record import load_results
 from testbed.record.folder import RunFolder
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three

@@ -13,8 +13,8 @@ from matplotlib.text import Annotation
 from testbed.analysis.exports import export
 from testbed.analysis.figures.comparison import draw, spaced, time_to_accuracy
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.wording.caption import compute_in_words, network_in_words, seeds_in_words, subtitle, warnings
-from testbed.analysis.wording.learning import rates_in_words
+from testbed.analysis.text.caption import compute_in_words, network_in_words, seeds_in_words, subtitle, warnings
+from testbed.analysis.text.workload import rates_in_words
 from testbed.network.model import Channel, Network, Site
 from testbed.network.weather import Event
 from testbed.record import load_results

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.another_target import aimed_at
+from testbed.analysis.measures.retarget import aimed_at
 from testbed.analysis.measures.summary import summarise
 from testbed.spec.goal import read_goal
 from tests.commands import command

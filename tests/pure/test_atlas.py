@@ -11,10 +11,10 @@ import pytest
 from matplotlib.text import Text
 
 import testbed
-from testbed.analysis.measures.standing import NEVER, standings
+from testbed.analysis.measures.leaderboard import NEVER, standings
 from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
 from testbed.analysis.measures.sweep import Swept
-from testbed.analysis.wording.standing import standing_in_words
+from testbed.analysis.text.standing import standing_in_words
 from testbed.runner.experiment import Options, plan
 from testbed.runner.learning_rates import tuned
 from testbed.runner.reading import read_experiment

@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from testbed.analysis.measures.calibration import compare_engines, compared_probes, compared_runs
-from testbed.analysis.measures.simulated import truth_in_words
+from testbed.analysis.measures.sim_caveats import truth_in_words
 from testbed.network.model import Tcp
 from testbed.record import load_results
 from testbed.record.calibration import (

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.waits import Waits
-from testbed.analysis.wording.causes import lead_in_words, pace_in_words, workers_time
+from testbed.analysis.measures.stragglers import Waits
+from testbed.analysis.text.explanation import lead_in_words, pace_in_words, workers_time
 from testbed.record import load_results
 from testbed.runner.comparison import compare_one
 from testbed.terminal.listener import Terminal

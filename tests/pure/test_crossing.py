@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from testbed.analysis.figures.comparison import time_to_accuracy
-from testbed.analysis.measures.crossing import crossing
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.analysis.measures.summary import summarise
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import run_spec

@@ -13,8 +13,8 @@ from testbed.analysis.figures.energy import draw_energy, energy_to_accuracy
 from testbed.analysis.measures.energy import energy_by_host, energy_frame, energy_until
 from testbed.analysis.measures.summary import summarise
 from testbed.analysis.measures.sweep import summarise_sweep
-from testbed.analysis.page.build import write_page
-from testbed.analysis.wording.answer import answer, joules, kilojoules
+from testbed.analysis.report.build import write_page
+from testbed.analysis.text.headline import answer, joules, kilojoules
 from testbed.errors import UserError
 from testbed.record import load_results
 from testbed.record.energy import FILE, write_power

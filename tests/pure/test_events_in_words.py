@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.analysis.wording.events import events_in_words
+from testbed.analysis.text.events import events_in_words
 from testbed.network.traffic import Traffic
 from testbed.network.weather import Event
 

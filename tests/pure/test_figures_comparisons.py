@@ -11,10 +11,10 @@ from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
 
 from testbed.analysis.figures.breakdown import breakdown
-from testbed.analysis.figures.drawn import draw_figures
 from testbed.analysis.figures.local_steps import by_round, local_steps
-from testbed.analysis.figures.over_rounds import counted, over_rounds
-from testbed.analysis.figures.sheet import Sheet
+from testbed.analysis.figures.metric_vs_rounds import counted, over_rounds
+from testbed.analysis.figures.paper_layout import Sheet
+from testbed.analysis.figures.render import draw_figures
 from testbed.analysis.figures.speedups import speedups
 from testbed.analysis.figures.staleness import staleness
 from testbed.analysis.measures.phases import phase_shares, worker_shares

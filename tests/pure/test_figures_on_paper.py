@@ -16,10 +16,10 @@ from matplotlib.transforms import Bbox
 from pypdf import PdfReader
 
 from testbed.analysis.figures.breakdown import breakdown
-from testbed.analysis.figures.drawn import COMPARISONS, OF_ONE_RUN, write_figures
 from testbed.analysis.figures.layout import lay_out
-from testbed.analysis.figures.over_rounds import over_rounds
-from testbed.analysis.figures.scores import score_axis, score_limits
+from testbed.analysis.figures.metric_axis import score_axis, score_limits
+from testbed.analysis.figures.metric_vs_rounds import over_rounds
+from testbed.analysis.figures.render import COMPARISONS, OF_ONE_RUN, write_figures
 from testbed.analysis.figures.time_to_target import time_to_target
 from testbed.analysis.measures.curves import score_steps
 from testbed.record import load_results

@@ -9,11 +9,11 @@ import numpy as np
 import pytest
 from matplotlib.collections import LineCollection, PolyCollection
 
-from testbed.analysis.figures.load_map import load_map
-from testbed.analysis.figures.policy import chances, outline, policy, shares
-from testbed.analysis.figures.rates import altered_ports, link_name, port_rates, slow_ports
+from testbed.analysis.figures.link_rates import altered_ports, link_name, port_rates, slow_ports
+from testbed.analysis.figures.peer_selection import chances, outline, policy, shares
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import megabytes, traffic, utilisation
+from testbed.analysis.figures.utilisation_map import load_map
 from testbed.analysis.measures.activity import middle_rounds
 from testbed.analysis.measures.intervals import covered_shares, union
 from testbed.network.model import Channel, Link, Network, Site

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from testbed.analysis.measures.resampling import interval, interval_name, mean, ratio_interval
+from testbed.analysis.measures.bootstrap import interval, interval_name, mean, ratio_interval
 
 TRIALS = 600
 MIN_COVERAGE = 0.95 - 3 * math.sqrt(0.95 * 0.05 / TRIALS)

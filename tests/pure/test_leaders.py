@@ -7,11 +7,11 @@ from dataclasses import astuple, replace
 
 import pytest
 
-from testbed.analysis.measures.safest import safest
+from testbed.analysis.measures.minimax import safest
 from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
 from testbed.analysis.measures.sweep import Swept, leaders, winner
-from testbed.analysis.wording.leaders import lead_in_words
-from testbed.analysis.wording.verdict import verdict
+from testbed.analysis.text.leaders import lead_in_words
+from testbed.analysis.text.sweep import verdict
 from testbed.spec.metric import ACCURACY
 
 NEVER = Spread(math.inf, math.inf, math.inf)

@@ -2,7 +2,7 @@
 
 from matplotlib.figure import Figure
 
-from testbed.analysis.figures.lettering import make_legible
+from testbed.analysis.figures.fonts import make_legible
 
 
 def test_letters_that_no_font_has_are_numbers() -> None:

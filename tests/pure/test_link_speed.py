@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from testbed.analysis.measures.link_speed import Pace, Point, SpeedCurve, _paces
-from testbed.analysis.wording.link_speed import needed_speeds, speed, speeds_in_words
+from testbed.analysis.text.link_speed import needed_speeds, speed, speeds_in_words
 from testbed.record.results import load_results
 from tests.commands import command
 from tests.pure.made_up_results import MadeUp

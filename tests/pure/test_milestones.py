@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from testbed.analysis.exports import comparison_frame, export, readable
+from testbed.analysis.measures.bootstrap import interval, mean, ratio_interval
 from testbed.analysis.measures.milestones import milestones
-from testbed.analysis.measures.resampling import interval, mean, ratio_interval
 from testbed.record import load_results
 from tests.pure.made_up_results import MadeUp, three_against_three
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.simulated import truth_in_words, without_effect
+from testbed.analysis.measures.sim_caveats import truth_in_words, without_effect
 from testbed.calibration.omissions import asked_for, left_out
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.presets import ring, star

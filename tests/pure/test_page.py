@@ -12,10 +12,10 @@ import numpy as np
 import pytest
 
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.page.build import write_page
-from testbed.analysis.page.curves import score_charts
-from testbed.analysis.page.traces import thinned
-from testbed.analysis.wording.answer import answer
+from testbed.analysis.report.build import write_page
+from testbed.analysis.report.curves import score_charts
+from testbed.analysis.report.plotly_helpers import thinned
+from testbed.analysis.text.headline import answer
 from testbed.record import Results, load_results
 from testbed.record.folder import RunFolder
 from testbed.runner.comparison import compare_one, write_report

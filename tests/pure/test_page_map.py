@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pandas as pd
 
-from testbed.analysis.page.network_map import network_map
+from testbed.analysis.report.network_map import network_map
 from tests.pure.made_up_results import star
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.figures.holdings import draw_holdings, holdings_figure
-from testbed.analysis.wording.caption import subtitle
-from testbed.analysis.wording.learning import partition_in_words
+from testbed.analysis.figures.class_distribution import draw_holdings, holdings_figure
+from testbed.analysis.text.caption import subtitle
+from testbed.analysis.text.workload import partition_in_words
 from testbed.cli import main
 from testbed.record import load_results
 from testbed.record.folder import RunFolder

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from testbed.analysis.wording.caption import compute_in_words
+from testbed.analysis.text.caption import compute_in_words
 from testbed.cli import app
 from testbed.spec.expand import expand
 from testbed.spec.profiles import fitted, published

@@ -12,11 +12,11 @@ from urllib.request import urlopen
 
 import pytest
 
-from testbed.browse.link_diff import diff_links
-from testbed.browse.side_by_side import describe_workload
 from testbed.commands import serve
 from testbed.runner.reading import read_experiment
 from testbed.trackers.tracked_run import parameters
+from testbed.web.compare import describe_workload
+from testbed.web.link_diff import diff_links
 from tests.pure.made_up_results import MadeUp, run_spec, star
 from tests.served import served
 
@@ -33,7 +33,7 @@ def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(serve, "_listener", lambda host, port: nullcontext(listener))
         patch.setattr(serve, "getfqdn", lambda: "machine.example")
-        patch.setattr("testbed.browse.server.application", lambda root, hosts: allowed.extend(hosts))
+        patch.setattr("testbed.web.server.application", lambda root, hosts: allowed.extend(hosts))
         patch.setattr("uvicorn.Server.run", lambda self, sockets: None)
         serve.serve(tmp_path, "0.0.0.0", allow_host=["Lab.example"])
     accepted = ["localhost:8000", "192.0.2.7:8000", "[2001:db8::1]:8000", "machine.example", "lab.example:80"]

@@ -19,14 +19,14 @@ from socket import create_server
 import pytest
 
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.wording.answer import answer
-from testbed.browse import digest
+from testbed.analysis.text.headline import answer
 from testbed.record import load_results
 from testbed.record.energy import write_power
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
 from testbed.record.reports import FILE, Command, Reporter
 from testbed.spec.power import Power
+from testbed.web import summary
 from tests.commands import command
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three
 from tests.served import served
@@ -159,8 +159,8 @@ def test_records_are_read_again_only_after_a_change(
 ) -> None:
     MadeUp("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(results)
     assert "ssgd reaches 80 % in 50.0 s" in once_read(first_page)
-    load, loaded = digest.load_results, []
-    monkeypatch.setattr(digest, "load_results", lambda *given, **more: loaded.append(given) or load(*given, **more))
+    load, loaded = summary.load_results, []
+    monkeypatch.setattr(summary, "load_results", lambda *given, **more: loaded.append(given) or load(*given, **more))
     once_read(first_page)
     with served(results) as another:
         assert "ssgd reaches 80 % in 50.0 s" in once_read(another)

@@ -14,13 +14,13 @@ from matplotlib.figure import Figure
 
 import testbed
 from testbed.analysis.exports import as_cells, from_cell
-from testbed.analysis.figures.sheet import COLUMN, PAGE
+from testbed.analysis.figures.paper_layout import COLUMN, PAGE
 from testbed.analysis.figures.winners import height, winners
-from testbed.analysis.measures.ranking import Agreement, agreement
+from testbed.analysis.measures.rank_agreement import Agreement, agreement
 from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
 from testbed.analysis.measures.sweep import Swept
-from testbed.analysis.wording.leaders import first_in_words, lead_in_words
-from testbed.analysis.wording.verdict import verdict
+from testbed.analysis.text.leaders import first_in_words, lead_in_words
+from testbed.analysis.text.sweep import verdict
 from testbed.engines import cost
 from testbed.engines.cost import Forecast, estimate
 from testbed.node.finder import catalogue

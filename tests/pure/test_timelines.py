@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.analysis.page.timelines import alike, timelines
+from testbed.analysis.report.timelines import alike, timelines
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import run_spec
 

@@ -11,8 +11,8 @@ from matplotlib.text import Text
 
 from testbed.analysis.exports import export
 from testbed.analysis.measures.sweep import summarise_sweep
+from testbed.analysis.text.caption import format_buffers, warnings
 from testbed.analysis.trace.timeline import write_trace
-from testbed.analysis.wording.caption import format_buffers, warnings
 from testbed.network.settings import sysctls
 from testbed.record.results import load_results
 from testbed.runner.comparison import WholeSweep

@@ -11,9 +11,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+from testbed.analysis.markdown.claims import Finding, judged, overview
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.page.claims import Finding, judged, overview
-from testbed.analysis.wording.tuned import tuned_in_words
+from testbed.analysis.text.tuning import tuned_in_words
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.experiment import Options, plan

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from testbed.analysis.measures.sanity_checks import undelivered_in_words
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.measures.undelivered import undelivered_in_words
-from testbed.analysis.wording.answer import answer
-from testbed.analysis.wording.caption import warnings
+from testbed.analysis.text.caption import warnings
+from testbed.analysis.text.headline import answer
 from testbed.network.scaled import scaled_network
 from testbed.spec.run import RunSpec
 from tests.pure.made_up_frames import recorded

@@ -10,8 +10,8 @@ from matplotlib.figure import Figure
 from matplotlib.text import Text
 
 from testbed.analysis.figures.comparison import time_to_accuracy
-from testbed.analysis.figures.lettering import make_legible
-from testbed.analysis.figures.over_matrix import over_matrix, sweep
+from testbed.analysis.figures.fonts import make_legible
+from testbed.analysis.figures.sweep import over_matrix, sweep
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.record import load_results
 from testbed.runner.reading import read_experiment

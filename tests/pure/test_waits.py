@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 import pytest
 
-from testbed.analysis.measures.waits import Waits, awaited_messages, waits, waits_in_words
+from testbed.analysis.measures.stragglers import Waits, awaited_messages, waits, waits_in_words
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import run_spec
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.wording.caption import subtitle, warnings
-from testbed.analysis.wording.costs import describe_zero_costs
+from testbed.analysis.text.caption import subtitle, warnings
+from testbed.analysis.text.costs import describe_zero_costs
 from testbed.network.model import Channel
 from testbed.record import load
 from testbed.record.results import Results

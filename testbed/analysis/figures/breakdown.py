@@ -6,10 +6,19 @@ import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.ticker import PercentFormatter
 
-from testbed.analysis.figures.sheet import LABEL, PAGE, PHASE_COLOURS, Sheet, heading, panels, phase_legend, sheet
+from testbed.analysis.figures.paper_layout import (
+    LABEL,
+    PAGE,
+    PHASE_COLOURS,
+    Sheet,
+    heading,
+    panels,
+    phase_legend,
+    sheet,
+)
 from testbed.analysis.figures.styles import styles_of
 from testbed.analysis.measures.phases import PHASES
-from testbed.analysis.wording.causes import workers_time
+from testbed.analysis.text.explanation import workers_time
 from testbed.record.results import Results
 
 COLUMNS, NARROW_COLUMNS = 4, 2

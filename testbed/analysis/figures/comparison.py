@@ -18,16 +18,16 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter
 
-from testbed.analysis.figures.along_line import write_along
-from testbed.analysis.figures.lettering import make_legible, take_wider_fonts
-from testbed.analysis.figures.scores import score_axis
+from testbed.analysis.figures.fonts import make_legible, take_wider_fonts
+from testbed.analysis.figures.line_labels import write_along
+from testbed.analysis.figures.metric_axis import score_axis
+from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import GREY, INK, LOG_FROM, Style, plain, styles_of
-from testbed.analysis.figures.titled import titled_sheet
-from testbed.analysis.measures.crossing import crossing
 from testbed.analysis.measures.curves import EXACT, deciding_steps, mean_curve, with_payload
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
-from testbed.analysis.wording.answer import answer, seconds, unit_of_bytes
-from testbed.analysis.wording.caption import replicas_in_words
+from testbed.analysis.text.caption import replicas_in_words
+from testbed.analysis.text.headline import answer, seconds, unit_of_bytes
 from testbed.atomic_write import write_whole
 from testbed.record.results import Results
 

@@ -8,16 +8,16 @@ from pathlib import Path
 from matplotlib.axes import Axes
 
 from testbed.analysis.figures.comparison import save
-from testbed.analysis.figures.over_time import curves, mark_curves, score_lines, score_marks, target_mark
-from testbed.analysis.figures.scores import score_axis
-from testbed.analysis.figures.sheet import LABEL, PAGE, Room, Sheet, legend, panels, sheet
+from testbed.analysis.figures.metric_axis import score_axis
+from testbed.analysis.figures.metric_vs_time import curves, mark_curves, score_lines, score_marks, target_mark
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet, legend, panels, sheet
+from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import Style, styles_of
-from testbed.analysis.figures.titled import titled_sheet
 from testbed.analysis.measures.curves import deciding_steps
 from testbed.analysis.measures.energy import with_energy
 from testbed.analysis.measures.summary import Summary, summarise
-from testbed.analysis.wording.answer import energy_unit, joules, least_energy
-from testbed.analysis.wording.energy import power_in_words
+from testbed.analysis.text.energy import power_in_words
+from testbed.analysis.text.headline import energy_unit, joules, least_energy
 from testbed.record.results import Results
 
 NAME = "energy_to_accuracy"

@@ -8,15 +8,15 @@ from typing import Any
 
 from matplotlib.axes import Axes
 
-from testbed.analysis.figures.sheet import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
 from testbed.analysis.figures.styles import INK, styles_of
+from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.measures.curves import RUN
 from testbed.analysis.measures.epochs import epoch_sizes
 from testbed.analysis.measures.milestones import milestones
-from testbed.analysis.measures.resampling import interval_name
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, spread, summarise
-from testbed.analysis.wording.answer import three_digits
-from testbed.analysis.wording.causes import without_messages
+from testbed.analysis.text.explanation import without_messages
+from testbed.analysis.text.headline import three_digits
 from testbed.record.results import Results
 
 

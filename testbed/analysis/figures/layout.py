@@ -9,8 +9,8 @@ from matplotlib.axis import Axis
 from matplotlib.text import Text
 from matplotlib.transforms import Bbox
 
-from testbed.analysis.figures.lettering import make_legible
-from testbed.analysis.figures.sheet import MORE, NAME, Sheet
+from testbed.analysis.figures.fonts import make_legible
+from testbed.analysis.figures.paper_layout import MORE, NAME, Sheet
 
 GAP = 1.5
 """points of 1/72 inch between neighbouring texts."""

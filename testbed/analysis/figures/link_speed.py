@@ -12,13 +12,13 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 
-from testbed.analysis.figures.lettering import escape_text
-from testbed.analysis.figures.over_time import score_marks
-from testbed.analysis.figures.sheet import LABEL, PAGE, Room, Sheet, heading, legend, panels, sheet
+from testbed.analysis.figures.fonts import escape_text
+from testbed.analysis.figures.metric_vs_time import score_marks
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet, heading, legend, panels, sheet
+from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import GREY, Style, styles_of
-from testbed.analysis.figures.titled import titled_sheet
 from testbed.analysis.measures.link_speed import SpeedCurve
-from testbed.analysis.wording.link_speed import place, speeds_in_words
+from testbed.analysis.text.link_speed import place, speeds_in_words
 from testbed.record.results import Results
 
 if TYPE_CHECKING:

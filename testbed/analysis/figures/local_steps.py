@@ -8,8 +8,18 @@ import pandas as pd
 from matplotlib.colors import LogNorm, Normalize
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
-from testbed.analysis.figures.chosen import one_run
-from testbed.analysis.figures.sheet import LABEL, PAGE, PALE_TO_DARK, SMALL, Sheet, colour_bar, heading, panels, sheet
+from testbed.analysis.figures.paper_layout import (
+    LABEL,
+    PAGE,
+    PALE_TO_DARK,
+    SMALL,
+    Sheet,
+    colour_bar,
+    heading,
+    panels,
+    sheet,
+)
+from testbed.analysis.figures.run_selection import one_run
 from testbed.analysis.figures.styles import INK, LOG_FROM, styles_of
 from testbed.record.results import Results
 

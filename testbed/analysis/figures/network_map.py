@@ -22,11 +22,11 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 
 from testbed.analysis.figures.comparison import save
+from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.labels import Points, place_labels
-from testbed.analysis.figures.lettering import escape_text
+from testbed.analysis.figures.point_labels import Points, place_labels
 from testbed.analysis.figures.styles import GREY, INK
-from testbed.analysis.wording.network import headline, hosts_in_words, rate_in_words
+from testbed.analysis.text.network import headline, hosts_in_words, rate_in_words
 from testbed.network.model import Network
 from testbed.spec.topology import Topology
 

@@ -11,13 +11,13 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, NullLocator
 
 from testbed.analysis.exports import comparison_frame
-from testbed.analysis.figures.labels import HALO
-from testbed.analysis.figures.sheet import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.styles import INK, styles_of
-from testbed.analysis.measures.resampling import RATIO_INTERVAL_NAME
+from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.speedup import Speedup, compare
 from testbed.analysis.measures.summary import time_limits
-from testbed.analysis.wording.answer import short_factor
+from testbed.analysis.text.headline import short_factor
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 

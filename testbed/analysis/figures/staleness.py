@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 from matplotlib.ticker import MaxNLocator, PercentFormatter
 
-from testbed.analysis.figures.sheet import LABEL, PAGE, Sheet, heading, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet, heading, panels, sheet
 from testbed.analysis.figures.styles import INK, styles_of
 from testbed.record.results import Results
 

@@ -8,11 +8,11 @@ from typing import Any
 import numpy as np
 from matplotlib.axes import Axes
 
-from testbed.analysis.figures.sheet import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
 from testbed.analysis.figures.styles import INK, LOG_FROM, styles_of
-from testbed.analysis.measures.resampling import interval_name
+from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.measures.summary import AlgorithmSummary, summarise
-from testbed.analysis.wording.answer import answer, seconds
+from testbed.analysis.text.headline import answer, seconds
 from testbed.record.results import Results
 
 SPREAD = 0.22

@@ -11,9 +11,18 @@ from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 from matplotlib.lines import Line2D
 
-from testbed.analysis.figures.chosen import one_run, ordered_nodes, run_name, spec_of
-from testbed.analysis.figures.rates import link_name, port_rates, slow_ports, times_slower
-from testbed.analysis.figures.sheet import LABEL, PAGE, PHASE_COLOURS, Sheet, panels, phase_legend, sheet, short_names
+from testbed.analysis.figures.link_rates import link_name, port_rates, slow_ports, times_slower
+from testbed.analysis.figures.paper_layout import (
+    LABEL,
+    PAGE,
+    PHASE_COLOURS,
+    Sheet,
+    panels,
+    phase_legend,
+    sheet,
+    short_names,
+)
+from testbed.analysis.figures.run_selection import one_run, ordered_nodes, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM, INK
 from testbed.analysis.measures.activity import doing, large, middle_rounds, within
 from testbed.analysis.measures.intervals import Times, covered_shares

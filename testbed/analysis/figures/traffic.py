@@ -10,10 +10,9 @@ from matplotlib.axes import Axes
 from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
-from testbed.analysis.figures.chosen import one_run, ordered_nodes, run_name, spec_of
-from testbed.analysis.figures.lettering import escape_text, legible, short_place
-from testbed.analysis.figures.rates import port_rates
-from testbed.analysis.figures.sheet import (
+from testbed.analysis.figures.fonts import escape_text, legible, short_place
+from testbed.analysis.figures.link_rates import port_rates
+from testbed.analysis.figures.paper_layout import (
     LABEL,
     LETTER,
     PAGE,
@@ -26,8 +25,9 @@ from testbed.analysis.figures.sheet import (
     sheet,
     short_names,
 )
+from testbed.analysis.figures.run_selection import one_run, ordered_nodes, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM, INK
-from testbed.analysis.measures.crossing import crossing
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.record.results import Results
 
 MOST_PORTS = 24

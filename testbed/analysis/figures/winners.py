@@ -10,11 +10,11 @@ from typing import Any
 from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
 
-from testbed.analysis.figures.sheet import LABEL, LETTER, PALE_TO_DARK, SMALL, Room
+from testbed.analysis.figures.paper_layout import LABEL, LETTER, PALE_TO_DARK, SMALL, Room
 from testbed.analysis.figures.styles import GREY, INK
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import Swept, leaders
-from testbed.analysis.wording.leaders import first_in_words, lead_in_words
+from testbed.analysis.text.leaders import first_in_words, lead_in_words
 
 ROW = 0.42
 """inches."""

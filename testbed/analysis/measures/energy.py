@@ -13,9 +13,9 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from testbed.analysis.measures.crossing import between_hosts, hosts
 from testbed.analysis.measures.curves import RUN
 from testbed.analysis.measures.intervals import Numbers, covered_until, union
+from testbed.analysis.measures.network_bytes import between_hosts, hosts
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 

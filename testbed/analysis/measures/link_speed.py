@@ -15,9 +15,9 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.crossing import crossing
+from testbed.analysis.measures.bootstrap import interval
 from testbed.analysis.measures.curves import RUN
-from testbed.analysis.measures.resampling import interval
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 

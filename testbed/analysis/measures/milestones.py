@@ -8,10 +8,10 @@ from collections.abc import Sequence
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.crossing import crossing
 from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets, sent_until, time_to_target
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.epochs import epoch_seconds
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from testbed.analysis.measures.resampling import ratio_interval
+from testbed.analysis.measures.bootstrap import ratio_interval
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.summary import AlgorithmSummary, EnergyUsed

@@ -14,19 +14,19 @@ from functools import partial
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.crossing import crossing
+from testbed.analysis.measures.bootstrap import interval, mean, median
 from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
-from testbed.analysis.measures.outcomes import degraded_in_words, lost_in_words, unfinished
+from testbed.analysis.measures.network_bytes import crossing
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.phases import phase_shares
 from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_scores, replicas_at_the_end
-from testbed.analysis.measures.resampling import interval, mean, median
-from testbed.analysis.measures.simulated import omissions, truth_in_words
+from testbed.analysis.measures.run_status import degraded_in_words, lost_in_words, unfinished
+from testbed.analysis.measures.sanity_checks import undelivered_in_words
+from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
 from testbed.analysis.measures.speedup import Speedup, faster, scale_resolution, slowest
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded
-from testbed.analysis.measures.undelivered import undelivered_in_words
 from testbed.record.results import Results
 from testbed.record.scale_error import ScaleError
 from testbed.record.tables import EXIT_CODE

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pandas as pd
 
 from testbed.analysis.measures.link_speed import SpeedCurve, speed_curves
-from testbed.analysis.measures.simulated import omissions_in_words
+from testbed.analysis.measures.sim_caveats import omissions_in_words
 from testbed.analysis.measures.speedup import speedup_interval, times_less
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
 from testbed.analysis.measures.timing_caveats import format_caveats

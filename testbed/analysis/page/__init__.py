@@ -1,1 +1,0 @@
-"""The whole comparison as one self-contained HTML file: `testbed.analysis.page.build.write_page`."""

@@ -1,0 +1,73 @@
+"""The links that differ between experiments, whatever their topologies."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from testbed.analysis.text.headline import NOTHING
+from testbed.network.model import Channel, Network
+from testbed.network.scaled import scaled_network
+from testbed.record.differences import with_site_names_of
+from testbed.spec.run import RunSpec
+from testbed.spec.units import DURATION, RATE, SHARE, SIZE, format_quantity
+
+MAX_ROWS = 50
+"""Individual links to list; the rest are counted."""
+_QUANTITIES = {"rate": RATE, "delay": DURATION, "queue": SIZE, "loss": SHARE, "jitter": DURATION}
+_FIELDS = (*_QUANTITIES, "discipline")
+
+
+def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
+    """Return table rows with a cell per run, with values at full scale.
+
+    A property that is uniform within each network gets one row. Links that differ in any other way, or that some
+    networks lack, get a row each.
+    """
+    networks = [scaled_network(with_site_names_of(spec, specs[0]).network, 1 / spec.workload.scale) for spec in specs]
+    links = [_index_links(network) for network in networks]
+    rows, varying = {}, []
+    for field in _FIELDS:
+        values = [{_format(channel, field) for pair in each.values() for channel in pair} for each in links]
+        if any(len(each) > 1 for each in values):
+            varying.append(field)
+        else:
+            rows[f"network.links.{field}"] = [min(each, default=NOTHING) for each in values]
+    for ends in dict.fromkeys(ends for each in links for ends in each):
+        cells = [_describe(each[ends], varying) if ends in each else NOTHING for each in links]
+        rows[f"link {ends[0]} to {ends[1]}"] = cells
+    lans = [{site.name: site.lan for site in network.sites if site.lan != Channel()} for network in networks]
+    for site in dict.fromkeys(site for each in lans for site in each):
+        rows[f"LAN of {site}"] = [_describe([each[site]], _FIELDS) if site in each else NOTHING for each in lans]
+    differing = [(name, cells) for name, cells in rows.items() if len(set(cells)) > 1]
+    if len(differing) > MAX_ROWS:
+        differing[MAX_ROWS:] = [(f"{len(differing) - MAX_ROWS} more links", ["see spec.yaml"] * len(specs))]
+    return dict(differing)
+
+
+def _index_links(network: Network) -> dict[tuple[str, str], tuple[Channel, Channel]]:
+    """Return both directions of each link, keyed by its sites in alphabetical order."""
+    return dict(
+        ((link.a, link.b), (link.forward, link.backward))
+        if link.a < link.b
+        else ((link.b, link.a), (link.backward, link.forward))
+        for link in network.links
+    )
+
+
+def _describe(directions: Sequence[Channel], fields: Sequence[str]) -> str:
+    """Format the `fields` that are set, such as "rate 5 Mbit/s (back: 50 Mbit/s), delay 10 ms"."""
+    parts = []
+    for field in fields:
+        forward, backward = _format(directions[0], field), _format(directions[-1], field)
+        if forward != backward:
+            parts.append(f"{field} {forward} (back: {backward})")
+        elif forward != _format(Channel(), field):
+            parts.append(f"{field} {forward}")
+    return ", ".join(parts) or "present"
+
+
+def _format(channel: Channel, field: str) -> str:
+    value = getattr(channel, field)
+    if value is None:
+        return "unlimited" if field == "rate" else "default"
+    return format_quantity(float(f"{value:.9g}"), _QUANTITIES[field]) if field in _QUANTITIES else str(value)
