@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 from testbed.spec.run import Workload
 
 STEPS = 100

@@ -23,7 +23,7 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Algorithm, Node, NoHyper, weighted_mean
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.spec.horizon import Horizon

@@ -9,7 +9,7 @@ breaks ties. Writes all trials to experiments/default-tuning.csv, the best of ea
 
 from __future__ import annotations
 
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 
 pin_arithmetic()  # before NumPy is imported
 # ruff: noqa: E402

@@ -15,7 +15,7 @@ FORMER = {
     "testbed.analysis.milestones": "testbed.analysis.measures.milestones",
     "testbed.analysis.summary": "testbed.analysis.measures.summary",
     "testbed.runtime": "testbed.node",
-    "testbed.runtime.finder": "testbed.node.finder",
+    "testbed.runtime.finder": "testbed.node.algorithm_loader",
 }
 
 

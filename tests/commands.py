@@ -58,7 +58,7 @@ def _serve() -> None:
     import testbed.analysis.figures.comparison
     import testbed.analysis.report.build
     import testbed.cli
-    import testbed.node.finder
+    import testbed.node.algorithm_loader
     import testbed.spec.sweep  # noqa: F401
 
     gc.freeze()  # else each fork would go through all of it once more at its end

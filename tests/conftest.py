@@ -4,7 +4,7 @@ import signal
 
 from hypothesis import settings
 
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 
 pin_arithmetic()
 settings.register_profile("unhurried", deadline=None)  # a machine may be busy

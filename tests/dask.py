@@ -54,7 +54,9 @@ class DaskCluster:
     def errands(self) -> list[int]:
         """Processes that workers have started and that still go."""
         alive = [worker.pid for worker in self.workers if worker.poll() is None]
-        return [child for pid in alive for child in started_by(pid) if "testbed.cluster.alone" in command_line(child)]
+        return [
+            child for pid in alive for child in started_by(pid) if "testbed.cluster.task_main" in command_line(child)
+        ]
 
     def count(self) -> int:
         """How many workers the scheduler knows."""

@@ -14,11 +14,11 @@ from typing import Any
 from distributed import Client
 from distributed.comm.addressing import get_address_host_port
 
-from testbed.cluster.address import option_name
-from testbed.cluster.engine import ClusterEngine
-from testbed.cluster.likeness import Scope, traits
-from testbed.cluster.luggage import pack
-from testbed.cluster.roster import ANSWER_TIMEOUT, Roster
+from testbed.cluster.code_bundle import pack
+from testbed.cluster.dispatcher import ClusterEngine
+from testbed.cluster.fingerprint import Scope, traits
+from testbed.cluster.validation import option_name
+from testbed.cluster.worker_pool import ANSWER_TIMEOUT, Roster
 from testbed.errors import Unfinished, UserError
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress

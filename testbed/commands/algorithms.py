@@ -17,7 +17,7 @@ def algorithms(
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
 ) -> None:
     """List the algorithms and their hyper-parameters."""
-    from testbed.node.described import describe_algorithms
+    from testbed.node.algorithm_info import describe_algorithms
     from testbed.spec.catalogue import is_path
     from testbed.terminal.algorithm_list import in_full, json_of, listed
 

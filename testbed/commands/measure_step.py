@@ -20,7 +20,7 @@ def measure_step(
     ] = None,
 ) -> None:
     """Time a training step, compression and aggregation."""
-    from testbed.compute.measured_step import measure_steps
+    from testbed.compute.step_benchmark import measure_steps
     from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
     from testbed.compute.throughput_benchmark import measure_throughputs
 

@@ -8,8 +8,8 @@ import struct
 from collections.abc import Sequence
 
 from testbed.api import Tensor, Vector
-from testbed.compute.bell import Bell
-from testbed.compute.slots import Job, Slot, Slots
+from testbed.compute.job_channel import Bell
+from testbed.compute.shared_memory import Job, Slot, Slots
 from testbed.spec.run import RunSpec
 
 DOORBELL = "/dev/doorbell"
@@ -94,7 +94,7 @@ class Spectator:
         return bool(numbers[Slot.REACHED])
 
     def report_fullest_ports(self, used: Sequence[float | None]) -> None:
-        """Leave the numbers of the ports with the highest recent utilisation for `testbed.compute.glances`."""
+        """Leave the numbers of the ports with the highest recent utilisation for `testbed.compute.live_status`."""
         last, shares = self._bell.slot, [share or 0.0 for share in used]
         fullest = sorted(range(len(shares)), key=shares.__getitem__, reverse=True)[: len(last.integers[Slot.PORTS])]
         last.integers[Slot.PORTS][: len(fullest)] = fullest
@@ -102,7 +102,7 @@ class Spectator:
 
 
 class SlotComputer:
-    """`testbed.compute.computer.Computer` over a node's two slots.
+    """`testbed.compute.backend.Computer` over a node's two slots.
 
     `rank` is a worker's rank, or -1. `jobs` and `snapshots` are the bells of the two slots.
     """

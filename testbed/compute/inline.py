@@ -8,7 +8,7 @@ from collections.abc import Callable
 import numpy as np
 
 from testbed.api import ComputeFailed, Vector
-from testbed.compute.slots import Job
+from testbed.compute.shared_memory import Job
 from testbed.compute.snapshot import Snapshot
 from testbed.workload.objective import NotFinite, Objective
 from testbed.workload.optimiser import Optimiser
@@ -22,7 +22,7 @@ class Counter:
 
 
 class InlineComputer:
-    """`testbed.compute.computer.Computer` on an objective that all nodes share."""
+    """`testbed.compute.backend.Computer` on an objective that all nodes share."""
 
     def __init__(self, objective: Objective, rank: int, counter: Counter, keep: Callable[[Snapshot], None]) -> None:
         self.initial, self.tensors = objective.initial, objective.tensors

@@ -23,9 +23,9 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from testbed.compute.queue import do_job
+from testbed.compute.jobs import do_job
 from testbed.compute.replicas import Replicas, evaluate_shown
-from testbed.compute.slots import PAUSE, Job, Slot, Slots, Status
+from testbed.compute.shared_memory import PAUSE, Job, Slot, Slots, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim, take
 from testbed.spec.plain import from_plain

@@ -18,8 +18,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from testbed.compute.arithmetic import SETTINGS
-from testbed.compute.slots import Slots
+from testbed.compute.determinism import SETTINGS
+from testbed.compute.shared_memory import Slots
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from datetime import date
 from pathlib import Path
 
-from testbed.compute.measured_step import MeasuredStep
+from testbed.compute.step_benchmark import MeasuredStep
 from testbed.compute.throughput_benchmark import Throughputs
 from testbed.record.environment import environment
 from testbed.spec.profiles import PerSample, fitted, short

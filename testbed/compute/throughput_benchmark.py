@@ -12,7 +12,7 @@ from multiprocessing import get_context
 import numpy as np
 
 from testbed.api import Vector, largest, packed, sparse_mean, sparse_vector, unpacked
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 from testbed.spec.throughput import Compression, format_throughput
 
 SIDE = 2048

@@ -1,6 +1,6 @@
 """The node that an algorithm talks to, built on a carrier of frames and a computer.
 
-The carrier is TCP or the simulated network; nothing here depends on which. `testbed.node.sharing` has the operations
+The carrier is TCP or the simulated network; nothing here depends on which. `testbed.node.point_to_point` has the operations
 that are made of messages: publish and pull, exchange, group operations.
 """
 
@@ -15,17 +15,17 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from testbed.api import ComputeFailed, DeadlinePassed, Gradient, Message, PeerLost, Vector
-from testbed.compute.computer import Computer
-from testbed.compute.slots import Job
-from testbed.node.activity import Running
-from testbed.node.carrier import Carrier, Records
+from testbed.compute.backend import Computer
+from testbed.compute.shared_memory import Job
 from testbed.node.frames import Frame, Head, pack
 from testbed.node.mailbox import Mailbox, Others
 from testbed.node.payload import Payload
-from testbed.node.places import Participants, Place
+from testbed.node.placement import Participants, Place
+from testbed.node.point_to_point import CONTROL, Sharing
 from testbed.node.processing import MessageProcessor
+from testbed.node.protocols import Carrier, Records
 from testbed.node.quorum import Quorum
-from testbed.node.sharing import CONTROL, Sharing
+from testbed.node.tasks import Running
 from testbed.spec.run import RunSpec
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition import node_stream

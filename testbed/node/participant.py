@@ -18,17 +18,17 @@ from pathlib import Path
 from typing import Any
 
 from testbed.api import PeerLost
-from testbed.compute.computer import Computer
-from testbed.compute.slots import Slot
-from testbed.node.accounting import Sent
-from testbed.node.activity import final_error, reason, unhandled_error
-from testbed.node.ending import RunEnd
-from testbed.node.finder import make_algorithm
+from testbed.compute.backend import Computer
+from testbed.compute.shared_memory import Slot
+from testbed.node.algorithm_loader import make_algorithm
 from testbed.node.journal import Journal
 from testbed.node.loop import ExactLoop
 from testbed.node.node import RunningNode
-from testbed.node.places import Participants, Place
-from testbed.node.transport import Transport
+from testbed.node.placement import Participants, Place
+from testbed.node.shutdown import RunEnd
+from testbed.node.tasks import final_error, reason, unhandled_error
+from testbed.node.tcp_info import Sent
+from testbed.node.tcp_transport import Transport
 from testbed.spec.run import RunSpec
 
 ENOUGH = "enough"

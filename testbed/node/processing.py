@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from testbed.node.activity import Activities
+from testbed.node.tasks import Activities
 from testbed.spec.run import Compute
 from testbed.spec.throughput import COMPRESSION_METHODS
 

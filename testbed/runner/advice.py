@@ -246,7 +246,7 @@ def _sweep(sections: Sections, name: str, folder: Path) -> Sweep:
 
 def _able(common: Sections, name: str, folder: Path) -> list[Any]:
     """Return all algorithms that can run there, those of the experiment included."""
-    from testbed.node.finder import algorithm_names
+    from testbed.node.algorithm_loader import algorithm_names
     from testbed.spec.faults import SpecError
 
     own = [one for one in common.get("algorithms", ()) if _path(one)]
@@ -273,7 +273,7 @@ def _entry(choice: AlgorithmChoice) -> Entry:
 
 def _settings(entry: Entry) -> list[Entry]:
     """Return the algorithm as it is, and with other local steps if it has any, as far as it takes them."""
-    from testbed.node.finder import find_algorithm
+    from testbed.node.algorithm_loader import find_algorithm
     from testbed.spec.run import AlgorithmChoice
 
     name = str(entry["use"])

@@ -25,7 +25,7 @@ def add_to_atlas(idea: str, file: Path, results: Path, options: Options, listene
     copy of the `sweep.csv` of its results. UserError if one of them cannot be used, or if no run finishes.
     """
     from testbed.analysis.measures.leaderboard import earlier_times, standings
-    from testbed.node.finder import algorithm_names
+    from testbed.node.algorithm_loader import algorithm_names
     from testbed.spec.experiment import named_after
     from testbed.spec.faults import SpecError
     from testbed.spec.located import Document, read

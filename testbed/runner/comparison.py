@@ -317,8 +317,8 @@ def write_report(comparison: Comparison) -> Iterator[Path]:
 
 def _purposes(found: Results) -> dict[str, str]:
     """Return the description of each of the project's algorithms, by label. The user's own files are not imported."""
-    from testbed.node.described import describe_algorithms
-    from testbed.node.finder import NoSuchAlgorithm
+    from testbed.node.algorithm_info import describe_algorithms
+    from testbed.node.algorithm_loader import NoSuchAlgorithm
 
     purposes = {}
     for run in found.specs.values():

@@ -102,7 +102,7 @@ def executor_for(
         return
     if any(run.algorithm.programs for run in runs):
         raise UserError("programs of your own run on this machine; leave out --cluster")
-    from testbed.cluster.address import require_package
+    from testbed.cluster.validation import require_package
 
     require_package()
     from testbed.cluster.executor import connected

@@ -87,7 +87,7 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
 
     Before the trials, the first algorithms stand for those that will go on.
     """
-    from testbed.cluster.address import require_repeatable
+    from testbed.cluster.validation import require_repeatable
     from testbed.engines.requirements import require_one_at_a_time, require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
 

@@ -31,7 +31,7 @@ def read_experiment(file: Path, engine: str | None = None) -> Sweep:
 
 def read_document(document: Document, file: Path, engine: str | None = None) -> Sweep:
     """As `read_experiment`, for a document that is already parsed."""
-    from testbed.node.finder import catalogue
+    from testbed.node.algorithm_loader import catalogue
     from testbed.spec.experiment import ENGINES
     from testbed.spec.faults import unknown
     from testbed.spec.sweep import sweep_of

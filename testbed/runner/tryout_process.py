@@ -20,7 +20,7 @@ import numpy as np
 
 from testbed.api import ComputeFailed, TestbedError, Vector
 from testbed.engines.sim.simulate import Deadlock, simulate
-from testbed.node.finder import make_algorithm
+from testbed.node.algorithm_loader import make_algorithm
 from testbed.spec.outside import failure
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets import source

@@ -10,7 +10,7 @@ from importlib.resources import files
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.node.finder import algorithm_names
+from testbed.node.algorithm_loader import algorithm_names
 from testbed.paths import EXPERIMENTS, PROJECT
 from testbed.spec.faults import shown, unknown
 
@@ -130,7 +130,7 @@ def _importing(checks: str, name: str, kind: str) -> str:
 def _loading(checks: str, name: str) -> str:
     """Return the test of an algorithm in the same folder, which is loaded as an experiment loads it."""
     lines = (
-        "from testbed.node.finder import algorithm_of_file\n\n"
+        "from testbed.node.algorithm_loader import algorithm_of_file\n\n"
         f'{_CLASS} = algorithm_of_file(Path(__file__).with_name("{name}.py"))\n'
         f"Hyper = {_CLASS}.Hyper\n"
     )

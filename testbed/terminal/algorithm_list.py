@@ -11,7 +11,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from testbed.node.described import AlgorithmDescription
+from testbed.node.algorithm_info import AlgorithmDescription
 
 
 def json_of(found: Iterable[AlgorithmDescription]) -> str:

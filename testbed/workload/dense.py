@@ -2,7 +2,7 @@
 
 Most experiments train one of these, where importing torch and its autograd's bookkeeping take longer than the
 arithmetic. Initial models are those that torch draws from the same seed, to the last bit. Products of matrices are
-numpy's: OpenBLAS computes them with the instruction set that is pinned in `testbed.compute.arithmetic` on processors
+numpy's: OpenBLAS computes them with the instruction set that is pinned in `testbed.compute.determinism` on processors
 of every maker, several times as fast as MKL in its compatible mode.
 """
 

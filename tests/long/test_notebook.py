@@ -11,7 +11,7 @@ from nbclient import NotebookClient
 from testbed.analysis.measures.summary import summarise
 from testbed.analysis.text.headline import answer
 from testbed.engines.sim.engine import SimEngine
-from testbed.node.finder import catalogue
+from testbed.node.algorithm_loader import catalogue
 from testbed.record import load
 from testbed.record.folder import RunFolder
 from testbed.spec.expand import expand

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from testbed.node.finder import NoSuchAlgorithm, catalogue, find_algorithm, make_algorithm
+from testbed.node.algorithm_loader import NoSuchAlgorithm, catalogue, find_algorithm, make_algorithm
 from testbed.record.environment import algorithm_digest, environment
 from testbed.record.folder import RunFolder
 from testbed.spec.expand import expand
@@ -93,7 +93,7 @@ def at(path: Path, **hyper: Any) -> AlgorithmChoice:
 def test_an_algorithm_is_imported_when_it_is_looked_up() -> None:
     """NetMax brings a solver of linear programmes, whose import takes longer than reading a file."""
     ask = (
-        "import sys; from testbed.node.finder import catalogue; known = catalogue().algorithms; "
+        "import sys; from testbed.node.algorithm_loader import catalogue; known = catalogue().algorithms; "
         "known['ssgd'], 'netmax' in known; print(sorted(name for name in sys.modules if name[:11] == 'algorithms.'))"
     )
     said = subprocess.run([sys.executable, "-c", ask], capture_output=True, text=True, check=True).stdout

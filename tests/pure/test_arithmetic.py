@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.cluster.likeness import DIGITS, difference
-from testbed.compute.arithmetic import SETTINGS
+from testbed.cluster.fingerprint import DIGITS, difference
+from testbed.compute.determinism import SETTINGS
 
 
 def test_convolutions_keep_to_one_instruction_set() -> None:
@@ -19,7 +19,7 @@ def test_convolutions_keep_to_one_instruction_set() -> None:
     if " avx2 " not in Path("/proc/cpuinfo").read_text():
         pytest.skip("this processor has no AVX2")
     said = subprocess.run(
-        [sys.executable, "-m", "testbed.compute.last_digits"],
+        [sys.executable, "-m", "testbed.compute.numerics_fingerprint"],
         env={**os.environ, **SETTINGS, "ONEDNN_VERBOSE": "1"}, capture_output=True, text=True, timeout=120, check=True,
     ).stdout  # fmt: skip
     assert re.findall(r"info,cpu,isa:(.*)", said) == ["Intel AVX2"]

@@ -13,9 +13,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from testbed.compute.beside import Trainer
+from testbed.compute.realtime import Trainer
 from testbed.compute.replicas import Replicas
-from testbed.compute.slots import Job, Slot, Slots
+from testbed.compute.shared_memory import Job, Slot, Slots
 from testbed.compute.snapshot import Snapshot
 from testbed.compute.spool import Spool, claim, take
 from testbed.engines.live.punctuality import Punctuality

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.cluster.landing import land
-from testbed.cluster.likeness import difference
-from testbed.cluster.luggage import pack, unpack
+from testbed.cluster.code_bundle import pack, unpack
+from testbed.cluster.fingerprint import difference
+from testbed.cluster.result_transfer import land
 from testbed.engines.virtual.cores import CoreLease
 from testbed.record.folder import RunFolder
 from testbed.spec.outside import function_of

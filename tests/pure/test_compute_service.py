@@ -16,7 +16,7 @@ import numpy as np
 import pytest
 
 from testbed.compute.service import ComputeService, ServiceDied, ServiceHandles
-from testbed.compute.slots import PAGE, Job, Slot, Slots, Status
+from testbed.compute.shared_memory import PAGE, Job, Slot, Slots, Status
 from testbed.network.model import Network, Tcp
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.finder import algorithm_names
+from testbed.node.algorithm_loader import algorithm_names
 from tests.commands import command
 from tests.pure.test_cli import EXPERIMENT
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.activity import reason
+from testbed.node.tasks import reason
 from testbed.spec.outside import CannotUse, module_of_file
 
 MUTE = """

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.described import AlgorithmDescription, describe_algorithms
+from testbed.node.algorithm_info import AlgorithmDescription, describe_algorithms
 from testbed.runner.reading import read_experiment
 from testbed.spec.faults import SpecError
 

@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 
 from testbed.api import Algorithm, Node, Vector
-from testbed.compute.beside import ImmediateBell
 from testbed.compute.client import SlotComputer
-from testbed.compute.slots import Job, Slots
+from testbed.compute.realtime import ImmediateBell
+from testbed.compute.shared_memory import Job, Slots
 from testbed.engines.sim.trial import trial
-from testbed.node.finder import catalogue
+from testbed.node.algorithm_loader import catalogue
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.faults import SpecError

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console, RenderableType
 
-from testbed.node.described import Setting, describe_algorithms
-from testbed.node.finder import NoSuchAlgorithm, algorithm_names
+from testbed.node.algorithm_info import Setting, describe_algorithms
+from testbed.node.algorithm_loader import NoSuchAlgorithm, algorithm_names
 from testbed.terminal.algorithm_list import in_full, json_of, listed
 from testbed.terminal.console import show
 

@@ -14,7 +14,7 @@ from ruamel.yaml import YAML
 
 from testbed.api import Node
 from testbed.cli import app
-from testbed.node.described import describe_algorithms
+from testbed.node.algorithm_info import describe_algorithms
 from testbed.record.tables import TABLES
 from testbed.runner.reading import read_experiment
 from testbed.spec.experiment import Experiment

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
-from testbed.compute.measured_step import MeasuredStep, measure_steps
+from testbed.compute.step_benchmark import MeasuredStep, measure_steps
 from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
 from testbed.compute.throughput_benchmark import measure_throughputs
 from testbed.errors import UserError

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.finder import algorithm_of_file
+from testbed.node.algorithm_loader import algorithm_of_file
 from testbed.runner.reading import read_experiment
 from testbed.templates.writing import CannotStart, Started, start_algorithm, start_experiment
 from tests.commands import command

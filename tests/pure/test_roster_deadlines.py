@@ -9,7 +9,7 @@ import pytest
 
 pytest.importorskip("distributed")
 
-from testbed.cluster import roster
+from testbed.cluster import worker_pool
 
 
 class ScriptedCluster:
@@ -39,9 +39,9 @@ def test_time_to_answer_counts_from_the_join(
     joins: float, answers: float, ends: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = ScriptedCluster(joins, answers)
-    monkeypatch.setattr(roster, "time", cluster)
-    monkeypatch.setattr(roster, "difference", lambda here, there: "")
-    workers = roster.Roster(cluster, {}, None)
+    monkeypatch.setattr(worker_pool, "time", cluster)
+    monkeypatch.setattr(worker_pool, "difference", lambda here, there: "")
+    workers = worker_pool.Roster(cluster, {}, None)
     if math.isinf(answers):
         with pytest.raises(TimeoutError):
             workers.gather()

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 import testbed as tb
-from testbed.node.finder import algorithm_of_file
+from testbed.node.algorithm_loader import algorithm_of_file
 from testbed.scripting.own_objects import file_of
 from testbed.scripting.run import read
 from testbed.spec.faults import SpecError

@@ -23,7 +23,7 @@ from testbed.analysis.text.leaders import first_in_words, lead_in_words
 from testbed.analysis.text.sweep import verdict
 from testbed.engines import cost
 from testbed.engines.cost import Forecast, estimate
-from testbed.node.finder import catalogue
+from testbed.node.algorithm_loader import catalogue
 from testbed.record.progress import Progress
 from testbed.runner.comparison import _told
 from testbed.runner.forecast import Countdown, beyond_limit

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from testbed.node.finder import catalogue
+from testbed.node.algorithm_loader import catalogue
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.run import RunSpec

@@ -10,7 +10,7 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from testbed.cluster.address import require_repeatable
+from testbed.cluster.validation import require_repeatable
 from testbed.errors import UserError
 from testbed.runner.reading import read_experiment
 from testbed.spec.faults import SpecError

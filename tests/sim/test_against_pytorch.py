@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from testbed.engines.sim.trial import trial
-from testbed.node.finder import find_algorithm
+from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice, Workload
 from testbed.workload.objective import Objective
 from testbed.workload.partition import Batches

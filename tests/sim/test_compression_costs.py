@@ -12,7 +12,7 @@ import pytest
 from testbed.api import Algorithm, Node, NoHyper, PeerLost, count_largest, count_sparse_bytes, largest, sparse_vector
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Tcp
-from testbed.node.finder import find_algorithm
+from testbed.node.algorithm_loader import find_algorithm
 from testbed.record.differences import differences
 from testbed.runner.reading import read_document
 from testbed.spec.faults import SpecError

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from testbed.api import Node
-from testbed.node.finder import find_algorithm
+from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.plain import from_plain
 from testbed.spec.run import AlgorithmChoice
 from tests.sim.quadratic import WORKLOAD, Quadratic, models, solve

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.api import Vector
 from testbed.engines.sim.trial import trial
-from testbed.node.finder import find_algorithm
+from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice, Workload
 from testbed.workload.objective import Objective
 from tests.sim.uneven import NAMES, SETTINGS, VARIANTS

@@ -11,7 +11,7 @@ from testbed.api import Vector
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel, Network
 from testbed.network.presets import star
-from testbed.node.finder import algorithm_names, find_algorithm
+from testbed.node.algorithm_loader import algorithm_names, find_algorithm
 from testbed.spec.plain import from_plain
 from testbed.spec.run import AlgorithmChoice, Jitter
 from tests.sim.quadratic import WORKLOAD, Quadratic, solve

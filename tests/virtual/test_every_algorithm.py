@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Channel
-from testbed.node.finder import algorithm_names
+from testbed.node.algorithm_loader import algorithm_names
 from testbed.record.folder import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Jitter, Workload

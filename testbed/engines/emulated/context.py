@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from testbed.api import Tensor
-from testbed.compute.computer import Computer
-from testbed.compute.slots import Slot, Slots
+from testbed.compute.backend import Computer
+from testbed.compute.shared_memory import Slot, Slots
 from testbed.network.plan import Plan
-from testbed.node.finder import find_algorithm, make_algorithm
+from testbed.node.algorithm_loader import find_algorithm, make_algorithm
 from testbed.node.loop import ExactLoop
 from testbed.node.participant import RunContext
-from testbed.node.places import Place, places
-from testbed.node.transport import PORT
+from testbed.node.placement import Place, places
+from testbed.node.tcp_transport import PORT
 from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
 from testbed.workload.partition import node_stream

@@ -6,8 +6,8 @@ from abc import abstractmethod
 from functools import partial
 from typing import Any, ClassVar
 
-from testbed.compute.bell import Bell
-from testbed.compute.slots import Slot
+from testbed.compute.job_channel import Bell
+from testbed.compute.shared_memory import Slot
 from testbed.emulation.build import namespace_fd
 from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings
 from testbed.emulation.namespaces import enter
@@ -15,7 +15,7 @@ from testbed.engines.emulated.context import Computing
 from testbed.engines.emulated.participants import Child, fork
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext, live
-from testbed.node.places import Place
+from testbed.node.placement import Place
 
 
 class Platform(Computing):

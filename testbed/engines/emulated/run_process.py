@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.compute.service import ServiceHandles
-from testbed.compute.slots import Slots
+from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.folders import PrivateFolder
 from testbed.engines.emulated.status import MARK
 from testbed.engines.pidfd import pidfd_open

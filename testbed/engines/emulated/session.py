@@ -27,9 +27,9 @@ from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import say
 from testbed.engines.emulated.watch import Watch
 from testbed.network.plan import Plan
-from testbed.node.activity import reason
 from testbed.node.journal import Journal
 from testbed.node.participant import Pipes
+from testbed.node.tasks import reason
 from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
 

@@ -11,15 +11,15 @@ from contextlib import contextmanager
 from functools import cached_property
 from typing import Any
 
-from testbed.compute.glances import LiveStatus
+from testbed.compute.live_status import LiveStatus
 from testbed.compute.service import ComputeService, ServiceDied
-from testbed.compute.slots import Slots
+from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.reconciliation import reconcile
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.pauses import beyond_limit
-from testbed.node.finder import find_algorithm
-from testbed.node.places import Place, places
+from testbed.node.algorithm_loader import find_algorithm
+from testbed.node.placement import Place, places
 from testbed.record.environment import environment
 from testbed.record.evaluations import Evaluations
 from testbed.record.folder import RunFolder

@@ -14,7 +14,7 @@ from typing import Any
 
 import docker
 
-from testbed.compute.arithmetic import SETTINGS
+from testbed.compute.determinism import SETTINGS
 from testbed.engines.emulated.participants import Child, Participants, RunFailed
 from testbed.engines.emulated.status import say
 from testbed.images.daemon import handed_in

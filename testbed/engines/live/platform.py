@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from testbed.api import Tensor
-from testbed.compute.bell import Bell
-from testbed.compute.beside import ImmediateBell, RealTimeComputer
-from testbed.compute.computer import Computer
-from testbed.compute.slots import Slot, Slots
+from testbed.compute.backend import Computer
+from testbed.compute.job_channel import Bell
+from testbed.compute.realtime import ImmediateBell, RealTimeComputer
+from testbed.compute.shared_memory import Slot, Slots
 from testbed.compute.spool import Spool
 from testbed.emulation import namespaces
 from testbed.emulation.build import build, namespace_fd
@@ -25,7 +25,7 @@ from testbed.engines.live.punctuality import Punctuality
 from testbed.network.plan import Plan
 from testbed.node.loop import RealTimeLoop
 from testbed.node.participant import RunContext, live
-from testbed.node.places import Place
+from testbed.node.placement import Place
 from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
 from testbed.workload.objective import Objective

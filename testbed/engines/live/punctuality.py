@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.slots import Slot
+from testbed.compute.shared_memory import Slot
 
 MOST_OVERTIME = 0.02
 """share of the modelled computing time, as the network's tolerances are a few per cent."""

@@ -12,9 +12,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.arithmetic import SETTINGS
+from testbed.compute.determinism import SETTINGS
 from testbed.compute.service import ServiceHandles
-from testbed.compute.slots import Slots
+from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.network.layout import plan
 from testbed.network.plan import Plan, without_idle_delays

@@ -13,7 +13,7 @@ from functools import partial
 from multiprocessing.connection import Connection
 from threading import Thread
 
-from testbed.node.activity import reason
+from testbed.node.tasks import reason
 from testbed.record.evaluations import Evaluations
 from testbed.record.folder import RunFolder
 from testbed.record.tables import TABLES, write_rows
@@ -54,7 +54,7 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
     from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_shown
     from testbed.compute.snapshot import Snapshot
     from testbed.engines.sim.simulate import Simulated, simulate
-    from testbed.node.finder import make_algorithm
+    from testbed.node.algorithm_loader import make_algorithm
     from testbed.workload.holdings import holdings
     from testbed.workload.objective import Objective
 

@@ -6,7 +6,7 @@ import multiprocessing
 from collections.abc import Iterable
 from multiprocessing import forkserver, resource_tracker
 
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 from testbed.engines.signals import defer_signals
 from testbed.spec.run import RunSpec
 from testbed.workload.net import slow_imports

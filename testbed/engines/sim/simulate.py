@@ -21,9 +21,9 @@ from testbed.engines.sim.loop import SimLoop
 from testbed.engines.sim.watch import WatchedComputer, WatchedWires
 from testbed.engines.sim.window import FRAME
 from testbed.network.model import Link
-from testbed.node.activity import final_error, unhandled_error
 from testbed.node.node import RunningNode
-from testbed.node.places import Participants, Place, places
+from testbed.node.placement import Participants, Place, places
+from testbed.node.tasks import final_error, unhandled_error
 from testbed.spec.horizon import NOTICE
 from testbed.spec.purpose import Purpose
 from testbed.spec.run import RunSpec

@@ -8,7 +8,7 @@ from typing import Any
 
 from testbed.api import Vector
 from testbed.compute.inline import InlineComputer
-from testbed.compute.slots import Job
+from testbed.compute.shared_memory import Job
 from testbed.engines.sim.wires import Wires
 from testbed.network.model import Channel, Link, Network
 

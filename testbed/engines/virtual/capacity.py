@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Sequence
 
-from testbed.compute.slots import Slots
+from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.folders import temporary_root
 from testbed.engines.machine import cores, free_memory
 from testbed.engines.virtual.guest import guest_memory

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from testbed.api import Tensor
+from testbed.compute.backend import Computer
 from testbed.compute.client import Doorbell, SlotComputer, open_slots
-from testbed.compute.computer import Computer
-from testbed.compute.slots import Slot, Slots
+from testbed.compute.shared_memory import Slot, Slots
 from testbed.engines.emulated.context import Computing
-from testbed.node.places import Place
+from testbed.node.placement import Place
 
 
 class GuestComputing(Computing):

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 
 from testbed.compute.service import ServiceHandles
-from testbed.compute.slots import Slots
+from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.virtual.sizing import MEMORY, MODELS_IN_HAND, PARTICIPANT_MEMORY, guest_size
 from testbed.images.image import unpacked

@@ -22,7 +22,7 @@ from testbed.emulation.build import namespace_fd
 from testbed.emulation.namespaces import bind, bind_read_only, change_root, enter, forking_apart, mount, separate
 from testbed.engines.emulated.participants import Child, fork
 from testbed.node.participant import Pipes, RunContext, live
-from testbed.node.places import Place
+from testbed.node.placement import Place
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
 
 NEW_ROOT = "/run/container"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from testbed.compute.bell import Bell
 from testbed.compute.client import Doorbell, host_clock
-from testbed.compute.slots import Slot
+from testbed.compute.job_channel import Bell
+from testbed.compute.shared_memory import Slot
 from testbed.emulation.build import build, widen_tcp_memory
 from testbed.engines.emulated.participants import Child
 from testbed.engines.emulated.platform import Platform
@@ -15,7 +15,7 @@ from testbed.engines.virtual.installed_containers import InstalledContainers
 from testbed.engines.virtual.workers import start_workers
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext
-from testbed.node.places import Place
+from testbed.node.placement import Place
 
 
 class GuestPlatform(GuestComputing, Platform):

@@ -1,7 +1,7 @@
 """Linear layers and causal attention whose products of matrices are numpy's.
 
 Torch leaves them to MKL, which is a third as fast in the mode that gives the same numbers on processors of every maker
-(`testbed.compute.arithmetic`). OpenBLAS, which numpy uses, has no such cost, and computes on the same memory. On other
+(`testbed.compute.determinism`). OpenBLAS, which numpy uses, has no such cost, and computes on the same memory. On other
 devices all is torch's own.
 """
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from testbed.api import Tensor, Vector
-from testbed.compute.slots import Job
+from testbed.compute.shared_memory import Job
 
 
 class Computer(Protocol):

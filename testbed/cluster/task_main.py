@@ -1,6 +1,6 @@
-"""A process beside a Dask worker that carries out one of `testbed.cluster.orders`.
+"""A process beside a Dask worker that carries out one of `testbed.cluster.handlers`.
 
-`python -m testbed.cluster.alone FD` receives the order on a socket. It sends back any number of ("event", text) and
+`python -m testbed.cluster.task_main FD` receives the order on a socket. It sends back any number of ("event", text) and
 finally ("answer", ...).
 """
 
@@ -15,7 +15,7 @@ from types import FrameType
 
 def main() -> None:
     """Carry out one order and exit."""
-    from testbed.cluster.orders import ORDERS  # here, because processes that this one starts import this file again
+    from testbed.cluster.handlers import ORDERS  # here, because processes that this one starts import this file again
 
     signal.signal(signal.SIGTERM, _stop)
     pipe = Connection(int(sys.argv[1]))

@@ -13,10 +13,10 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Message, PeerLost, Vector
-from testbed.node.activity import Activities
-from testbed.node.exchanging import Exchanges
-from testbed.node.groups import Groups
+from testbed.node.collectives import Groups
+from testbed.node.exchange import Exchanges
 from testbed.node.mailbox import Mailbox
+from testbed.node.tasks import Activities
 
 CONTROL = "\0"
 """What the tag of every request and reply begins with."""

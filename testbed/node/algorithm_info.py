@@ -15,7 +15,7 @@ from types import UnionType
 from typing import Annotated, Any, Literal
 
 from testbed.api import Algorithm
-from testbed.node.finder import NoSuchAlgorithm, algorithm_names, find_algorithm
+from testbed.node.algorithm_loader import NoSuchAlgorithm, algorithm_names, find_algorithm
 from testbed.spec.catalogue import is_path
 from testbed.spec.faults import unknown
 from testbed.spec.hyper import suggestion

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.slots import Slot, Slots
+from testbed.compute.shared_memory import Slot, Slots
 
 
 class LiveStatus:

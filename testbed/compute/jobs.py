@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from testbed.compute.replicas import Replicas
-from testbed.compute.slots import Job, Slot, Status
+from testbed.compute.shared_memory import Job, Slot, Status
 from testbed.compute.snapshot import Snapshot
 from testbed.workload.objective import NotFinite, Objective
 from testbed.workload.optimiser import Optimiser

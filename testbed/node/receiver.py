@@ -17,8 +17,8 @@ from typing import cast
 import numpy as np
 
 from testbed.api import Vector
-from testbed.node.accounting import Sent, sent_on
 from testbed.node.frames import HELLO, BadFrame, Head, unpack
+from testbed.node.tcp_info import Sent, sent_on
 
 SCRATCH = 65536
 LINGER = struct.pack("ii", 1, 0)

@@ -24,12 +24,12 @@ class ErrandFailed(Exception):
 
 
 def go(order: dict[str, Any]) -> Any:
-    """Return the answer of `testbed.cluster.alone` to an order, or None if it is no longer wanted."""
+    """Return the answer of `testbed.cluster.task_main` to an order, or None if it is no longer wanted."""
     worker = get_worker()
     task = worker.get_current_task()
     ours, theirs = Pipe()
     process = subprocess.Popen(
-        ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", "testbed.cluster.alone", str(theirs.fileno())],
+        ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", "testbed.cluster.task_main", str(theirs.fileno())],
         pass_fds=[theirs.fileno()], stdin=subprocess.DEVNULL, process_group=0,
     )  # fmt: skip
     theirs.close()

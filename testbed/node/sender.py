@@ -8,9 +8,9 @@ import socket
 from collections.abc import Callable
 
 from testbed.api import PeerLost
-from testbed.node.accounting import Sent, sent_on
 from testbed.node.frames import SHORT, Frame, pack
-from testbed.node.incoming import LINGER, Expectation
+from testbed.node.receiver import LINGER, Expectation
+from testbed.node.tcp_info import Sent, sent_on
 
 TCP_NOTSENT_LOWAT = 25
 MAX_PIECES = 1000

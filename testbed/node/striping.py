@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 
 from testbed.api import Vector
 from testbed.node.frames import Frame, Head
-from testbed.node.outgoing import Outgoing
 from testbed.node.ranges import cut, joined
+from testbed.node.sender import Outgoing
 
 if TYPE_CHECKING:
-    from testbed.node.transport import OrderedVectors
+    from testbed.node.tcp_transport import OrderedVectors
 
 
 class Streams:

@@ -15,10 +15,10 @@ from contextlib import suppress
 from typing import NoReturn
 
 from testbed.api import ComputeFailed, Tensor
-from testbed.compute.bell import Bell
 from testbed.compute.client import SlotComputer
-from testbed.compute.queue import Keep, do_job
-from testbed.compute.slots import Slot
+from testbed.compute.job_channel import Bell
+from testbed.compute.jobs import Keep, do_job
+from testbed.compute.shared_memory import Slot
 from testbed.workload.objective import Objective
 
 NICENESS = 5

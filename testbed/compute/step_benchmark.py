@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from testbed.compute.arithmetic import pin_arithmetic
+from testbed.compute.determinism import pin_arithmetic
 from testbed.spec.profiles import short
 from testbed.spec.run import Workload
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from distributed import Client, Future
 
-from testbed.cluster.errand import go
-from testbed.cluster.likeness import Traits, difference
+from testbed.cluster.fingerprint import Traits, difference
+from testbed.cluster.task import go
 
 JOIN_TIMEOUT = 600.0
 """seconds to wait for a usable Dask worker; clusters with a queue may start them late."""
@@ -24,7 +24,7 @@ class Roster:
     """Checks every Dask worker that joins; `slots` has the usable ones, and how many runs each takes at once."""
 
     def __init__(self, client: Client, order: Mapping[str, Any], here: Traits) -> None:
-        """`order` asks `testbed.cluster.alone` to describe its machine; `here` are this machine's traits."""
+        """`order` asks `testbed.cluster.task_main` to describe its machine; `here` are this machine's traits."""
         self.slots: dict[str, int] = {}
         self._client, self._order, self._here = client, order, here
         self._asked: dict[str, Future[Any]] = {}

@@ -1,4 +1,4 @@
-"""What this machine's processor computes, to the last digit: `python -m testbed.compute.last_digits` prints a digest.
+"""What this machine's processor computes, to the last digit: `python -m testbed.compute.numerics_fingerprint` prints a digest.
 
 A common instruction set is not enough: libraries also choose the order of summation by the sizes of caches. So machines
 are distinguished by what they compute, not by what they are called.
@@ -11,7 +11,7 @@ import os
 import subprocess
 import sys
 
-from testbed.compute.arithmetic import SETTINGS, pin_arithmetic
+from testbed.compute.determinism import SETTINGS, pin_arithmetic
 
 _LIMIT = 60.0
 """seconds; one is enough on an idle machine."""
@@ -19,7 +19,7 @@ _LIMIT = 60.0
 
 def last_digits() -> str:
     """Return the digest, computed in a process of its own, since torch reads its settings only once."""
-    command = [sys.executable, "-m", "testbed.compute.last_digits"]
+    command = [sys.executable, "-m", "testbed.compute.numerics_fingerprint"]
     done = subprocess.run(
         command, env={**os.environ, **SETTINGS}, stdout=subprocess.PIPE, text=True, timeout=_LIMIT, check=True
     )

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, cast
 
 from testbed.api import PeerLost, Vector
 from testbed.network.model import Tcp
-from testbed.node.accounting import Sent
 from testbed.node.frames import HELLO, SHORT, Frame, Head, pack
-from testbed.node.incoming import Incoming
-from testbed.node.outgoing import Outgoing
+from testbed.node.receiver import Incoming
+from testbed.node.sender import Outgoing
+from testbed.node.tcp_info import Sent
 
 if TYPE_CHECKING:  # whoever has a single stream does not need it
-    from testbed.node.streams import Ranges, Streams
+    from testbed.node.striping import Ranges, Streams
 
 PORT = 7000
 """of the first node; each further node has the next one."""
@@ -190,7 +190,7 @@ class Transport:
         return self._vectors[peer]
 
     def _ranges_of(self, vectors: OrderedVectors) -> Ranges:
-        from testbed.node.streams import Ranges
+        from testbed.node.striping import Ranges
 
         return Ranges(vectors, self._tcp.streams)
 
@@ -230,7 +230,7 @@ class Transport:
         return ready.result() if ready.done() else await asyncio.shield(ready)
 
     async def _open_streams(self, peer: str) -> Streams:
-        from testbed.node.streams import Streams
+        from testbed.node.striping import Streams
 
         socks = await asyncio.gather(*(self._reach(peer) for _ in range(self._tcp.streams)))
         return Streams([await self._begin(sock, peer, True) for sock in socks])

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from testbed.cluster.likeness import Scope, traits
-from testbed.cluster.luggage import Lot, unpack
+from testbed.cluster.code_bundle import Lot, unpack
+from testbed.cluster.fingerprint import Scope, traits
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.emulated.folders import PrivateFolder

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.compute.last_digits import last_digits
+from testbed.compute.numerics_fingerprint import last_digits
 from testbed.paths import ALGORITHMS, PACKAGE
 from testbed.record.environment import environment
 from testbed.spec.run import AlgorithmChoice, RunSpec

@@ -16,9 +16,9 @@ from typing import Any
 
 from distributed import CancelledError, Client, Future, KilledWorker
 
-from testbed.cluster.landing import land
-from testbed.cluster.luggage import pack
-from testbed.cluster.roster import JOIN_TIMEOUT, Roster, send
+from testbed.cluster.code_bundle import pack
+from testbed.cluster.result_transfer import land
+from testbed.cluster.worker_pool import JOIN_TIMEOUT, Roster, send
 from testbed.engines.signals import defer_signals
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress

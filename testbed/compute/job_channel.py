@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 
 from testbed.api import ComputeFailed, Vector
-from testbed.compute.slots import Job, Slot, Status
+from testbed.compute.shared_memory import Job, Slot, Status
 
 
 class Bell(ABC):
