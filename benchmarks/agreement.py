@@ -19,7 +19,7 @@ from typing import Any
 import pandas as pd
 
 from testbed.analysis.measures.summary import summarise
-from testbed.engines.requirements import require_engines, require_kernel
+from testbed.engines.preflight import require_engines, require_kernel
 from testbed.engines.virtual.real_time import run_live
 from testbed.errors import UserError
 from testbed.record import load_results

@@ -18,7 +18,7 @@ import pandas as pd
 
 from testbed.calibration.plan import FOLDER
 from testbed.engines.emulated.engine import Limits
-from testbed.engines.requirements import require_kernel
+from testbed.engines.preflight import require_kernel
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.model import Channel, Tcp

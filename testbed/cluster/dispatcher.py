@@ -19,7 +19,7 @@ from distributed import CancelledError, Client, Future, KilledWorker
 from testbed.cluster.code_bundle import pack
 from testbed.cluster.result_transfer import land
 from testbed.cluster.worker_pool import JOIN_TIMEOUT, Roster, send
-from testbed.engines.signals import defer_signals
+from testbed.engines.host.signals import defer_signals
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
 from testbed.spec.plain import to_plain

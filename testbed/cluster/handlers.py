@@ -13,10 +13,10 @@ from testbed.cluster.code_bundle import Lot, unpack
 from testbed.cluster.fingerprint import Scope, traits
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import Limits
-from testbed.engines.emulated.folders import PrivateFolder
-from testbed.engines.leftovers import without_leftovers
-from testbed.engines.machine import cores
-from testbed.engines.requirements import require_kernel, require_workload
+from testbed.engines.emulated.workdirs import PrivateFolder
+from testbed.engines.host.cleanup import without_leftovers
+from testbed.engines.host.resources import cores
+from testbed.engines.preflight import require_kernel, require_workload
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.capacity import require_memory
 from testbed.engines.virtual.engine import VirtualEngine, how_many_at_once

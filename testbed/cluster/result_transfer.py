@@ -6,7 +6,7 @@ import json
 import shutil
 from collections.abc import Mapping
 
-from testbed.engines.signals import defer_signals
+from testbed.engines.host.signals import defer_signals
 from testbed.record.folder import RunFolder, spec_and_environment
 from testbed.spec.run import RunSpec
 

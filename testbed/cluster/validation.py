@@ -33,6 +33,6 @@ def require_repeatable(address: str, runs: Sequence[RunSpec]) -> None:
 def require_package() -> None:
     """Raise UserError if Dask is not installed."""
     if find_spec("distributed") is None:
-        from testbed.engines.packages import install
+        from testbed.engines.host.dependencies import install
 
         raise UserError(f"--cluster needs the package distributed; install it with: {install('distributed')}")

@@ -16,7 +16,7 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     Algorithms of your own are tried for a second. Also says whether data are missing, or earlier results in the way.
     Nothing is written.
     """
-    from testbed.engines.requirements import require_programs, require_workload
+    from testbed.engines.preflight import require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.learning_rates import as_many_as_go_on, with_earlier_rates
     from testbed.runner.missing_runs import missing_runs

@@ -16,7 +16,7 @@ from testbed.commands.options import can_be
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.engines.leftovers import Leftover
+    from testbed.engines.host.cleanup import Leftover
 
 
 def clean(
@@ -51,8 +51,8 @@ def clean(
 
 
 def _leftovers() -> Iterator[Leftover]:
-    from testbed.engines.leftovers import leftovers
-    from testbed.engines.live.leftovers import NoDocker, left_containers
+    from testbed.engines.host.cleanup import leftovers
+    from testbed.engines.live.cleanup import NoDocker, left_containers
 
     try:
         yield from left_containers()
@@ -63,7 +63,7 @@ def _leftovers() -> Iterator[Leftover]:
 
 def _find_superseded(results: Path) -> Iterator[Leftover]:
     """Yield superseded runs and unfinished reruns, each while its experiment is locked."""
-    from testbed.engines.leftovers import Leftover
+    from testbed.engines.host.cleanup import Leftover
     from testbed.record.folder import InUse, RunFolder, experiment_lock, run_folders
     from testbed.record.superseded import find_superseded, is_rerun
 

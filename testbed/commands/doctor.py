@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.text import Text
 
 from testbed.engines.examined import ABOUT, needs_of
-from testbed.engines.needs import Need, format_needs, unmet_needs
+from testbed.engines.host.checks import Need, format_needs, unmet_needs
 from testbed.terminal.console import several
 
 DEFAULT = next(iter(ABOUT))
@@ -60,16 +60,16 @@ def doctor(
 
 def _measure(found: dict[str, list[Need]]) -> Machine:
     """Measure the machine, with a guest's speed if guests can run; one that does not boot is added to `found`."""
-    from testbed.engines.machine import cores, free_memory
+    from testbed.engines.host.resources import cores, free_memory
 
     machine = Machine(cores(), free_memory())
     needs = found.get("virtual")
     if needs is None or unmet_needs(needs):
         return machine
+    from testbed.engines.virtual.benchmark import NoGuest, speed
     from testbed.engines.virtual.capacity import max_guests, max_workers, memory_for_guests
+    from testbed.engines.virtual.checks import kernel_remedy
     from testbed.engines.virtual.kernel.build import find_kernel
-    from testbed.engines.virtual.needs import kernel_remedy
-    from testbed.engines.virtual.speed import NoGuest, speed
 
     kernel = find_kernel()
     assert kernel is not None

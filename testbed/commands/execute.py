@@ -41,9 +41,9 @@ def execute(
     the variables that torchrun, PyTorch and MPI read. {rank}, {world}, {host}, {first} and {server} are replaced in
     the command.
     """
+    from testbed.engines.preflight import require_kernel
     from testbed.engines.programs.prepare import prepare
-    from testbed.engines.programs.running import run_programs
-    from testbed.engines.requirements import require_kernel
+    from testbed.engines.programs.supervisor import run_programs
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_programs
     from testbed.spec.run import OwnProgram

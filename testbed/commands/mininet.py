@@ -16,8 +16,8 @@ def mininet(file: File) -> None:
     It runs inside a guest. Give programs an end (ping -c 2): the clock jumps from packet to packet, so Ctrl-C may not
     be delivered.
     """
-    from testbed.engines.requirements import require_kernel
-    from testbed.engines.virtual.prompt import open_prompt
+    from testbed.engines.preflight import require_kernel
+    from testbed.engines.virtual.mininet_cli import open_prompt
     from testbed.runner.reading import read_single
 
     if not sys.stdin.isatty():

@@ -16,11 +16,11 @@ from typing import Any
 
 from testbed.emulation import netlink
 from testbed.emulation.links import LOOPBACK, NlLink, add_address, operating
+from testbed.emulation.mininet_compat import Mininet
 from testbed.emulation.netlink import attribute
 from testbed.emulation.nodes import NlHost, NlNode, NlRouter
-from testbed.emulation.stock import Mininet
 from testbed.network.plan import End, Plan
-from testbed.network.settings import TCP_MEMORY_FRACTION
+from testbed.network.sysctl import TCP_MEMORY_FRACTION
 
 _RTA_DST, _RTA_GATEWAY, _RTA_PREFSRC = 1, 5, 7
 _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST = 254, 4, 0, 1

@@ -12,9 +12,9 @@ from itertools import count
 from typing import Any
 
 from testbed.emulation import netlink
+from testbed.emulation.mininet_compat import Intf, Link
 from testbed.emulation.netlink import attribute, attributes, number, text
 from testbed.emulation.nodes import NlNode
-from testbed.emulation.stock import Intf, Link
 from testbed.network.plan import FIRST_INDEX, PREFIX, Wire
 
 _UP = 1

@@ -16,8 +16,8 @@ import termios
 from typing import Any
 
 from testbed.emulation import namespaces, netlink
+from testbed.emulation.mininet_compat import Node
 from testbed.emulation.netlink import Netlink
-from testbed.emulation.stock import Node
 
 _LOOPBACK = 1
 _UP = 1

@@ -18,8 +18,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from testbed.emulation.echo import PACKET, Echoes, Probe
 from testbed.emulation.namespaces import connect, inside
+from testbed.emulation.ping import PACKET, Echoes, Probe
 from testbed.network.model import Channel
 from testbed.network.plan import Expectation, Plan
 from testbed.spec.run import Fidelity

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from testbed.engines.needs import Need, format_needs, unmet_needs
+from testbed.engines.host.checks import Need, format_needs, unmet_needs
 
 ABOUT = {
     "virtual": "real packets on a clock of their own",
@@ -17,14 +17,14 @@ ABOUT = {
 def needs_of(engine: str) -> list[Need]:
     """Return everything that any experiment on this engine may need."""
     if engine == "live":
-        from testbed.engines.live.needs import needs as of_live
+        from testbed.engines.live.checks import needs as of_live
 
         return of_live()
     if engine == "virtual":
-        from testbed.engines.virtual.needs import needs as of_virtual
+        from testbed.engines.virtual.checks import needs as of_virtual
 
         return of_virtual()
-    from testbed.engines.packages import python_need
+    from testbed.engines.host.dependencies import python_need
 
     return [python_need()]
 

@@ -6,8 +6,8 @@ import hashlib
 import json
 from pathlib import Path
 
-from testbed.images.fault import ImageFault
-from testbed.images.saved import saved
+from testbed.images.archive import saved
+from testbed.images.errors import ImageFault
 from testbed.record.provenance import Provenance, list_content_digests, own_part
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets import content, get_installed_digest
@@ -35,7 +35,7 @@ def _hash_image(name: str) -> str:
             with saved(Path(name)) as image:
                 description = image.description
         else:
-            from testbed.images.daemon import asked, description_of
+            from testbed.images.docker_export import asked, description_of
 
             with asked(name) as found:
                 description = description_of(name, found)

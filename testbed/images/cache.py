@@ -19,9 +19,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
-from testbed.images.fault import ImageFault
+from testbed.images.archive import Saved
+from testbed.images.errors import ImageFault
 from testbed.images.layers import AT_ONCE, Readable, add_layer
-from testbed.images.saved import Saved
 from testbed.paths import cache_folder
 
 Progress = Callable[[float], None]

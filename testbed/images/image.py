@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from testbed.images.archive import Description, saved
 from testbed.images.cache import Progress, root_of, unpack
-from testbed.images.saved import Description, saved
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """of an image that sets none, as with Docker."""
@@ -32,7 +32,7 @@ def unpacked(name: str, progress: Progress = lambda done: None) -> Image:
             if not root_of(image.description.layers).is_dir():
                 unpack(image, name, progress)
             return _image(name, image.description)
-    from testbed.images.daemon import asked, description_of, handed_out
+    from testbed.images.docker_export import asked, description_of, handed_out
 
     with asked(name) as found:
         description = description_of(name, found)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
-from testbed.images.links import inside
+from testbed.images.symlinks import inside
 
 HIDDEN = ".wh."
 """Begins the name of a mark. The rest is that of a file or folder which lower layers have, and this image has not."""

@@ -38,7 +38,7 @@ class Calibrated:
 def calibrate(file: Path, results: Path, at_once: int | None, limit: float, listener: Listener) -> Calibrated:
     """Carry out an experiment's first seed and probes on its network on both engines, and compare their times."""
     from testbed.calibration.plan import first_seed, probes
-    from testbed.engines.requirements import require_kernel, require_workload
+    from testbed.engines.preflight import require_kernel, require_workload
     from testbed.engines.virtual.capacity import require_memory
     from testbed.record.calibration import PROBES
     from testbed.record.folder import experiment_lock

@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from testbed.calibration.differential import Case
-from testbed.engines.requirements import require_engines
+from testbed.engines.preflight import require_engines
 from testbed.engines.virtual.capacity import require_memory
 from testbed.record.folder import RunFolder
 from testbed.record.tables import read_rows

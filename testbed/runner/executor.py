@@ -14,8 +14,8 @@ from testbed.runner.events import Batch, Listener, Show
 from testbed.runner.forecast import Countdown
 
 if TYPE_CHECKING:
-    from testbed.engines.cost import Forecast
     from testbed.engines.emulated.engine import EmulatingEngine
+    from testbed.engines.runtime_estimate import Forecast
     from testbed.record.folder import RunFolder
     from testbed.spec.run import RunSpec
 
@@ -95,7 +95,7 @@ def executor_for(
     """The cluster whose scheduler has the address `cluster`, or this machine where that is empty."""
     if not cluster or not runs:
         if simulated := [run for run in runs if run.engine == "sim"]:
-            from testbed.engines.sim.server import start_server
+            from testbed.engines.sim.forkserver import start_server
 
             start_server(simulated)  # already now, to have it ready for the first run
         yield ThisMachine(kernel, at_once, limit)
@@ -125,7 +125,7 @@ def carry_out(
     They start in the order given, so that comparisons are complete early. A long sweep ends sooner if the longest runs
     start first. A folder that `has_result` is replaced only by another that has; any other run counts as failed.
     """
-    from testbed.engines.cost import Forecast
+    from testbed.engines.runtime_estimate import Forecast
     from testbed.record.reports import Reporter
     from testbed.runner.reruns import Reruns
 

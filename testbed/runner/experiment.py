@@ -88,7 +88,7 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
     Before the trials, the first algorithms stand for those that will go on.
     """
     from testbed.cluster.validation import require_repeatable
-    from testbed.engines.requirements import require_one_at_a_time, require_programs, require_workload
+    from testbed.engines.preflight import require_one_at_a_time, require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
 
     require_workload(sweep.runs)
@@ -111,7 +111,7 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     UserError, before anything is written, if this machine lacks something, other results are in the way, or one of the
     user's own algorithms fails at once. Unfinished if the cluster is lost on the way.
     """
-    from testbed.engines.requirements import require_engines
+    from testbed.engines.preflight import require_engines
     from testbed.record.folder import experiment_lock
     from testbed.runner.reruns import complete_swaps
     from testbed.runner.scale_check import preview_scale_warning

@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from testbed.engines.cost import Forecast
+    from testbed.engines.runtime_estimate import Forecast
     from testbed.record.progress import Progress
     from testbed.spec.run import RunSpec
 
 
 def forecast_of(runs: Sequence[RunSpec], results: Path) -> Forecast:
     """Return an estimate that has learnt from those of these runs that are finished."""
-    from testbed.engines.cost import Forecast
+    from testbed.engines.runtime_estimate import Forecast
     from testbed.record.folder import RunFolder
     from testbed.record.reports import FILE, read_report
 
@@ -58,7 +58,7 @@ class Countdown:
         at_once: int,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        from testbed.engines.cost import estimate
+        from testbed.engines.runtime_estimate import estimate
 
         self._clock, self._began = clock, clock()
         self._share_done = {(run.title, run.seed): 0.0 for run in runs}
@@ -87,7 +87,7 @@ class Countdown:
 
     def seconds(self) -> float | None:
         """Return the remaining seconds on this machine; None while that is unknown."""
-        from testbed.engines.cost import makespan
+        from testbed.engines.runtime_estimate import makespan
 
         if not self._forecast.learnt:
             done = sum(self._share_done.values())

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from testbed.engines.signals import defer_signals
+from testbed.engines.host.signals import defer_signals
 from testbed.errors import writing
 from testbed.record.folder import RunFolder, experiment_lock, run_folders
 from testbed.record.progress import Progress

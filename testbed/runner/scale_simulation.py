@@ -17,7 +17,7 @@ from typing import Any
 
 from testbed.api import Vector
 from testbed.engines.sim.simulate import Simulated, simulate
-from testbed.network.settings import largest_bdp
+from testbed.network.sysctl import largest_bdp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.record.scale_error import TOLERANCE, ScaleError
 from testbed.runner.tryout_process import CheapObjective

@@ -23,7 +23,7 @@ from typing import Annotated, Any, Self, TypeAlias
 
 from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, model_validator
 
-from testbed.network import weather
+from testbed.network import dynamics
 from testbed.network.model import Network
 from testbed.spec.beside import read_relative
 from testbed.spec.faults import Place, refusal, refusals, shown, unknown
@@ -56,12 +56,12 @@ class Event(Section):
 
     @abstractmethod
     def parameters(self) -> tuple[str, dict[str, float]]:
-        """The kind, one of `testbed.network.weather.KINDS`, and its parameters."""
+        """The kind, one of `testbed.network.dynamics.KINDS`, and its parameters."""
 
-    def event(self, network: Network) -> weather.Event:
+    def event(self, network: Network) -> dynamics.Event:
         """The event as a run holds it."""
         kind, numbers = self.parameters()
-        return weather.Event(kind, self.links(network), numbers)
+        return dynamics.Event(kind, self.links(network), numbers)
 
     def findings(self, network: Network) -> list[tuple[Place, str]]:
         """Findings if it names sites or links that the network does not have."""
@@ -179,7 +179,7 @@ class Trace(Event):
     def parameters(self) -> tuple[str, dict[str, float]]:
         return "trace", {}
 
-    def event(self, network: Network) -> weather.Event:
+    def event(self, network: Network) -> dynamics.Event:
         return replace(super().event(network), steps=self.trace)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from testbed.network.scaled import scale_tcp, scaled_event, scaled_network, scaled_traffic
+from testbed.network.scaling import scale_tcp, scaled_event, scaled_network, scaled_traffic
 from testbed.spec.experiment import Experiment
 from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Torch
 

@@ -1,6 +1,6 @@
 """Names of sites: as in the file that they come from, in any script.
 
-The kernel never sees these names (`testbed.network.layout`).
+The kernel never sees these names (`testbed.network.planner`).
 """
 
 from __future__ import annotations

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from testbed.network.dynamics import Event, changes
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, transfers
-from testbed.network.weather import Event, changes
 from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.purpose import Purpose
 from testbed.spec.throughput import Compression

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field, PlainValidator, TypeAdapter, ValidationError
 
 from testbed.network.model import Tcp
-from testbed.network.settings import STOCK_RECEIVE_BUFFER, STOCK_SEND_BUFFER
+from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, STOCK_SEND_BUFFER
 from testbed.spec.section import Section
 from testbed.spec.units import Size
 

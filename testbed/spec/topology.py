@@ -9,9 +9,9 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from testbed.network.dynamics import Event
 from testbed.network.model import Network, Tcp
 from testbed.network.traffic import Traffic
-from testbed.network.weather import Event
 from testbed.spec.backbone import Graph, Hub, Matrix, OnBackbone
 from testbed.spec.beside import is_file
 from testbed.spec.faults import (

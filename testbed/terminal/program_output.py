@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from testbed.terminal.console import several
 
 if TYPE_CHECKING:
-    from testbed.engines.programs.running import Line, Outcome
+    from testbed.engines.programs.supervisor import Line, Outcome
 
 
 def printer(names: Sequence[str]) -> Callable[[Line], None]:

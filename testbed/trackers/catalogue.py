@@ -27,7 +27,7 @@ class Tracker:
     def require_packages(self) -> None:
         """Raise UserError if a package is missing."""
         if any(find_spec(package) is None for package in self.packages):
-            from testbed.engines.packages import install
+            from testbed.engines.host.dependencies import install
 
             raise UserError(f"--to {self.name} needs {self.requirement}; install it with: {install(self.requirement)}")
 

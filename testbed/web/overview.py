@@ -14,7 +14,7 @@ from testbed.analysis.measures.sweep import Swept, Values
 from testbed.analysis.text.caption import network_in_words
 from testbed.analysis.text.link_speed import TABLE
 from testbed.analysis.text.sweep import verdict
-from testbed.network.scaled import scaled_network
+from testbed.network.scaling import scaled_network
 from testbed.spec.faults import SpecError
 from testbed.spec.metric import METRICS
 from testbed.spec.run import CONTROL, RunSpec

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.folders import PrivateFolder
+from testbed.engines.emulated.workdirs import PrivateFolder
 from testbed.engines.live.containers import LABEL
 from tests.aftermath import Command, clean, nothing_left, processes_of, wait_until
 from tests.containers.daemon import Daemon, started_in

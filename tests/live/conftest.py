@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.engines.live.needs import needs
+from testbed.engines.host.checks import format_needs, unmet_needs
+from testbed.engines.live.checks import needs
 from testbed.engines.live.run_process import live_plan
-from testbed.engines.needs import format_needs, unmet_needs
 from tests.live.small import small
 
 

@@ -150,7 +150,7 @@ def test_a_worker_with_other_code_is_refused_before_anything_is_sent(
     assert (done.returncode, done.stdout) == (2, "")
     machine, _, fault = done.stderr.partition(" (tcp://127.0.0.1:")
     assert machine == os.uname().nodename
-    assert "): testbed/engines/sim/window.py is not the same there as here; " in fault
+    assert "): testbed/engines/sim/tcp/cwnd.py is not the same there as here; " in fault
     assert not (project / "results").exists() and stuck_processes(project) == []
 
 
@@ -160,7 +160,7 @@ def test_a_worker_with_other_code_that_joins_later_gets_no_run(
     running = ClusterCommand(project, cluster.address)
     assert wait_until(lambda: bool(stuck_processes(project)), 120)
     cluster.join(other_code)
-    assert "testbed/engines/sim/window.py is not the same" in running.complaint()
+    assert "testbed/engines/sim/tcp/cwnd.py is not the same" in running.complaint()
     (project / "gate").unlink()
     code, said, complaints = running.end()
     assert (code, complaints, said.count(": done, ")) == (0, "", 4)

@@ -16,7 +16,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.engines.signals import defer_signals
+from testbed.engines.host.signals import defer_signals
 from testbed.engines.sim.engine import SimEngine
 from testbed.record.folder import RunFolder, experiment_lock
 from testbed.record.progress import Progress

@@ -15,8 +15,8 @@ from testbed.analysis.figures.comparison import draw, spaced, time_to_accuracy
 from testbed.analysis.measures.summary import summarise
 from testbed.analysis.text.caption import compute_in_words, network_in_words, seeds_in_words, subtitle, warnings
 from testbed.analysis.text.workload import rates_in_words
+from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Site
-from testbed.network.weather import Event
 from testbed.record import load_results
 from testbed.record.folder import RunFolder
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers

@@ -18,7 +18,7 @@ from testbed.compute.replicas import Replicas
 from testbed.compute.shared_memory import Job, Slot, Slots
 from testbed.compute.snapshot import Snapshot
 from testbed.compute.spool import Spool, claim, take
-from testbed.engines.live.punctuality import Punctuality
+from testbed.engines.live.timing_fidelity import Punctuality
 from testbed.node.loop import RealTimeLoop
 from testbed.workload.objective import Objective
 from tests.live.small import small

@@ -13,7 +13,7 @@ import pytest
 from testbed.cluster.code_bundle import pack, unpack
 from testbed.cluster.fingerprint import difference
 from testbed.cluster.result_transfer import land
-from testbed.engines.virtual.cores import CoreLease
+from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.record.folder import RunFolder
 from testbed.spec.outside import function_of
 from testbed.spec.run import AlgorithmChoice, RunSpec
@@ -112,7 +112,11 @@ def test_a_folder_lands_in_the_place_of_an_older_one(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="there is one core for all")
 def test_a_core_is_held_against_other_commands() -> None:
-    ask = [sys.executable, "-c", "from testbed.engines.virtual.cores import CoreLease; print(CoreLease([]).core)"]
+    ask = [
+        sys.executable,
+        "-c",
+        "from testbed.engines.virtual.cpu_affinity import CoreLease; print(CoreLease([]).core)",
+    ]
 
     def another_command() -> int:
         return int(subprocess.run(ask, capture_output=True, text=True, check=True).stdout)

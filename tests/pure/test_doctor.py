@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines import machine, packages
+from testbed.engines.host import dependencies, resources
 from testbed.engines.virtual.capacity import max_workers
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -99,8 +99,8 @@ def test_folders_that_no_program_runs_from(tmp_path: Path) -> None:
 
 def test_packages_that_are_missing_or_old(monkeypatch: pytest.MonkeyPatch) -> None:
     wanted = ["numpy>=1.0", "rich>=999", "no-such-package", 'older; python_version < "3"', 'other; extra == "test"']
-    monkeypatch.setattr(packages, "_wanted", lambda: wanted)
-    need = packages.python_need()
+    monkeypatch.setattr(dependencies, "_wanted", lambda: wanted)
+    need = dependencies.python_need()
     assert not need.met
     old, missing = need.found.split(", ")
     assert old.startswith("rich is ") and old.endswith(" and should be >=999")
@@ -108,12 +108,12 @@ def test_packages_that_are_missing_or_old(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_a_container_may_use_less_than_the_machine_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    whole = machine.free_memory()
+    whole = resources.free_memory()
     assert whole is not None and whole > 50_000_000
-    monkeypatch.setattr(machine, "_GROUP", tmp_path)
+    monkeypatch.setattr(resources, "_GROUP", tmp_path)
     (tmp_path / "memory.max").write_text("50000000\n")
     (tmp_path / "memory.current").write_text("20000000\n")
-    assert machine.free_memory() == 30_000_000
+    assert resources.free_memory() == 30_000_000
 
 
 def test_how_many_workers_memory_is_for() -> None:

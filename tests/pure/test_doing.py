@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 from testbed.engines.sim.loop import SimLoop
-from testbed.engines.sim.watch import WatchedWires
+from testbed.engines.sim.monitor import WatchedWires
 from testbed.network.model import Channel, Link
 from testbed.network.presets import star
 from testbed.record.progress import Progress

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from testbed.analysis.text.events import events_in_words
+from testbed.network.dynamics import Event
 from testbed.network.traffic import Traffic
-from testbed.network.weather import Event
 
 LINKS = (("hub", "a"), ("hub", "b"))
 

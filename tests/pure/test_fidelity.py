@@ -9,10 +9,10 @@ import pytest
 from testbed.emulation import probe
 from testbed.emulation.fidelity import ProbeSettings, measure
 from testbed.emulation.probe import Goodput, RoundTrip, bottleneck_pairs, disagreements, listed
-from testbed.engines.emulated.ports import Utilisation
-from testbed.engines.emulated.reconciliation import reconcile
-from testbed.network.layout import plan
+from testbed.engines.emulated.byte_accounting import reconcile
+from testbed.engines.emulated.port_monitor import Utilisation
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
+from testbed.network.planner import plan
 from testbed.network.presets import UNSHAPED, mesh
 from testbed.spec.run import Fidelity
 from tests.pure.made_up_results import run_spec

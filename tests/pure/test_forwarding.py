@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from testbed.emulation.sdn import needs
+from testbed.emulation.sdn import checks
 from testbed.emulation.sdn.flows import Flow, to_hosts, to_sites
-from testbed.network.layout import plan
 from testbed.network.model import Tcp
 from testbed.network.plan import Plan
+from testbed.network.planner import plan
 from testbed.spec.plain import from_plain, to_plain
 from tests.pure.test_network_files import FOLDER, SITES, drawn, faults
 from tests.virtual.networks import loop
@@ -57,12 +57,12 @@ def test_the_last_switch_writes_the_hosts_own_address() -> None:
 
 
 def test_what_is_missing_is_said_with_its_remedy(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(needs, "SCHEMA", tmp_path)
-    monkeypatch.setattr(needs, "PROGRAMS", ())
-    monkeypatch.setattr(needs, "find_spec", lambda name: None)
-    assert needs.missing() == (
+    monkeypatch.setattr(checks, "SCHEMA", tmp_path)
+    monkeypatch.setattr(checks, "PROGRAMS", ())
+    monkeypatch.setattr(checks, "find_spec", lambda name: None)
+    assert checks.missing() == (
         'a network with "forwarding: sdn" needs the Python package os-ken, which is not installed; '
         f"install it with: {sys.executable} -m pip install os-ken"
     )
-    monkeypatch.setattr(needs, "SCHEMA", tmp_path / "none")
-    assert "needs Open vSwitch" in str(needs.missing())
+    monkeypatch.setattr(checks, "SCHEMA", tmp_path / "none")
+    assert "needs Open vSwitch" in str(checks.missing())

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.folders import NoPlaceForGuests, refuse_spaces
+from testbed.engines.emulated.workdirs import NoPlaceForGuests, refuse_spaces
 from testbed.engines.virtual.guest import Guest
 
 

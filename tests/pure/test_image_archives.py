@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.images.daemon import handed_in
-from testbed.images.fault import ImageFault
+from testbed.images.docker_export import handed_in
+from testbed.images.errors import ImageFault
 from testbed.images.image import unpacked
 from tests.saved_image import layer, write_archive, write_oci
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.leftovers import leftovers
+from testbed.engines.host.cleanup import leftovers
 from testbed.images.cache import GZIP
-from testbed.images.fault import ImageFault
+from testbed.images.errors import ImageFault
 from testbed.images.image import Image, unpacked
-from testbed.images.links import which
+from testbed.images.symlinks import which
 from tests.saved_image import layer, write_archive, write_oci
 
 BASE = layer(

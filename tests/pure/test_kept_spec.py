@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.network.weather import Event
+from testbed.network.dynamics import Event
 from testbed.record.folder import RunFolder
 from testbed.spec.run import RunSpec
 from tests.pure.made_up_results import run_spec

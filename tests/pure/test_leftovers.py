@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from testbed.commands.clean import clean as remove_leftovers
-from testbed.engines.emulated.folders import PrivateFolder, abandoned
-from testbed.engines.leftovers import COMPUTING, SESSIONS, leftovers
+from testbed.engines.emulated.workdirs import PrivateFolder, abandoned
+from testbed.engines.host.cleanup import COMPUTING, SESSIONS, leftovers
 from tests.aftermath import clean
 
 WAIT = "import sys; print(flush=True); sys.stdin.read()"

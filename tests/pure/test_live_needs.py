@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated import needs as emulated
+from testbed.engines.emulated import checks as emulated
 from testbed.engines.examined import refusal
-from testbed.engines.live import needs as live
-from testbed.engines.live.modules import Kernel, remedy
-from testbed.engines.live.trial import CannotTry, try_parts
-from testbed.engines.needs import Need, format_needs, unmet_needs
-from testbed.network.layout import plan
+from testbed.engines.host.checks import Need, format_needs, unmet_needs
+from testbed.engines.live import checks as live
+from testbed.engines.live.kernel_modules import Kernel, remedy
+from testbed.engines.live.kernel_probe import CannotTry, try_parts
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.network.plan import Plan, without_idle_delays
+from testbed.network.planner import plan
 
 ALONE = ["unshare", "--user", "--map-root-user", "--net"]
 BY_HAND = {

@@ -8,9 +8,9 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
-from testbed.engines.sim.avoidance import Avoidance
-from testbed.engines.sim.losses import TICK, Losses
-from testbed.engines.sim.window import SEGMENT, Window
+from testbed.engines.sim.tcp.congestion_avoidance import Avoidance
+from testbed.engines.sim.tcp.cwnd import SEGMENT, Window
+from testbed.engines.sim.tcp.losses import TICK, Losses
 
 ROUND_TRIP = 0.1
 

@@ -9,8 +9,8 @@ import pytest
 import topohub
 from pydantic import ValidationError
 
-from testbed.network.layout import plan
 from testbed.network.model import Channel, Network, Tcp
+from testbed.network.planner import plan
 from testbed.network.routes import bottleneck, round_trip, site_paths
 from testbed.spec.faults import SpecError, faults_of
 from testbed.spec.hub import hub_names

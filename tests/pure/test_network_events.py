@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from testbed.network.events import Effect, timeline, with_peak_links
-from testbed.network.layout import plan
+from testbed.network.dynamics import bursts, daily, wandering
+from testbed.network.link_state import Effect, timeline, with_peak_links
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
+from testbed.network.planner import plan
 from testbed.network.presets import star
-from testbed.network.weather import bursts, daily, wandering
 from testbed.spec.faults import faults_of
 from testbed.spec.topology import topology
 from tests.pure.made_up_results import changes

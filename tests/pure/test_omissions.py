@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.measures.sim_caveats import truth_in_words, without_effect
-from testbed.calibration.omissions import asked_for, left_out
+from testbed.calibration.unsupported import asked_for, left_out
+from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.presets import ring, star
-from testbed.network.weather import Event
 from testbed.record import load_results
 from testbed.spec.run import FlowModel, RunSpec
 from tests.pure.made_up_results import MadeUp, run_spec

@@ -6,12 +6,12 @@ import time
 
 import pytest
 
-from testbed.engines import pauses
-from testbed.engines.pauses import Pauses
+from testbed.engines.host import suspension
+from testbed.engines.host.suspension import Pauses
 
 
 def test_a_long_turn_is_a_pause_only_if_nothing_ran(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pauses, "LONGEST_SLEEP", 0.05)
+    monkeypatch.setattr(suspension, "LONGEST_SLEEP", 0.05)
     found = Pauses()
     end = time.thread_time() + 0.2
     while time.thread_time() < end:

@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from testbed.network import routes
-from testbed.network.layout import plan
 from testbed.network.model import SMALLEST_QUEUE, Channel, Link, Network, Site, Tcp
 from testbed.network.plan import Plan
+from testbed.network.planner import plan
 from testbed.spec.plain import from_plain, to_plain
 
 

@@ -11,7 +11,7 @@ import torch
 
 from testbed.engines.programs import session
 from testbed.engines.programs.records import ProgramRecords
-from testbed.engines.programs.running import Line
+from testbed.engines.programs.supervisor import Line
 from testbed.record.folder import RunFolder
 from testbed.spec.run import RunSpec
 from tests.pure.made_up_results import run_spec

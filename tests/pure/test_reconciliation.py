@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.engines.emulated.reconciliation import reconcile
+from testbed.engines.emulated.byte_accounting import reconcile
 from testbed.network.model import Channel, Link, Network, Site
 from tests.pure.made_up_results import run_spec
 

@@ -8,8 +8,8 @@ import pytest
 
 from testbed.engines.sim.paths import Paths
 from testbed.network.backbone import by_rank
-from testbed.network.layout import plan
 from testbed.network.model import Network, Tcp
+from testbed.network.planner import plan
 from testbed.network.routes import round_trip
 from testbed.record.folder import RunFolder
 from testbed.spec.faults import SpecError

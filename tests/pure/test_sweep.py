@@ -21,8 +21,8 @@ from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
 from testbed.analysis.measures.sweep import Swept
 from testbed.analysis.text.leaders import first_in_words, lead_in_words
 from testbed.analysis.text.sweep import verdict
-from testbed.engines import cost
-from testbed.engines.cost import Forecast, estimate
+from testbed.engines import runtime_estimate
+from testbed.engines.runtime_estimate import Forecast, estimate
 from testbed.node.algorithm_loader import catalogue
 from testbed.record.progress import Progress
 from testbed.runner.comparison import _told
@@ -91,7 +91,7 @@ def test_the_time_left_costs_no_more_for_each_run_of_a_long_sweep(
     sweep: Sweep, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     estimated: list[RunSpec] = []
-    monkeypatch.setattr(cost, "estimate", lambda run: estimated.append(run) or 1.0)
+    monkeypatch.setattr(runtime_estimate, "estimate", lambda run: estimated.append(run) or 1.0)
     left = Countdown(sweep.runs, Forecast(), at_once=1)
     say = left.before(lambda progress: None)
     for run in sweep.runs:

@@ -13,7 +13,7 @@ from testbed.analysis.exports import export
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.analysis.text.caption import format_buffers, warnings
 from testbed.analysis.trace.timeline import write_trace
-from testbed.network.settings import sysctls
+from testbed.network.sysctl import sysctls
 from testbed.record.results import load_results
 from testbed.runner.comparison import WholeSweep
 from testbed.runner.reading import read_experiment

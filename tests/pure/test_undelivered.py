@@ -10,7 +10,7 @@ from testbed.analysis.measures.sanity_checks import undelivered_in_words
 from testbed.analysis.measures.summary import summarise
 from testbed.analysis.text.caption import warnings
 from testbed.analysis.text.headline import answer
-from testbed.network.scaled import scaled_network
+from testbed.network.scaling import scaled_network
 from testbed.spec.run import RunSpec
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import run_spec, star

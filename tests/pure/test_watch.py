@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
-from testbed.engines.cost import Forecast
+from testbed.engines.runtime_estimate import Forecast
 from testbed.errors import UserError
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress

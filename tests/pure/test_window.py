@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from testbed.engines.sim.window import SEGMENT, Window
+from testbed.engines.sim.tcp.cwnd import SEGMENT, Window
 
 ROUND_TRIP = 0.1
 """seconds; a round is late from 12.5 ms on, and a timeout is 0.3 s."""

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.requirements import require_engines, require_workload
+from testbed.engines.preflight import require_engines, require_workload
 from testbed.errors import UserError
 from testbed.record.folder import RunFolder
 from testbed.record.revisions import PARSER, get_revision, list_components

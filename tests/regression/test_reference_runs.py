@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.sim.server import start_server
+from testbed.engines.sim.forkserver import start_server
 from testbed.record import revisions
 from tests.regression import reference
 from tests.regression.cases import CASES, UNGUARDED, build_run

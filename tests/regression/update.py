@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.atomic_write import write_whole
-from testbed.engines.sim.server import start_server
+from testbed.engines.sim.forkserver import start_server
 from tests.regression import reference
 from tests.regression.cases import CASES, build_run
 

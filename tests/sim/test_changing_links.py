@@ -9,9 +9,9 @@ import pytest
 
 from testbed.api import Algorithm, Node, NoHyper
 from testbed.engines.sim.trial import trial
+from testbed.network.dynamics import Event
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from testbed.network.weather import Event
 from testbed.spec.run import FlowModel
 from tests.sim.test_links import of_segments
 

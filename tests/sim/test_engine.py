@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
-from testbed.engines.sim.server import FORKED, start_server
+from testbed.engines.sim.forkserver import FORKED, start_server
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
 from testbed.record.tables import TABLES

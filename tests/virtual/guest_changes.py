@@ -14,7 +14,7 @@ from typing import Any
 
 from testbed.emulation.build import address, build, namespace_fd
 from testbed.emulation.namespaces import inside
-from testbed.emulation.shape import change, port_counters, shape
+from testbed.emulation.shaping import change, port_counters, shape
 from testbed.network.model import Channel
 from testbed.network.plan import Plan
 from testbed.spec.plain import from_plain

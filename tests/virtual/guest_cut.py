@@ -10,7 +10,7 @@ from pathlib import Path
 
 from testbed.emulation import probe
 from testbed.emulation.build import build, widen_tcp_memory
-from testbed.emulation.shape import port_counters, shape
+from testbed.emulation.shaping import port_counters, shape
 from testbed.network.plan import Plan
 from testbed.spec.plain import from_plain
 

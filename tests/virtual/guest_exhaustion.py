@@ -11,8 +11,8 @@ from pathlib import Path
 from testbed.emulation.build import build
 from testbed.emulation.namespaces import connect, inside
 from testbed.emulation.shared_resources import ResourceMonitor
-from testbed.network.layout import plan
 from testbed.network.model import Channel, Tcp
+from testbed.network.planner import plan
 from testbed.network.presets import star
 
 assert "time-travel=" in Path("/proc/cmdline").read_text(), "changes global limits, so it runs only in a guest"

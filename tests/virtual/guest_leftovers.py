@@ -2,6 +2,6 @@
 
 import json
 
-from testbed.engines.leftovers import leftovers
+from testbed.engines.host.cleanup import leftovers
 
 print(json.dumps([left.what for left in leftovers()]))

@@ -12,7 +12,7 @@ from typing import Any
 
 from testbed.emulation.build import address, build, namespace_fd, widen_tcp_memory
 from testbed.emulation.namespaces import inside
-from testbed.emulation.shape import shape
+from testbed.emulation.shaping import shape
 from testbed.network.plan import Plan
 from testbed.spec.plain import from_plain
 

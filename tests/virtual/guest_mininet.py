@@ -15,9 +15,9 @@ from typing import Any
 
 from mininet.log import lg
 
-from testbed.emulation import probe, shape
+from testbed.emulation import probe, shaping
 from testbed.emulation.build import build
-from testbed.emulation.stock import CLI
+from testbed.emulation.mininet_compat import CLI
 from testbed.network.plan import Plan
 from testbed.spec.plain import from_plain
 
@@ -89,27 +89,27 @@ def mismatches(net: Any, plan: Plan) -> None:
     ):
         found[f"tc {name}"] = node.cmd(command)
         try:
-            shape.verify(net, plan)
+            shaping.verify(net, plan)
             found[name] = None
-        except shape.ShapingError as error:
+        except shaping.ShapingError as error:
             found[name] = [error.node, error.port, error.setting, error.expected, error.actual]
         if name != "gone":
-            shape.change(net, port, port.channel)
+            shaping.change(net, port, port.channel)
 
 
 def changes(net: Any, plan: Plan) -> None:
     """West to middle has lost its queues by now; it gets others, then others again in place."""
     port = next(port for port in plan.ports if port.name == "middle>east")
-    shape.change(net, port, replace(port.channel, delay=0.125, rate=20e6))
+    shaping.change(net, port, replace(port.channel, delay=0.125, rate=20e6))
     trips = {(t.source, t.target): t.measured for t in probe.round_trips(net, plan)}
     found["changed trip"] = trips["m1", "e1"]
     now = tuple(replace(e, rate=20e6, round_trip=0.151) for e in plan.expectations)
     found["changed rate"] = probe.goodput(net, replace(plan, expectations=now), "m1", "e1").measured
-    shape.change(net, port, replace(port.channel, rate=None))
-    shape.change(net, port, port.channel)
+    shaping.change(net, port, replace(port.channel, rate=None))
+    shaping.change(net, port, port.channel)
     found["restored"] = {(t.source, t.target): t.measured for t in probe.round_trips(net, plan)}["m1", "e1"]
     try:
-        shape.change(net, replace(port, index=99), port.channel)
+        shaping.change(net, replace(port, index=99), port.channel)
     except OSError as error:
         found["no such port"] = str(error)
 
@@ -117,7 +117,7 @@ def changes(net: Any, plan: Plan) -> None:
 def main(path: str) -> None:
     plan = from_plain(Plan, json.loads(Path(path).read_text()))
     net = build(plan)
-    shape.shape(net, plan)
+    shaping.shape(net, plan)
     commands(net)
     pings(net)
     links(net)

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from testbed.emulation.build import build
-from testbed.emulation.shape import port_counters, shape
+from testbed.emulation.shaping import port_counters, shape
 from testbed.network.plan import Plan
 from testbed.spec.plain import from_plain
 

@@ -11,8 +11,8 @@ import pytest
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
+from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Placement, Tcp
-from testbed.network.weather import Event
 from testbed.record.folder import RunFolder
 from testbed.spec.run import Compute, Failure, RunSpec
 from testbed.workload.objective import Objective

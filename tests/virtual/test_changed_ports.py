@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from testbed.network.layout import plan
 from testbed.network.model import Channel, Network, Site, Tcp
+from testbed.network.planner import plan
 from testbed.spec.plain import to_plain
 
 from .conftest import boot

@@ -8,8 +8,8 @@ import pandas as pd
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
+from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Tcp
-from testbed.network.weather import Event
 from testbed.record.folder import RunFolder
 from testbed.spec.run import RunSpec
 from tests.virtual.bulk_and_word import SIZE

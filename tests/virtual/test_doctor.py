@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.virtual import speed
+from testbed.engines.virtual import benchmark
 
 
 def test_the_default_engine_works_and_its_speed_is_told(kernel: Path) -> None:
@@ -31,10 +31,10 @@ def test_the_default_engine_works_and_its_speed_is_told(kernel: Path) -> None:
     ],
 )
 def test_a_guest_that_does_not_boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str, why: str) -> None:
-    monkeypatch.setattr(speed, "TIMEOUT", 0.5)
+    monkeypatch.setattr(benchmark, "TIMEOUT", 0.5)
     program = tmp_path / "linux"
     program.write_text(f"#!/bin/sh\necho no kernel at all\n{end}\n")
     program.chmod(0o755)
-    with pytest.raises(speed.NoGuest) as told:
-        speed.speed(program)
+    with pytest.raises(benchmark.NoGuest) as told:
+        benchmark.speed(program)
     assert str(told.value) == why

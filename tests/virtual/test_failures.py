@@ -15,9 +15,9 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from testbed.engines.emulated import run_process, supervised
+from testbed.engines.emulated import run_process, supervisor
 from testbed.engines.emulated.engine import Limits
-from testbed.engines.emulated.folders import temporary_root
+from testbed.engines.emulated.workdirs import temporary_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
 from testbed.record.folder import RunFolder
@@ -120,16 +120,16 @@ def test_a_stopped_and_continued_command_goes_on(kernel: Path, tmp_path: Path, m
 
 def kill_while_training(monkeypatch: pytest.MonkeyPatch, whom: Callable[[], int]) -> None:
     """Send SIGKILL to whoever `whom` finds, a moment after training has begun."""
-    tell = supervised.SupervisedRun._show_progress
+    tell = supervisor.SupervisedRun._show_progress
     killed = threading.Event()
 
-    def tell_and_kill(self: supervised.SupervisedRun, detail: str = "") -> None:
+    def tell_and_kill(self: supervisor.SupervisedRun, detail: str = "") -> None:
         tell(self, detail)
         if self._state == "training" and not killed.is_set():
             killed.set()
             os.kill(whom(), signal.SIGKILL)
 
-    monkeypatch.setattr(supervised.SupervisedRun, "_show_progress", tell_and_kill)
+    monkeypatch.setattr(supervisor.SupervisedRun, "_show_progress", tell_and_kill)
 
 
 def children(name: str) -> list[int]:
@@ -198,7 +198,7 @@ def test_an_interrupted_command_gives_its_runs_a_last_word(
 def test_a_network_that_is_not_what_the_file_says_is_refused(
     kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from testbed.network.layout import plan
+    from testbed.network.planner import plan
 
     def lying_plan(*arguments: Any) -> Any:
         honest = plan(*arguments)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.folders import PrivateFolder
+from testbed.engines.emulated.workdirs import PrivateFolder
 from tests.aftermath import Command, nothing_left
 from tests.virtual.conftest import RunInGuest
 

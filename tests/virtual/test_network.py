@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from testbed.network.layout import plan
 from testbed.network.model import Network, Tcp
+from testbed.network.planner import plan
 from testbed.spec.plain import to_plain
 
 from . import networks

@@ -8,9 +8,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.emulation.sdn.counting import MARK
-from testbed.emulation.sdn.needs import missing
-from testbed.network.weather import Event
+from testbed.emulation.sdn.checks import missing
+from testbed.emulation.sdn.port_stats import MARK
+from testbed.network.dynamics import Event
 from testbed.record.folder import RunFolder
 from testbed.record.tables import TABLES
 

@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Channel
-from testbed.network.scaled import scaled_network
+from testbed.network.scaling import scaled_network
 from testbed.record.folder import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload

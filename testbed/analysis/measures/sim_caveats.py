@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.calibration.omissions import KEY, asked_for
+from testbed.calibration.unsupported import KEY, asked_for
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 

@@ -17,7 +17,7 @@ from testbed.analysis.text.tuning import tuned_in_words
 from testbed.analysis.text.workload import learning_in_words, stand_in_in_words
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import round_trip
-from testbed.network.scaled import scaled_event, scaled_network
+from testbed.network.scaling import scaled_event, scaled_network
 from testbed.record.results import Results
 from testbed.record.scale_error import format_scale_warning
 from testbed.record.tables import MEAN

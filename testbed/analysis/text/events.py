@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from testbed.network.dynamics import Event
 from testbed.network.traffic import Traffic
-from testbed.network.weather import Event
 
 MOST = 3
 """events that a caption names; the rest are counted."""

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from testbed.emulation.sdn.controller import ShortestPaths
-from testbed.emulation.sdn.counting import PortCounters
 from testbed.emulation.sdn.openflow import HANDLER, AppManager, hub
+from testbed.emulation.sdn.port_stats import PortCounters
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.spec.plain import from_plain

@@ -18,10 +18,10 @@ from typing import Any
 
 from testbed.compute.service import ComputeService, ServiceDied
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.emulated.supervised import SupervisedRun
-from testbed.engines.leftovers import Leftover, without_leftovers
-from testbed.engines.pauses import Pauses
-from testbed.engines.signals import defer_signals
+from testbed.engines.emulated.supervisor import SupervisedRun
+from testbed.engines.host.cleanup import Leftover, without_leftovers
+from testbed.engines.host.signals import defer_signals
+from testbed.engines.host.suspension import Pauses
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
 from testbed.spec.run import RunSpec

@@ -16,11 +16,11 @@ from typing import Any
 
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import Slots
-from testbed.engines.emulated.folders import PrivateFolder
 from testbed.engines.emulated.status import MARK
-from testbed.engines.pidfd import pidfd_open
-from testbed.network.layout import plan
+from testbed.engines.emulated.workdirs import PrivateFolder
+from testbed.engines.host.pidfd import pidfd_open
 from testbed.network.plan import Plan
+from testbed.network.planner import plan
 from testbed.spec.run import RunSpec
 
 

@@ -18,14 +18,14 @@ from testbed.compute.client import Spectator
 from testbed.emulation.background import Background
 from testbed.emulation.fidelity import measure
 from testbed.emulation.probe import listed
-from testbed.emulation.shape import shape
+from testbed.emulation.shaping import shape
 from testbed.engines.emulated.context import run_context, warm_up
 from testbed.engines.emulated.participants import STAGE_LIMIT, Child, Participants, RunFailed, fork
 from testbed.engines.emulated.platform import Platform
-from testbed.engines.emulated.ports import sample_times
+from testbed.engines.emulated.port_monitor import sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
+from testbed.engines.emulated.schedule import Watch
 from testbed.engines.emulated.status import say
-from testbed.engines.emulated.watch import Watch
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.node.participant import Pipes

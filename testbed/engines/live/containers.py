@@ -17,7 +17,7 @@ import docker
 from testbed.compute.determinism import SETTINGS
 from testbed.engines.emulated.participants import Child, Participants, RunFailed
 from testbed.engines.emulated.status import say
-from testbed.images.daemon import handed_in
+from testbed.images.docker_export import handed_in
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE, cache_folder
 from testbed.record.own_code import own_files
 from testbed.spec.run import Container, RunSpec
@@ -146,7 +146,7 @@ class Containers:
         assert wanted is not None
         try:
             container = self._docker.containers.run(
-                self._image, ["-m", "testbed.engines.live.contained", name, FOLDER, RECORDS], entrypoint=["python"],
+                self._image, ["-m", "testbed.engines.live.container_main", name, FOLDER, RECORDS], entrypoint=["python"],
                 detach=True, auto_remove=True, labels={LABEL: str(self._folder)}, network_mode="none",
                 user=f"{os.getuid()}:{os.getgid()}", read_only=True, cap_drop=["ALL"], cap_add=self._capabilities(),
                 security_opt=["no-new-privileges"], mounts=self._mounts(), environment=ENVIRONMENT,

@@ -10,8 +10,8 @@ from contextlib import contextmanager, suppress
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import EmulatingEngine
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.leftovers import Leftover
-from testbed.engines.live.leftovers import NoDocker, left_containers
+from testbed.engines.host.cleanup import Leftover
+from testbed.engines.live.cleanup import NoDocker, left_containers
 from testbed.engines.live.run_process import Session
 from testbed.record.folder import InUse, RunFolder
 from testbed.spec.run import RunSpec

@@ -21,7 +21,7 @@ from testbed.emulation.build import build, namespace_fd
 from testbed.emulation.fidelity import ProbeSettings
 from testbed.engines.emulated.participants import Child, fork
 from testbed.engines.emulated.platform import Platform
-from testbed.engines.live.punctuality import Punctuality
+from testbed.engines.live.timing_fidelity import Punctuality
 from testbed.network.plan import Plan
 from testbed.node.loop import RealTimeLoop
 from testbed.node.participant import RunContext, live

@@ -16,8 +16,8 @@ from testbed.compute.determinism import SETTINGS
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.network.layout import plan
 from testbed.network.plan import Plan, without_idle_delays
+from testbed.network.planner import plan
 from testbed.spec.run import RunSpec
 
 RIGHTS = {"NET_ADMIN": 12, "SYS_ADMIN": 21}

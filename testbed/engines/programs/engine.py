@@ -8,15 +8,15 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from testbed.engines.emulated.folders import refuse_spaces
+from testbed.engines.emulated.workdirs import refuse_spaces
+from testbed.engines.host.resources import cores
+from testbed.engines.host.signals import defer_signals
+from testbed.engines.host.suspension import Pauses
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.live.engine import alone_in_real_time
-from testbed.engines.machine import cores
-from testbed.engines.pauses import Pauses
 from testbed.engines.programs.prepare import prepare
 from testbed.engines.programs.records import ProgramRecords
-from testbed.engines.programs.running import TICK, RunningPrograms
-from testbed.engines.signals import defer_signals
+from testbed.engines.programs.supervisor import TICK, RunningPrograms
 from testbed.engines.virtual.capacity import max_parallel_runs
 from testbed.engines.virtual.guest import compile_project
 from testbed.record.environment import environment

@@ -6,7 +6,7 @@ import os
 
 from testbed.errors import UserError
 from testbed.images.image import Image
-from testbed.images.links import which
+from testbed.images.symlinks import which
 
 
 def is_in(folder: str, program: str) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from testbed.engines.programs.image import is_in, require_place, require_program
-from testbed.engines.programs.processes import INHERITED, LAUNCHERS, Process, Program, processes
+from testbed.engines.programs.launch_env import INHERITED, LAUNCHERS, Process, Program, processes
 from testbed.errors import UserError
 from testbed.images.image import Image, unpacked
 from testbed.network.model import Network

@@ -11,8 +11,8 @@ import json
 from collections import deque
 from typing import Any
 
-from testbed.engines.programs.processes import METRIC
-from testbed.engines.programs.running import Line, Outcome
+from testbed.engines.programs.launch_env import METRIC
+from testbed.engines.programs.supervisor import Line, Outcome
 from testbed.record.folder import RunFolder
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
 from testbed.spec.metric import METRICS

@@ -24,14 +24,14 @@ from typing import Any
 from testbed.emulation.build import build, widen_tcp_memory
 from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure
 from testbed.emulation.probe import listed
-from testbed.emulation.shape import shape
-from testbed.engines.emulated.ports import PortRecorder, sample_times
+from testbed.emulation.shaping import shape
+from testbed.engines.emulated.port_monitor import PortRecorder, sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import say
-from testbed.engines.pidfd import pidfd_open
-from testbed.engines.programs.processes import METRIC, Program
-from testbed.engines.programs.start import start, training_steps
-from testbed.engines.programs.surroundings import PRIORITY, furnish, own_clock, prioritise
+from testbed.engines.host.pidfd import pidfd_open
+from testbed.engines.programs.host_setup import PRIORITY, furnish, own_clock, prioritise
+from testbed.engines.programs.launch_env import METRIC, Program
+from testbed.engines.programs.launcher import start, training_steps
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.spec.plain import from_plain
@@ -45,7 +45,7 @@ TOO_MUCH = b"(more than 10 MB: the rest is left out; let the program write to a 
 
 
 def carry_out(order: dict[str, Any], results: Path, probes: ProbeSettings = DEFAULT_SETTINGS) -> None:
-    """Carry out an order of `testbed.engines.programs.running`. The folder `results` takes records, if any are kept."""
+    """Carry out an order of `testbed.engines.programs.supervisor`. The folder `results` takes records, if any are kept."""
     run, plan = from_plain(RunSpec, order["run"]), from_plain(Plan, order["plan"])
     if own_clock():
         widen_tcp_memory()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 
-from testbed.engines.sim.wires import Wires
+from testbed.engines.sim.flow_scheduler import Wires
 
 
 class Background:

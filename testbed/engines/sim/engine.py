@@ -18,12 +18,12 @@ from multiprocessing.context import ForkServerProcess
 from types import ModuleType
 from typing import Any
 
-from testbed.calibration.omissions import KEY, left_out
+from testbed.calibration.unsupported import KEY, left_out
+from testbed.engines.host.signals import defer_signals
+from testbed.engines.host.suspension import Pauses, beyond_limit
 from testbed.engines.inputs import describe_inputs
-from testbed.engines.pauses import Pauses, beyond_limit
-from testbed.engines.signals import defer_signals
+from testbed.engines.sim.forkserver import FORKED, start_server
 from testbed.engines.sim.process import carry_out
-from testbed.engines.sim.server import FORKED, start_server
 from testbed.record.environment import environment
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress, State

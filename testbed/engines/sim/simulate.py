@@ -15,11 +15,11 @@ from testbed.api import Algorithm
 from testbed.compute.inline import Counter
 from testbed.compute.snapshot import Snapshot
 from testbed.engines.sim.background import Background
-from testbed.engines.sim.carrier import SimCarrier
-from testbed.engines.sim.garbage import infrequent_gc
+from testbed.engines.sim.gc_tuning import infrequent_gc
 from testbed.engines.sim.loop import SimLoop
-from testbed.engines.sim.watch import WatchedComputer, WatchedWires
-from testbed.engines.sim.window import FRAME
+from testbed.engines.sim.monitor import WatchedComputer, WatchedWires
+from testbed.engines.sim.tcp.cwnd import FRAME
+from testbed.engines.sim.transport import SimCarrier
 from testbed.network.model import Link
 from testbed.node.node import RunningNode
 from testbed.node.placement import Participants, Place, places

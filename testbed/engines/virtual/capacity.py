@@ -6,8 +6,8 @@ import shutil
 from collections.abc import Sequence
 
 from testbed.compute.shared_memory import Slots
-from testbed.engines.emulated.folders import temporary_root
-from testbed.engines.machine import cores, free_memory
+from testbed.engines.emulated.workdirs import temporary_root
+from testbed.engines.host.resources import cores, free_memory
 from testbed.engines.virtual.guest import guest_memory
 from testbed.engines.virtual.sizing import MODELS_IN_HAND, expected_memory, message_size
 from testbed.errors import UserError

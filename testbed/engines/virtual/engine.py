@@ -8,10 +8,10 @@ from pathlib import Path
 
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import DEFAULT_LIMITS, EmulatingEngine, Limits
-from testbed.engines.emulated.folders import refuse_spaces
 from testbed.engines.emulated.run_process import RunProcess
+from testbed.engines.emulated.workdirs import refuse_spaces
 from testbed.engines.virtual.capacity import max_guests, max_parallel_runs, memory_for_guests
-from testbed.engines.virtual.cores import CoreLease
+from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
 from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress

@@ -68,7 +68,7 @@ def _run(order: dict[str, Any]) -> None:
 
 
 def _prompt(order: dict[str, Any]) -> None:
-    from testbed.emulation.prompt import serve_prompt
+    from testbed.emulation.mininet_cli import serve_prompt
 
     serve_prompt(order["plan"])
 

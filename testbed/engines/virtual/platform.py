@@ -10,9 +10,9 @@ from testbed.compute.shared_memory import Slot
 from testbed.emulation.build import build, widen_tcp_memory
 from testbed.engines.emulated.participants import Child
 from testbed.engines.emulated.platform import Platform
-from testbed.engines.virtual.computing import GuestComputing
+from testbed.engines.virtual.compute_backend import GuestComputing
+from testbed.engines.virtual.container_workers import start_workers
 from testbed.engines.virtual.installed_containers import InstalledContainers
-from testbed.engines.virtual.workers import start_workers
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext
 from testbed.node.placement import Place

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 
-from testbed.network.settings import STOCK_RECEIVE_BUFFER, TCP_MEMORY_FRACTION, largest_bdp, socket_buffer
+from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, TCP_MEMORY_FRACTION, largest_bdp, socket_buffer
 from testbed.spec.run import RunSpec
 from testbed.workload.layout import model_bytes
 

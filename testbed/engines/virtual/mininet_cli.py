@@ -1,0 +1,22 @@
+"""Mininet's own prompt on an experiment's network, in a guest that uses this terminal."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from testbed.engines.virtual.guest import Guest
+from testbed.engines.virtual.init import FAILED
+from testbed.network.planner import plan
+from testbed.spec.plain import to_plain
+from testbed.spec.run import RunSpec
+
+
+def open_prompt(kernel: Path, run: RunSpec) -> int:
+    """Build the network of `run`, hand the terminal to Mininet until the user exits, and return an exit code."""
+    guest = Guest("prompt", kernel)
+    try:
+        order = {"plan": to_plain(plan(run.network, run.tcp)), "results": str(guest.folder)}
+        code = guest.interact("prompt", order, run.seed)
+        return code or int((guest.folder / FAILED).exists())
+    finally:
+        guest.close()
