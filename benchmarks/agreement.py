@@ -23,7 +23,7 @@ from testbed.engines.preflight import require_engines, require_kernel
 from testbed.engines.virtual.real_time import run_live
 from testbed.errors import UserError
 from testbed.record import load_results
-from testbed.runner.reading import read_single
+from testbed.runner.loading import read_single
 
 LIMIT = 3600.0
 """seconds for all live runs together."""

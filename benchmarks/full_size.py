@@ -21,7 +21,7 @@ from testbed.paths import NETWORKS
 from testbed.record.json_file import read_json
 from testbed.record.tables import read_rows
 from testbed.runner.differential import run_temporarily
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import NOTICE
 from testbed.spec.run import RunSpec
 

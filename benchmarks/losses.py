@@ -23,7 +23,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, RunSpec, Workload
 

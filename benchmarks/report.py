@@ -20,7 +20,7 @@ import pandas as pd
 
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, schema
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload

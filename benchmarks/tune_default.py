@@ -27,8 +27,8 @@ from testbed.analysis.measures.summary import summarise
 from testbed.engines.sim.engine import SimEngine
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
-from testbed.runner.missing_runs import missing_runs
-from testbed.runner.reading import read_single
+from testbed.runner.loading import read_single
+from testbed.runner.planning import missing_runs
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 SEEDS, VALIDATION = (1001, 1002), 0.1

@@ -17,7 +17,7 @@ from typing import TypeAlias
 
 from testbed.atomic_write import write_whole
 from testbed.paths import cache_folder
-from testbed.record.own_code import code_of_function, with_imports
+from testbed.record.provenance.user_code import code_of_function, with_imports
 from testbed.spec.outside import FILES, is_user_code
 from testbed.spec.run import RunSpec
 

@@ -20,8 +20,8 @@ from testbed.cluster.code_bundle import pack
 from testbed.cluster.result_transfer import land
 from testbed.cluster.worker_pool import JOIN_TIMEOUT, Roster, send
 from testbed.engines.host.signals import defer_signals
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
 

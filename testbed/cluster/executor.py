@@ -20,8 +20,8 @@ from testbed.cluster.fingerprint import Scope, traits
 from testbed.cluster.validation import option_name
 from testbed.cluster.worker_pool import ANSWER_TIMEOUT, Roster
 from testbed.errors import Unfinished, UserError
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets import content

@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from testbed.compute.numerics_fingerprint import last_digits
 from testbed.paths import ALGORITHMS, PACKAGE
-from testbed.record.environment import environment
+from testbed.record.provenance.environment import environment
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 Traits: TypeAlias = Mapping[str, str]

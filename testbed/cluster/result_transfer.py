@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Mapping
 
 from testbed.engines.host.signals import defer_signals
-from testbed.record.folder import RunFolder, spec_and_environment
+from testbed.record.run_dir import RunFolder, spec_and_environment
 from testbed.spec.run import RunSpec
 
 

@@ -11,7 +11,7 @@ import typer
 from testbed.commands.options import WHAT, AtOnce, Limit, ResultsFolder
 from testbed.commands.run import interruptible
 from testbed.errors import UserError
-from testbed.record.invocation import choose_other_results
+from testbed.record.provenance.invocation import choose_other_results
 from testbed.spec.catalogue import is_path
 from testbed.terminal.console import say, say_whole
 
@@ -44,9 +44,9 @@ def advise(
     All algorithms race on the simulated network, the best of them with several numbers of local steps. The winner has
     to prove itself on the emulated one. Finished runs are kept.
     """
-    from testbed.runner.advice import advise as find
-    from testbed.runner.advice import experiment_in, name_of, training_on
     from testbed.runner.experiment import Options
+    from testbed.runner.studies.advice import advise as find
+    from testbed.runner.studies.advice import experiment_in, name_of, training_on
     from testbed.terminal.listener import RunsInTerminal
 
     named = [name.strip() for name in among.split(",") if name.strip()]

@@ -31,8 +31,8 @@ def atlas(
     It needs finished runs of the file. With --add, run one more algorithm in every combination instead, and say where
     it stands.
     """
-    from testbed.runner.atlas import add_to_atlas, write_atlas
     from testbed.runner.experiment import Options
+    from testbed.runner.studies.atlas import add_to_atlas, write_atlas
     from testbed.terminal.listener import RunsInTerminal
 
     if add is None:

@@ -18,12 +18,12 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     """
     from testbed.engines.preflight import require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
-    from testbed.runner.learning_rates import as_many_as_go_on, with_earlier_rates
-    from testbed.runner.missing_runs import missing_runs
-    from testbed.runner.reading import read_experiment, warn_about_ignored_settings
+    from testbed.runner.loading import read_experiment, warn_about_ignored_settings
+    from testbed.runner.planning import missing_runs
     from testbed.runner.scale_check import preview_scale_warning
-    from testbed.runner.trials import trials
-    from testbed.runner.tryout import try_own_algorithms
+    from testbed.runner.smoke_test import try_own_algorithms
+    from testbed.runner.tuning import as_many_as_go_on, with_earlier_rates
+    from testbed.runner.tuning_trials import trials
 
     sweep = read_experiment(file, engine)
     require_programs(sweep.runs)

@@ -21,7 +21,7 @@ def claims(
 
     The page with the verdicts lies beside the results, and is named like the file.
     """
-    from testbed.runner.claims import judge_claims
+    from testbed.runner.studies.claims import judge_claims
 
     judged = judge_claims(file, results, engine)
     for line in judged.verdicts:

@@ -64,7 +64,7 @@ def _leftovers() -> Iterator[Leftover]:
 def _find_superseded(results: Path) -> Iterator[Leftover]:
     """Yield superseded runs and unfinished reruns, each while its experiment is locked."""
     from testbed.engines.host.cleanup import Leftover
-    from testbed.record.folder import InUse, RunFolder, experiment_lock, run_folders
+    from testbed.record.run_dir import InUse, RunFolder, experiment_lock, run_folders
     from testbed.record.superseded import find_superseded, is_rerun
 
     if not results.is_dir():

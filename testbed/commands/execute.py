@@ -47,8 +47,8 @@ def execute(
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_programs
     from testbed.spec.run import OwnProgram
+    from testbed.terminal.image_progress import unpack_image
     from testbed.terminal.program_output import ending, printer
-    from testbed.terminal.unpacking import unpack_image
 
     run, named = read_programs(file)
     run = replace(run, horizon=replace(run.horizon, time=_seconds(time, "--time")))

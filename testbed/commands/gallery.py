@@ -22,7 +22,7 @@ def gallery(
     The question above each answer is the first paragraph of the comment that its file begins with. Chapters that the
     page has already about other experiments stay.
     """
-    from testbed.runner.gallery import write_gallery
+    from testbed.runner.studies.gallery import write_gallery
 
     write_gallery(files, results, page, engine)
     say_whole(str(page))

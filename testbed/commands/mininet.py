@@ -18,7 +18,7 @@ def mininet(file: File) -> None:
     """
     from testbed.engines.preflight import require_kernel
     from testbed.engines.virtual.mininet_cli import open_prompt
-    from testbed.runner.reading import read_single
+    from testbed.runner.loading import read_single
 
     if not sys.stdin.isatty():
         raise UserError("the prompt needs a terminal, and stdin is not one")

@@ -22,7 +22,7 @@ def new_algorithm(
     ] = None,
 ) -> None:
     """Write a working algorithm with comments, and its test."""
-    from testbed.templates.writing import start_algorithm
+    from testbed.templates.generate import start_algorithm
 
     for line in start_algorithm(name, Path.cwd(), folder).advice():
         say_whole(line)
@@ -34,7 +34,7 @@ def new_experiment(
     like: Annotated[str, typer.Option(help="The experiment of the project to start from.")] = "template",
 ) -> None:
     """Write a working experiment, with comments on its other settings."""
-    from testbed.templates.writing import start_experiment
+    from testbed.templates.generate import start_experiment
 
     path = start_experiment(file, like)
     say_whole(f"wrote {path}")

@@ -47,7 +47,7 @@ def report(
 
 def _of_experiment(file: Path, results: Path, engine: Engine | None, target: str) -> Comparison:
     from testbed.runner.experiment import begun, conclude
-    from testbed.runner.reading import run_command
+    from testbed.runner.loading import run_command
     from testbed.terminal.listener import Terminal
 
     sweep = begun(file, engine, results)

@@ -50,7 +50,7 @@ def run(
     pooled with runs of another revision. Replaced runs are kept until `testbed clean --superseded`.
     """
     from testbed.runner.experiment import Options, run_experiment
-    from testbed.runner.reading import read_experiment
+    from testbed.runner.loading import read_experiment
     from testbed.terminal.listener import Terminal
 
     sweep = read_experiment(file, engine)

@@ -13,7 +13,7 @@ from testbed.errors import UserError
 from testbed.terminal.console import say, say_whole
 
 if TYPE_CHECKING:
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
 
 def trace(
@@ -48,7 +48,7 @@ def trace(
 
 def _runs(source: Path, engine: Engine | None, results: Path) -> list[RunFolder]:
     """Return the finished runs of an experiment, by algorithm and seed; UserError if there are none."""
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
     from testbed.spec.experiment import named_after
     from testbed.spec.located import read
 

@@ -18,8 +18,8 @@ from testbed.terminal.console import out, say, say_whole
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
-    from testbed.record.reports import Command, Report
-    from testbed.terminal.watched_runs import Watched
+    from testbed.record.progress_file import Command, Report
+    from testbed.terminal.watch import Watched
 
 EVERY = 1.0
 """seconds between updates."""
@@ -58,7 +58,7 @@ def watch(
 
 def _wait_for_a_run(folder: Path) -> None:
     """Return once a run is under way, or was killed; without a terminal after PATIENCE at the latest."""
-    from testbed.terminal.watched_runs import look
+    from testbed.terminal.watch import look
 
     until = math.inf if out.is_terminal else time.monotonic() + PATIENCE
     announced = False
@@ -74,7 +74,7 @@ def _observe(folder: Path) -> Iterator[list[Watched]]:
 
     If none is under way at first, yield those that were killed and never continued.
     """
-    from testbed.terminal.watched_runs import look
+    from testbed.terminal.watch import look
 
     followed: set[Command] = set()
     busy = time.monotonic()
@@ -123,7 +123,7 @@ class _Screen:
     def _print(self, experiment: str, report: Report) -> None:
         """Print a line for every change of state, and one every few seconds in between."""
         from testbed.spec.metric import METRICS
-        from testbed.terminal.live_runs import PLAIN_EVERY, plain_line
+        from testbed.terminal.progress import PLAIN_EVERY, plain_line
 
         now = report.progress
         before = self._printed.get((experiment, now.label, now.seed))

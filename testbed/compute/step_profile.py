@@ -10,7 +10,7 @@ from pathlib import Path
 
 from testbed.compute.step_benchmark import MeasuredStep
 from testbed.compute.throughput_benchmark import Throughputs
-from testbed.record.environment import environment
+from testbed.record.provenance.environment import environment
 from testbed.spec.profiles import PerSample, fitted, short
 from testbed.spec.run import AlgorithmChoice
 

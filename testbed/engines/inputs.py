@@ -8,7 +8,7 @@ from pathlib import Path
 
 from testbed.images.archive import saved
 from testbed.images.errors import ImageFault
-from testbed.record.provenance import Provenance, list_content_digests, own_part
+from testbed.record.provenance.collect import Provenance, list_content_digests, own_part
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets import content, get_installed_digest
 

@@ -19,9 +19,9 @@ import pyarrow as pa
 
 from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.calibration import Calibration, read_calibration
+from testbed.record.discovery import FoundRun, read_table, relabel_unpoolable
 from testbed.record.energy import read_power
-from testbed.record.folder import RunFolder
-from testbed.record.found_run import FoundRun, read_table, relabel_unpoolable
+from testbed.record.run_dir import RunFolder
 from testbed.record.scale_error import ScaleError, read_scale_errors
 from testbed.record.tables import TABLES, schema
 from testbed.spec.horizon import Horizon

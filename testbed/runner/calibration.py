@@ -11,10 +11,10 @@ from testbed.runner.comparison import log_lost_runs
 from testbed.runner.events import Listener
 from testbed.runner.executor import ThisMachine, carry_out
 from testbed.runner.finished_runs import expected_runs
-from testbed.runner.learning_rates import tuned
-from testbed.runner.missing_runs import missing_runs
-from testbed.runner.reading import only_one, read_experiment
-from testbed.runner.tryout import try_own_algorithms
+from testbed.runner.loading import only_one, read_experiment
+from testbed.runner.planning import missing_runs
+from testbed.runner.smoke_test import try_own_algorithms
+from testbed.runner.tuning import tuned
 
 if TYPE_CHECKING:
     from testbed.record.calibration import Calibration
@@ -41,7 +41,7 @@ def calibrate(file: Path, results: Path, at_once: int | None, limit: float, list
     from testbed.engines.preflight import require_kernel, require_workload
     from testbed.engines.virtual.capacity import require_memory
     from testbed.record.calibration import PROBES
-    from testbed.record.folder import experiment_lock
+    from testbed.record.run_dir import experiment_lock
     from testbed.runner.reruns import complete_swaps
     from testbed.workload.layout import model_bytes
 

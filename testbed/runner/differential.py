@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from testbed.calibration.differential import Case
 from testbed.engines.preflight import require_engines
 from testbed.engines.virtual.capacity import require_memory
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import read_rows
 from testbed.runner.executor import ThisMachine
 from testbed.spec.run import RunSpec, Torch

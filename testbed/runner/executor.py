@@ -16,7 +16,7 @@ from testbed.runner.forecast import Countdown
 if TYPE_CHECKING:
     from testbed.engines.emulated.engine import EmulatingEngine
     from testbed.engines.runtime_estimate import Forecast
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
     from testbed.spec.run import RunSpec
 
     Work: TypeAlias = Sequence[tuple[RunSpec, RunFolder]]
@@ -126,7 +126,7 @@ def carry_out(
     start first. A folder that `has_result` is replaced only by another that has; any other run counts as failed.
     """
     from testbed.engines.runtime_estimate import Forecast
-    from testbed.record.reports import Reporter
+    from testbed.record.progress_file import Reporter
     from testbed.runner.reruns import Reruns
 
     if not work:

@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.paths import cache_folder, owned_by_caller
-from testbed.record.invocation import choose_other_results, read_command, write_command
+from testbed.record.provenance.invocation import choose_other_results, read_command, write_command
 from testbed.runner.comparison import Comparison, aim_at, compare, write_report
 from testbed.runner.events import Listener
 from testbed.runner.executor import carry_out, executor_for
 from testbed.runner.forecast import beyond_limit, forecast_of
-from testbed.runner.learning_rates import as_many_as_go_on, keep_rates, refuse_foreign, tuned, with_earlier_rates
-from testbed.runner.missing_runs import missing_or_outdated
-from testbed.runner.reading import holds_runs, no_results, read_experiment, warn_about_ignored_settings
-from testbed.runner.trials import missing_trials, try_out
-from testbed.runner.tryout import try_own_algorithms
+from testbed.runner.loading import holds_runs, no_results, read_experiment, warn_about_ignored_settings
+from testbed.runner.planning import missing_or_outdated
+from testbed.runner.smoke_test import try_own_algorithms
+from testbed.runner.tuning import as_many_as_go_on, keep_rates, refuse_foreign, tuned, with_earlier_rates
+from testbed.runner.tuning_trials import missing_trials, try_out
 
 if TYPE_CHECKING:
     from testbed.runner.executor import Work
@@ -112,7 +112,7 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     user's own algorithms fails at once. Unfinished if the cluster is lost on the way.
     """
     from testbed.engines.preflight import require_engines
-    from testbed.record.folder import experiment_lock
+    from testbed.record.run_dir import experiment_lock
     from testbed.runner.reruns import complete_swaps
     from testbed.runner.scale_check import preview_scale_warning
 

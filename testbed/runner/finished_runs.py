@@ -28,7 +28,7 @@ def update_targets(sweep: Sweep, results: Path) -> None:
 
     UserError if that cannot be written.
     """
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     for run in sweep.runs:
         folder = RunFolder.of(results, run)
@@ -58,8 +58,8 @@ def with_changes_since(found: Results, runs: Sequence[RunSpec] = ()) -> Results:
     `runs` are those of the experiment's file. Without them the user's files are looked for where they were then.
     """
     from testbed.engines.inputs import collect_user_inputs
-    from testbed.record.folder import RunFolder
-    from testbed.record.provenance import own_part, provenance_differences
+    from testbed.record.provenance.collect import own_part, provenance_differences
+    from testbed.record.run_dir import RunFolder
 
     today = {run.algorithm.label: run for run in runs}
     folders = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in found.done.itertuples()}
@@ -78,8 +78,8 @@ def with_changes_since(found: Results, runs: Sequence[RunSpec] = ()) -> Results:
 
 def code_differences(found: Sequence[Results]) -> list[str]:
     """Return a line for each difference in the code that made the runs of a sweep, in or between combinations."""
-    from testbed.record.folder import RunFolder
-    from testbed.record.provenance import provenance_differences
+    from testbed.record.provenance.collect import provenance_differences
+    from testbed.record.run_dir import RunFolder
 
     latest = []
     for one in found:

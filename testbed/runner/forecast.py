@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 def forecast_of(runs: Sequence[RunSpec], results: Path) -> Forecast:
     """Return an estimate that has learnt from those of these runs that are finished."""
     from testbed.engines.runtime_estimate import Forecast
-    from testbed.record.folder import RunFolder
-    from testbed.record.reports import FILE, read_report
+    from testbed.record.progress_file import FILE, read_report
+    from testbed.record.run_dir import RunFolder
 
     forecast = Forecast()
     for run in runs:

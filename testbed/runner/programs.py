@@ -18,7 +18,7 @@ def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
 
     The file may lack every section but `network`.
     """
-    from testbed.runner.reading import only_one, read_document, warn_about_ignored_settings
+    from testbed.runner.loading import only_one, read_document, warn_about_ignored_settings
     from testbed.spec.located import read
 
     document = read(file)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from testbed.engines.host.signals import defer_signals
 from testbed.errors import writing
-from testbed.record.folder import RunFolder, experiment_lock, run_folders
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder, experiment_lock, run_folders
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
 from testbed.runner.events import Show
 from testbed.spec.run import RunSpec

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from testbed.record.environment import algorithm_digest
+from testbed.record.provenance.environment import algorithm_digest
 from testbed.record.revisions import FLOW_MODEL, get_revision
 from testbed.record.scale_error import ScaleError, format_scale_warning, read_scale_errors, write_scale_errors
 from testbed.spec.expand import expand

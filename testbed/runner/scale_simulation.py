@@ -20,7 +20,7 @@ from testbed.engines.sim.simulate import Simulated, simulate
 from testbed.network.sysctl import largest_bdp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.record.scale_error import TOLERANCE, ScaleError
-from testbed.runner.tryout_process import CheapObjective
+from testbed.runner.smoke_test_main import CheapObjective
 from testbed.spec.run import FlowModel, RunSpec
 from testbed.workload.optimiser import Optimiser
 

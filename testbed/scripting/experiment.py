@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.errors import UserError
-from testbed.scripting.own_objects import file_of
+from testbed.scripting.source_export import file_of
 
 if TYPE_CHECKING:
     from testbed.spec.located import Document

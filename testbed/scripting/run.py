@@ -47,7 +47,7 @@ def run(
         UserError: The experiment or this machine cannot be used; the message says why, and how to fix it.
         RuntimeError: All runs failed.
     """
-    from testbed.record.invocation import choose_other_results
+    from testbed.record.provenance.invocation import choose_other_results
     from testbed.runner.events import Listener
     from testbed.runner.experiment import Options, run_experiment
     from testbed.scripting.progress import default_listener
@@ -84,7 +84,7 @@ def load(folder: Path | str) -> Results:
 
 def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | None = None) -> Sweep:
     """Return all experiments that a file or an object describes. SpecError lists what is wrong with it."""
-    from testbed.runner.reading import read_document, read_experiment
+    from testbed.runner.loading import read_document, read_experiment
     from testbed.spec.faults import SpecError
 
     if isinstance(experiment, (str, Path)):

@@ -14,7 +14,7 @@ from testbed.runner.comparison import OneExperiment, WholeSweep
 from testbed.runner.events import Batch, Listener, Show
 from testbed.spec.metric import METRICS
 from testbed.terminal.console import out, say, say_whole, show
-from testbed.terminal.live_runs import LiveView
+from testbed.terminal.progress import LiveView
 
 if TYPE_CHECKING:
     from testbed.runner.comparison import Comparison

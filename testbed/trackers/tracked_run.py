@@ -13,8 +13,8 @@ import pandas as pd
 from testbed.analysis.measures.curves import RUN, score_steps, with_payload, with_progress
 from testbed.analysis.measures.milestones import EPOCH, QUANTITIES, milestones
 from testbed.analysis.measures.network_bytes import crossing
-from testbed.record.folder import RunFolder
 from testbed.record.results import Results
+from testbed.record.run_dir import RunFolder
 from testbed.spec.metric import METRICS
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec

@@ -11,9 +11,9 @@ from typing import TypeAlias
 from testbed.analysis.figures.styles import COLOURS
 from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.text.headline import NOTHING, score_notes, seconds, three_digits, time_notes
-from testbed.record.differences import changed_settings, summary
-from testbed.record.folder import RunFolder
-from testbed.record.provenance import provenance_differences
+from testbed.record.provenance.collect import provenance_differences
+from testbed.record.run_dir import RunFolder
+from testbed.record.spec_diff import changed_settings, summary
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.web.chart import Chart, Stroke, draw, strokes

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from testbed.analysis.text.headline import NOTHING
 from testbed.network.model import Channel, Network
 from testbed.network.scaling import scaled_network
-from testbed.record.differences import with_site_names_of
+from testbed.record.spec_diff import with_site_names_of
 from testbed.spec.run import RunSpec
 from testbed.spec.units import DURATION, RATE, SHARE, SIZE, format_quantity
 

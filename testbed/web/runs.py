@@ -10,13 +10,13 @@ from pathlib import Path
 
 from testbed.analysis.durations import in_words
 from testbed.analysis.measures.run_status import outcome
-from testbed.record.folder import RunFolder, run_folders
-from testbed.record.reports import FILE, Command, Report, read_report
+from testbed.record.progress_file import FILE, Command, Report, read_report
+from testbed.record.run_dir import RunFolder, run_folders
 from testbed.record.superseded import get_rerun_path
-from testbed.runner.trials import TRIALS
+from testbed.runner.tuning_trials import TRIALS
 from testbed.spec.metric import METRICS
-from testbed.terminal.live_runs import plain_line
-from testbed.terminal.watched_runs import ENDED, Watched
+from testbed.terminal.progress import plain_line
+from testbed.terminal.watch import ENDED, Watched
 
 SILENT = 10.0
 """Seconds without a report after which a page says so."""

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
-from testbed.record.reports import Reporter
+from testbed.record.progress_file import Reporter
+from testbed.record.run_dir import RunFolder
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three
 from tests.served import served
 

@@ -18,7 +18,7 @@ from testbed.engines.live.containers import LABEL
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.paths import EXPERIMENTS
 from testbed.record import load
-from testbed.runner.reading import read_single
+from testbed.runner.loading import read_single
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Workload
 from tests.containers.daemon import Daemon

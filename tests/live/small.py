@@ -9,7 +9,7 @@ from typing import Any
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.live.engine import LiveEngine
 from testbed.network.model import Channel, Link, Network, Site, Tcp
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import REAL_TIME, AlgorithmChoice, Compute, RunSpec, Workload
 

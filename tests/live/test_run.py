@@ -12,7 +12,7 @@ import pytest
 
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.live.engine import LiveEngine
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import AlgorithmChoice, Compute
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser

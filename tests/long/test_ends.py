@@ -18,8 +18,8 @@ import pytest
 
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.sim.engine import SimEngine
-from testbed.record.folder import RunFolder, experiment_lock
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder, experiment_lock
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.virtual.small import small

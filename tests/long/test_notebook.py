@@ -13,7 +13,7 @@ from testbed.analysis.text.headline import answer
 from testbed.engines.sim.engine import SimEngine
 from testbed.node.algorithm_loader import catalogue
 from testbed.record import load
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 

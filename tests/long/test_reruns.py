@@ -18,7 +18,7 @@ import yaml
 
 import testbed
 from testbed.record import load
-from testbed.record.folder import RunFolder, experiment_lock
+from testbed.record.run_dir import RunFolder, experiment_lock
 from tests.aftermath import ROOT
 from tests.commands import command
 from tests.dask import dask_cluster

@@ -12,10 +12,10 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from testbed.engines.virtual.kernel.build import find_kernel
-from testbed.record.folder import RunFolder
 from testbed.record.results import load_results
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from tests.aftermath import ROOT
 from tests.pure.made_up_results import MadeUp
 

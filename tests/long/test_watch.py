@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 
-from testbed.record.reports import FILE
+from testbed.record.progress_file import FILE
 from tests.aftermath import ROOT
 
 EXPERIMENT = """

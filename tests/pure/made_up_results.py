@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload

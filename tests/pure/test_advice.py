@@ -9,9 +9,9 @@ import pytest
 
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
-from testbed.runner import advice
-from testbed.runner.advice import _settings, advise, experiment_in, name_of
 from testbed.runner.experiment import Options
+from testbed.runner.studies import advice
+from testbed.runner.studies.advice import _settings, advise, experiment_in, name_of
 from testbed.spec.sweep import Sweep
 from tests.pure.test_cli import EXPERIMENT
 

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from testbed.node.algorithm_loader import NoSuchAlgorithm, catalogue, find_algorithm, make_algorithm
-from testbed.record.environment import algorithm_digest, environment
-from testbed.record.folder import RunFolder
+from testbed.record.provenance.environment import algorithm_digest, environment
+from testbed.record.run_dir import RunFolder
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.faults import SpecError

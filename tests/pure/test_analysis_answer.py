@@ -11,7 +11,7 @@ import pytest
 from testbed.analysis.measures.summary import Spread, summarise
 from testbed.analysis.text.headline import answer, seconds
 from testbed.record import load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three
 
 

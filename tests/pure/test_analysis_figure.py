@@ -18,7 +18,7 @@ from testbed.analysis.text.workload import rates_in_words
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Site
 from testbed.record import load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
 from testbed.terminal.comparison_table import table
 from testbed.terminal.console import as_text

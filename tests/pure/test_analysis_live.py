@@ -9,7 +9,7 @@ from threading import Thread
 from rich.console import Console
 
 from testbed.record.progress import Progress
-from testbed.terminal.live_runs import LiveView, plain_line, visible
+from testbed.terminal.progress import LiveView, plain_line, visible
 
 RUN = Progress("fedavg", 1, "training", 24.0, 0.5, 3_400_000, 6.0)
 

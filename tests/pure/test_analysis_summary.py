@@ -12,7 +12,7 @@ import pytest
 from testbed.analysis.measures.speedup import Speedup, compare, slowest
 from testbed.analysis.measures.summary import Spread, spread, summarise
 from testbed.record import load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.terminal.comparison_table import table
 from testbed.terminal.console import as_text
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three

@@ -16,8 +16,8 @@ from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
 from testbed.analysis.measures.sweep import Swept
 from testbed.analysis.text.standing import standing_in_words
 from testbed.runner.experiment import Options, plan
-from testbed.runner.learning_rates import tuned
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
+from testbed.runner.tuning import tuned
 from testbed.spec.metric import ACCURACY
 from tests.commands import command
 

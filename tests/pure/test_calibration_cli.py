@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.commands import command
 from tests.pure.made_up_results import run_spec
 from tests.pure.test_cli import EXPERIMENT

@@ -12,11 +12,11 @@ import numpy as np
 import pytest
 
 from testbed.engines.inputs import describe_inputs
-from testbed.record.environment import environment
-from testbed.record.folder import RunFolder
+from testbed.record.provenance.environment import environment
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
-from testbed.runner.missing_runs import missing_runs
-from testbed.runner.reading import read_single
+from testbed.runner.loading import read_single
+from testbed.runner.planning import missing_runs
 from testbed.spec.run import AlgorithmChoice, Container, OwnProgram, RunSpec
 from testbed.workload.datasets import ORIGINS, load
 from tests.pure.made_up_results import run_spec

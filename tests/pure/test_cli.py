@@ -16,7 +16,7 @@ from testbed.cli import app
 from testbed.commands.options import Engine
 from testbed.engines.examined import ABOUT
 from testbed.node.algorithm_loader import algorithm_names, catalogue
-from testbed.record.folder import InUse, NoResultsFolder, RunFolder, experiment_lock
+from testbed.record.run_dir import InUse, NoResultsFolder, RunFolder, experiment_lock
 from testbed.spec.expand import expand, with_engine
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.run import RunSpec

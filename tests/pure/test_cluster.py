@@ -14,7 +14,7 @@ from testbed.cluster.code_bundle import pack, unpack
 from testbed.cluster.fingerprint import difference
 from testbed.cluster.result_transfer import land
 from testbed.engines.virtual.cpu_affinity import CoreLease
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.outside import function_of
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.commands import command

@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 from testbed.paths import EXPERIMENTS
-from testbed.runner.reading import read_single
+from testbed.runner.loading import read_single
 from testbed.spec.expand import container_warnings
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.network.model import Tcp
 from testbed.network.traffic import Traffic
-from testbed.record.differences import differences, summary
+from testbed.record.spec_diff import differences, summary
 from testbed.spec.run import Fidelity, FlowModel, RunSpec, Torch
 from tests.pure.made_up_results import run_spec, star
 

@@ -16,9 +16,9 @@ from testbed.engines.sim.monitor import WatchedWires
 from testbed.network.model import Channel, Link
 from testbed.network.presets import star
 from testbed.record.progress import Progress
-from testbed.record.reports import Command, Report, read_report
-from testbed.terminal.watched_runs import Watched
-from testbed.terminal.workers_and_links import doing, folded
+from testbed.record.progress_file import Command, Report, read_report
+from testbed.terminal.activity import doing, folded
+from testbed.terminal.watch import Watched
 
 RUN = Progress(
     "asgd", 1, "training", 60.0, samples={"w1": 3200, "w2": 1600, "w3": 320}, dead=["w3"],

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.faults import SpecError

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from testbed.errors import UserError
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.trackers.catalogue import TRACKERS
 from tests.commands import command
 from tests.pure.made_up_results import three_against_three

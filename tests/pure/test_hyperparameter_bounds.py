@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.node.algorithm_info import AlgorithmDescription, describe_algorithms
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.faults import SpecError
 
 COEFFICIENTS = {

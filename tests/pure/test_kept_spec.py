@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.network.dynamics import Event
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.pure.made_up_results import run_spec
 

@@ -16,7 +16,7 @@ from testbed.api import Node
 from testbed.cli import app
 from testbed.node.algorithm_info import describe_algorithms
 from testbed.record.tables import TABLES
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.experiment import Experiment
 from testbed.spec.profiles import read_profile
 from testbed.spec.section import Section

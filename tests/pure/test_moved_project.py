@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.environment import algorithm_digest, environment
-from testbed.record.folder import RunFolder
-from testbed.record.provenance import provenance, provenance_differences
+from testbed.record.provenance.collect import provenance, provenance_differences
+from testbed.record.provenance.environment import algorithm_digest, environment
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 from tests.pure.made_up_results import run_spec

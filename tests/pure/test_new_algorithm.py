@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from testbed.node.algorithm_loader import algorithm_of_file
-from testbed.runner.reading import read_experiment
-from testbed.templates.writing import CannotStart, Started, start_algorithm, start_experiment
+from testbed.runner.loading import read_experiment
+from testbed.templates.generate import CannotStart, Started, start_algorithm, start_experiment
 from tests.commands import command
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -17,7 +17,7 @@ from testbed.analysis.report.curves import score_charts
 from testbed.analysis.report.plotly_helpers import thinned
 from testbed.analysis.text.headline import answer
 from testbed.record import Results, load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.runner.comparison import compare_one, write_report
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three
 

@@ -13,7 +13,7 @@ from testbed.analysis.text.caption import subtitle
 from testbed.analysis.text.workload import partition_in_words
 from testbed.cli import main
 from testbed.record import load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
 from testbed.spec.expand import expand
 from testbed.spec.run import Partition, Workload

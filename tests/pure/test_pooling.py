@@ -9,8 +9,8 @@ import pytest
 
 from testbed.analysis.measures.summary import summarise
 from testbed.record import load, load_results
-from testbed.record.folder import RunFolder
-from testbed.record.pooling import may_keep
+from testbed.record.provenance.pooling import may_keep
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from tests.pure.made_up_results import MadeUp
 

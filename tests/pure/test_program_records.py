@@ -12,7 +12,7 @@ import torch
 from testbed.engines.programs import session
 from testbed.engines.programs.records import ProgramRecords
 from testbed.engines.programs.supervisor import Line
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.pure.made_up_results import run_spec
 

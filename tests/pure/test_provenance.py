@@ -11,10 +11,10 @@ import numpy
 import pytest
 
 import testbed
-from testbed.record.environment import environment
-from testbed.record.folder import RunFolder
-from testbed.record.project_code import PROJECT
-from testbed.record.provenance import KERNEL, find_changed_keys, own_part, provenance, provenance_differences
+from testbed.record.provenance.collect import KERNEL, find_changed_keys, own_part, provenance, provenance_differences
+from testbed.record.provenance.environment import environment
+from testbed.record.provenance.project_code import PROJECT
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.pure.made_up_results import run_spec
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load, load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.pure.made_up_results import MadeUp, run_spec
 
 
@@ -108,7 +108,7 @@ def test_a_run_without_its_spec_is_no_result(tmp_path: Path) -> None:
 
 def test_what_is_imported_early_stays_light() -> None:
     code = (
-        "import sys, testbed.terminal.live_runs, testbed.record.tables, testbed.record.folder;"
+        "import sys, testbed.terminal.progress, testbed.record.tables, testbed.record.run_dir;"
         "heavy = ('pandas', 'pyarrow', 'matplotlib', 'torch', 'numpy');"
         "print([name for name in heavy if name in sys.modules])"
     )

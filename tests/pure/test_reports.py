@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
-from testbed.record.reports import FILE, Reporter, read_report, reports_below
+from testbed.record.progress_file import FILE, Reporter, read_report, reports_below
+from testbed.record.run_dir import RunFolder
 from tests.pure.made_up_results import run_spec
 
 

@@ -13,8 +13,8 @@ import pytest
 
 import testbed as tb
 from testbed.node.algorithm_loader import algorithm_of_file
-from testbed.scripting.own_objects import file_of
 from testbed.scripting.run import read
+from testbed.scripting.source_export import file_of
 from testbed.spec.faults import SpecError
 from testbed.spec.outside import function_of
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.sense import code_digest, combined_digest
+from testbed.record.provenance.ast_digest import code_digest, combined_digest
 
 CODE = '''"""Averages."""
 RATE = 0.1

@@ -13,7 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from testbed.commands import serve
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.trackers.tracked_run import parameters
 from testbed.web.compare import describe_workload
 from testbed.web.link_diff import diff_links

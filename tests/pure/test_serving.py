@@ -22,9 +22,9 @@ from testbed.analysis.measures.summary import summarise
 from testbed.analysis.text.headline import answer
 from testbed.record import load_results
 from testbed.record.energy import write_power
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
-from testbed.record.reports import FILE, Command, Reporter
+from testbed.record.progress_file import FILE, Command, Reporter
+from testbed.record.run_dir import RunFolder
 from testbed.spec.power import Power
 from testbed.web import summary
 from tests.commands import command

@@ -11,7 +11,7 @@ from testbed.network.backbone import by_rank
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan
 from testbed.network.routes import round_trip
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.faults import SpecError
 from testbed.spec.naming import former_names, numbered, other_names
 from testbed.spec.topology import Topology, load_topology

@@ -16,7 +16,7 @@ from testbed.analysis.trace.timeline import write_trace
 from testbed.network.sysctl import sysctls
 from testbed.record.results import load_results
 from testbed.runner.comparison import WholeSweep
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.runner.scale_check import preview_scale_warning
 from testbed.runner.scale_simulation import compare_messages
 from testbed.spec.faults import SpecError

@@ -21,7 +21,7 @@ from testbed.analysis.trace.threads import Slices, threads
 from testbed.analysis.trace.timeline import write_trace
 from testbed.cli import app
 from testbed.errors import UserError
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
 from tests.pure.made_up_results import HORIZON, MadeUp, star
 

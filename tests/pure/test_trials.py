@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from testbed.runner.learning_rates import tuned
-from testbed.runner.reading import read_experiment
-from testbed.runner.trials import lasting, missing_trials, trials_so_far, tried
+from testbed.runner.loading import read_experiment
+from testbed.runner.tuning import tuned
+from testbed.runner.tuning_trials import lasting, missing_trials, trials_so_far, tried
 from tests.commands import command
 
 TEXT = """

@@ -17,9 +17,9 @@ from testbed.analysis.text.tuning import tuned_in_words
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.experiment import Options, plan
-from testbed.runner.learning_rates import best, refuse_foreign, tuned
-from testbed.runner.reading import read_experiment
-from testbed.runner.trials import Tried, missing_trials, trial_runs, trials
+from testbed.runner.loading import read_experiment
+from testbed.runner.tuning import best, refuse_foreign, tuned
+from testbed.runner.tuning_trials import Tried, missing_trials, trial_runs, trials
 from testbed.spec.claim import read_claims
 from testbed.spec.sweep import Sweep
 from tests.commands import command

@@ -14,7 +14,7 @@ from testbed.analysis.figures.fonts import make_legible
 from testbed.analysis.figures.sweep import over_matrix, sweep
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.record import load_results
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.faults import SpecError
 from testbed.spec.measured import from_measurements
 from testbed.spec.step_trace import read_step_trace

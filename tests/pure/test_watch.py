@@ -15,12 +15,12 @@ from typer.testing import CliRunner
 from testbed.cli import app
 from testbed.engines.runtime_estimate import Forecast
 from testbed.errors import UserError
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
-from testbed.record.reports import FILE, Command, Report, Reporter, read_report
+from testbed.record.progress_file import FILE, Command, Report, Reporter, read_report
+from testbed.record.run_dir import RunFolder
 from testbed.runner.forecast import Countdown
 from testbed.terminal.sparkline import sparkline
-from testbed.terminal.watched_runs import Watched, look
+from testbed.terminal.watch import Watched, look
 from tests.pure.made_up_results import run_spec
 
 

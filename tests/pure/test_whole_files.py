@@ -14,7 +14,7 @@ from matplotlib.figure import Figure
 from testbed.analysis.figures.comparison import save
 from testbed.atomic_write import write_whole
 from testbed.errors import UserError, writing
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 
 from testbed.cluster.validation import require_repeatable
 from testbed.errors import UserError
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.faults import SpecError
 from tests.commands import command
 from tests.pure.test_cli import EXPERIMENT

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from testbed.record.revisions import VERSIONED_ALGORITHMS
-from testbed.runner.reading import read_document
-from testbed.runner.trials import trial_runs
+from testbed.runner.loading import read_document
+from testbed.runner.tuning_trials import trial_runs
 from testbed.spec.located import Document
 from testbed.spec.run import RunSpec
 from testbed.workload.data import Kind

@@ -11,8 +11,8 @@ from typing import Any
 
 from testbed.engines.preflight import require_engines, require_workload
 from testbed.errors import UserError
-from testbed.record.folder import RunFolder
 from testbed.record.revisions import PARSER, get_revision, list_components
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import MEAN, read_rows
 from testbed.runner.executor import ThisMachine
 from testbed.spec.run import RunSpec

@@ -14,9 +14,9 @@ import pytest
 
 from testbed.record import load, revisions
 from testbed.record.calibration import settings_digest
-from testbed.record.folder import RunFolder
-from testbed.record.provenance import provenance, provenance_differences
-from testbed.runner.missing_runs import missing_runs
+from testbed.record.provenance.collect import provenance, provenance_differences
+from testbed.record.run_dir import RunFolder
+from testbed.runner.planning import missing_runs
 from testbed.spec.run import AlgorithmChoice
 from tests.aftermath import ROOT
 from tests.regression.cases import build_run
@@ -77,7 +77,7 @@ def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) 
     def append(file: str, line: str) -> None:
         (tmp_path / file).write_text(f"{(tmp_path / file).read_text()}{line}\n")
 
-    prelude = "from tests.regression.reference import *; from testbed.runner.missing_runs import missing_runs\n"
+    prelude = "from tests.regression.reference import *; from testbed.runner.planning import missing_runs\n"
     assert run_python("-c", prelude + "run_case('algorithm.ssgd', Path('results'))").returncode == 0
     for file in ("testbed/workload/lenet.py", "testbed/engines/sim/engine.py", "algorithms/ssgd.py"):
         append(file, "UNUSED = 1")

@@ -13,8 +13,8 @@ from testbed.api import Algorithm, Node, NoHyper, PeerLost, count_largest, count
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Tcp
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.record.differences import differences
-from testbed.runner.reading import read_document
+from testbed.record.spec_diff import differences
+from testbed.runner.loading import read_document
 from testbed.spec.faults import SpecError
 from testbed.spec.located import Document
 from testbed.spec.run import AlgorithmChoice, Compute, Failure, RunSpec

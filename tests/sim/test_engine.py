@@ -15,8 +15,8 @@ import pytest
 
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.sim.forkserver import FORKED, start_server
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.virtual.small import scenes, small
@@ -25,7 +25,7 @@ SCRIPT = """
 import sys
 from pathlib import Path
 from testbed.engines.sim.engine import SimEngine
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.sim.test_engine import busy
 if __name__ == "__main__":
     sys.exit(SimEngine(lambda progress: None).run([(run, RunFolder.of(Path(sys.argv[1]), run)) for run in busy()]))

@@ -10,7 +10,7 @@ import pytest
 
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.traffic import Traffic
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from tests.virtual.small import small
 

@@ -8,8 +8,8 @@ import pandas as pd
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.virtual.small import small
 

@@ -10,8 +10,8 @@ from typing import Any
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.model import Channel, Link, Network, Site, Tcp
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.runner.advice import experiment_in, training_on
+from testbed.runner.studies.advice import experiment_in, training_on
 from tests.commands import command
 
 EXPERIMENT = """

@@ -13,7 +13,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Placement, Tcp
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import Compute, Failure, RunSpec
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from testbed.record.calibration import Calibration, read_calibration
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.commands import command
 
 EXPERIMENT = """

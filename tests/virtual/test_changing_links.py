@@ -10,7 +10,7 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Tcp
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.virtual.bulk_and_word import SIZE
 from tests.virtual.small import carry_out, scenes, star

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.aftermath import children, command_line, wait_until
 from tests.commands import command
 from tests.dask import ClusterCommand, DaskCluster, dask_cluster

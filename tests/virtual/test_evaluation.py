@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
 from tests.virtual.small import carry_out, small

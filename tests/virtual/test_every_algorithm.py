@@ -10,7 +10,7 @@ import pytest
 
 from testbed.network.model import Channel
 from testbed.node.algorithm_loader import algorithm_names
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Jitter, Workload
 from testbed.workload.layout import dimension

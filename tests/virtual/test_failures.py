@@ -20,8 +20,8 @@ from testbed.engines.emulated.engine import Limits
 from testbed.engines.emulated.workdirs import temporary_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from tests.aftermath import Command, clean, command_line, processes_of, wait_until
 from tests.virtual.small import carry_out, small
@@ -186,7 +186,7 @@ def test_an_interrupted_command_gives_its_runs_a_last_word(
             raise KeyboardInterrupt("signal 15")
 
     from testbed.engines.virtual.engine import VirtualEngine
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     run = small(horizon=LONG)
     folder = RunFolder.of(tmp_path, run)

@@ -9,8 +9,8 @@ import pandas as pd
 import pytest
 
 from testbed.engines.virtual.real_time import run_live
-from testbed.record.folder import RunFolder
-from testbed.runner.reading import read_single
+from testbed.record.run_dir import RunFolder
+from testbed.runner.loading import read_single
 from tests.virtual.small import carry_out
 
 MARGIN = 0.05

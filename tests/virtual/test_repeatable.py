@@ -13,8 +13,8 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Tcp
-from testbed.record.folder import RunFolder
 from testbed.record.json_file import read_json
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec

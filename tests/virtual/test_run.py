@@ -12,7 +12,7 @@ import pytest
 
 from testbed.analysis.measures.energy import energy_frame
 from testbed.record import load_results
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.power import Power
 from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.workload.layout import dimension

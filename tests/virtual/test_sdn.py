@@ -11,7 +11,7 @@ import pytest
 from testbed.emulation.sdn.checks import missing
 from testbed.emulation.sdn.port_stats import MARK
 from testbed.network.dynamics import Event
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
 
 from . import networks

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from testbed.network.model import Channel, Tcp
-from testbed.record.folder import RunFolder
 from testbed.record.results import load_results
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import read_rows
 from testbed.runner.executor import ThisMachine
-from testbed.runner.reading import read_experiment
+from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, OwnProgram, RunSpec, Workload
 from tests.virtual.conftest import RunInGuest

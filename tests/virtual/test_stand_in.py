@@ -10,7 +10,7 @@ import pytest
 
 from testbed.network.model import Channel
 from testbed.network.scaling import scaled_network
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload
 from tests.virtual.small import carry_out, small, star

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Channel, Tcp
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.workload.layout import model_bytes
 from tests.virtual.small import carry_out, scenes, star
 

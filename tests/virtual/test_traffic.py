@@ -10,7 +10,7 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Channel
 from testbed.network.traffic import Traffic
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from tests.virtual.bulk_and_word import SIZE
 from tests.virtual.small import carry_out, scenes, star
 

@@ -9,7 +9,7 @@ import pandas as pd
 
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Tcp
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Failure, RunSpec
 from tests.virtual.small import carry_out, small

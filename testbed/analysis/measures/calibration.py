@@ -14,8 +14,8 @@ import pandas as pd
 from testbed.analysis.measures.curves import score_steps
 from testbed.analysis.measures.milestones import run_times
 from testbed.record.calibration import Calibration, Compared, settings_digest
-from testbed.record.folder import RunFolder
 from testbed.record.results import Results
+from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.metric import METRICS
 

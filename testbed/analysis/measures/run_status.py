@@ -1,6 +1,6 @@
 """How runs ended, in words. An interrupted run is no failure, though its folder is marked as failed.
 
-Imports nothing heavy, like `testbed.terminal.live_runs`.
+Imports nothing heavy, like `testbed.terminal.progress`.
 """
 
 from __future__ import annotations

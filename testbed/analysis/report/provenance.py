@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from testbed.record.invocation import read_command
 from testbed.record.json_file import read_json
+from testbed.record.provenance.invocation import read_command
 from testbed.record.results import Results
 
 

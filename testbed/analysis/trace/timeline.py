@@ -20,9 +20,9 @@ import pandas as pd
 from testbed.analysis.trace.format import Tracks, event
 from testbed.analysis.trace.nodes import nodes
 from testbed.atomic_write import replacing
-from testbed.record.folder import RunFolder
 from testbed.record.json_file import read_json
 from testbed.record.results import read_table
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec

@@ -22,8 +22,8 @@ from testbed.engines.emulated.supervisor import SupervisedRun
 from testbed.engines.host.cleanup import Leftover, without_leftovers
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.host.suspension import Pauses
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 
 TICK = 0.1

@@ -20,10 +20,10 @@ from testbed.engines.host.suspension import beyond_limit
 from testbed.engines.inputs import describe_inputs
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.node.placement import Place, places
-from testbed.record.environment import environment
 from testbed.record.evaluations import Evaluations
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress, State
+from testbed.record.provenance.environment import environment
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_rows
 from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec

@@ -19,7 +19,7 @@ from testbed.engines.emulated.participants import Child, Participants, RunFailed
 from testbed.engines.emulated.status import say
 from testbed.images.docker_export import handed_in
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE, cache_folder
-from testbed.record.own_code import own_files
+from testbed.record.provenance.user_code import own_files
 from testbed.spec.run import Container, RunSpec
 
 LABEL = "wan-testbed.folder"

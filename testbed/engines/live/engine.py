@@ -13,7 +13,7 @@ from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.cleanup import Leftover
 from testbed.engines.live.cleanup import NoDocker, left_containers
 from testbed.engines.live.run_process import Session
-from testbed.record.folder import InUse, RunFolder
+from testbed.record.run_dir import InUse, RunFolder
 from testbed.spec.run import RunSpec
 from testbed.workload.net import slow_imports
 

@@ -19,9 +19,9 @@ from testbed.engines.programs.records import ProgramRecords
 from testbed.engines.programs.supervisor import TICK, RunningPrograms
 from testbed.engines.virtual.capacity import max_parallel_runs
 from testbed.engines.virtual.guest import compile_project
-from testbed.record.environment import environment
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress, State
+from testbed.record.provenance.environment import environment
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 
 

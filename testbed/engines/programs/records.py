@@ -13,7 +13,7 @@ from typing import Any
 
 from testbed.engines.programs.launch_env import METRIC
 from testbed.engines.programs.supervisor import Line, Outcome
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec

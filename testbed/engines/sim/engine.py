@@ -24,9 +24,9 @@ from testbed.engines.host.suspension import Pauses, beyond_limit
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.sim.forkserver import FORKED, start_server
 from testbed.engines.sim.process import carry_out
-from testbed.record.environment import environment
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress, State
+from testbed.record.provenance.environment import environment
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 
 TICK = 0.2

@@ -15,7 +15,7 @@ from threading import Thread
 
 from testbed.node.tasks import reason
 from testbed.record.evaluations import Evaluations
-from testbed.record.folder import RunFolder
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, write_rows
 from testbed.spec.run import RunSpec
 

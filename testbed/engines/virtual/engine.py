@@ -13,8 +13,8 @@ from testbed.engines.emulated.workdirs import refuse_spaces
 from testbed.engines.virtual.capacity import max_guests, max_parallel_runs, memory_for_guests
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec, Torch
 from testbed.workload.layout import model_bytes
 from testbed.workload.net import slow_imports

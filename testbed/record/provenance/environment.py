@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.paths import ALGORITHMS
-from testbed.record.project_code import hash_package
+from testbed.record.provenance.project_code import hash_package
 from testbed.record.revisions import FLOW_MODEL, get_revision
 from testbed.spec.run import AlgorithmChoice
 from testbed.version import version as project_version

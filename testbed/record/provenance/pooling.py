@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
-from testbed.record.differences import differences, site_name_differences, summary
-from testbed.record.provenance import Provenance, provenance_differences
+from testbed.record.provenance.collect import Provenance, provenance_differences
+from testbed.record.spec_diff import differences, site_name_differences, summary
 from testbed.spec.run import RunSpec
 
 Key: TypeAlias = tuple[str, int]

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.runner.comparison import compare
 from testbed.runner.experiment import Options, run_experiment
-from testbed.runner.reading import read_document, read_experiment, run_command
-from testbed.runner.studied import finished, relative_path, write_markdown
+from testbed.runner.loading import read_document, read_experiment, run_command
+from testbed.runner.studies.common import finished, relative_path, write_markdown
 from testbed.spec.catalogue import is_path
 
 if TYPE_CHECKING:

@@ -21,11 +21,11 @@ from typing import TYPE_CHECKING, TypeAlias
 from testbed.errors import UserError
 from testbed.runner.executor import Executor, carry_out
 from testbed.runner.finished_runs import complete_results
-from testbed.runner.missing_runs import missing_runs
+from testbed.runner.planning import missing_runs
 
 if TYPE_CHECKING:
-    from testbed.record.folder import RunFolder
     from testbed.record.results import Results
+    from testbed.record.run_dir import RunFolder
     from testbed.runner.events import Listener
     from testbed.runner.executor import Work
     from testbed.spec.experiment import Experiment
@@ -171,7 +171,7 @@ def missing_trials(sweep: Sweep, results: Path, again: bool = False) -> Work:
 
 def missing(runs: Sequence[RunSpec], results: Path, again: bool = False, only_read: bool = True) -> Work:
     """Return those of these trials that are missing. Those of version 0.1.0 run again, unless they are complete."""
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     earlier = [run for run in runs if judged_by_tests(RunFolder.of(results, run))]
     changed = missing_runs([_holding_out(run, 0.0) for run in earlier], results, again, only_read)
@@ -187,7 +187,7 @@ def missing(runs: Sequence[RunSpec], results: Path, again: bool = False, only_re
 
 def _diverged(run: RunSpec, results: Path) -> bool:
     """Whether this trial has ended because its rate is too high."""
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     folder = RunFolder.of(results, run)
     return _failed_by_divergence(folder) and folder.same_spec(run)
@@ -209,8 +209,8 @@ def _failed_by_divergence(folder: RunFolder) -> bool:
 def _is_outdated(run: RunSpec, results: Path) -> bool:
     """Whether the user has changed the algorithm, model, data or image since."""
     from testbed.engines.inputs import collect_user_inputs
-    from testbed.record.folder import RunFolder
-    from testbed.record.provenance import provenance_differences
+    from testbed.record.provenance.collect import provenance_differences
+    from testbed.record.run_dir import RunFolder
 
     return bool(provenance_differences(RunFolder.of(results, run).provenance(run), collect_user_inputs(run)))
 

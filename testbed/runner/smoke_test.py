@@ -25,7 +25,7 @@ def try_own_algorithms(runs: Iterable[RunSpec]) -> None:
     own = {(run.algorithm.file, repr(run.algorithm.hyper)): run for run in runs if run.algorithm.file}
     if not own:
         return
-    command = [sys.executable, "-m", "testbed.runner.tryout_process"]
+    command = [sys.executable, "-m", "testbed.runner.smoke_test_main"]
     try:
         done = subprocess.run(
             command, input=pickle.dumps([*own.values()]), capture_output=True, timeout=LIMIT, check=False

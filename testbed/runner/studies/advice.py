@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from testbed.errors import UserError
 from testbed.runner.comparison import OneExperiment
 from testbed.runner.experiment import run_experiment
-from testbed.runner.reading import only_one, read_document
-from testbed.runner.trials import SHARES
+from testbed.runner.loading import only_one, read_document
+from testbed.runner.tuning_trials import SHARES
 from testbed.spec.catalogue import is_path
 from testbed.spec.run import CONTROL
 

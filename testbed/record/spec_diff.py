@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from testbed.record.own_code import with_paths_of
+from testbed.record.provenance.user_code import with_paths_of
 from testbed.spec.metric import METRICS
 from testbed.spec.plain import to_plain
 from testbed.spec.run import Fidelity, FlowModel, RunSpec
@@ -59,7 +59,7 @@ def changed_settings(old: RunSpec, new: RunSpec) -> list[Change]:
     """List the settings that differ; empty if both runs give the same results.
 
     `old` is the earlier run. The folder of the user's own files is ignored, as their content is compared by
-    `testbed.record.provenance`; so are the names of sites.
+    `testbed.record.provenance.collect`; so are the names of sites.
     """
     if old == new:
         return []

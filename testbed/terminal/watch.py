@@ -1,6 +1,6 @@
 """What another command's runs look like: its table of runs, curves, and when it may be done.
 
-Light on purpose, like `testbed.terminal.live_runs`.
+Light on purpose, like `testbed.terminal.progress`.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from rich.console import Console, Group
 from rich.text import Text
 
 from testbed.analysis.durations import in_words
-from testbed.record.folder import RunFolder
 from testbed.record.progress import Progress
-from testbed.record.reports import Command, Report, reports_below
+from testbed.record.progress_file import Command, Report, reports_below
+from testbed.record.run_dir import RunFolder
 from testbed.spec.metric import METRICS
-from testbed.terminal.live_runs import COLOURS, FRAME, LiveView
+from testbed.terminal.activity import LINES, doing
+from testbed.terminal.progress import COLOURS, FRAME, LiveView
 from testbed.terminal.sparkline import sparkline
-from testbed.terminal.workers_and_links import LINES, doing
 
 ENDED = ("done", "failed")
 CURVE = 40

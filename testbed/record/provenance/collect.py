@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from testbed.paths import ALGORITHMS
-from testbed.record.input_files import hash_inputs
 from testbed.record.legacy import translate_code
-from testbed.record.own_code import (
+from testbed.record.provenance.ast_digest import code_digest
+from testbed.record.provenance.input_files import hash_inputs
+from testbed.record.provenance.user_code import (
     EVERYWHERE,
     code_of_function,
     imported_modules,
@@ -29,7 +30,6 @@ from testbed.record.own_code import (
     with_imports,
 )
 from testbed.record.revisions import CORE, VERSIONED_ALGORITHMS, find_algorithm_component, get_revision, list_components
-from testbed.record.sense import code_digest
 from testbed.spec.outside import is_user_code
 from testbed.spec.run import RunSpec
 

@@ -12,10 +12,10 @@ from testbed.atomic_write import write_whole
 from testbed.errors import UserError, writing
 from testbed.paths import PROJECT
 from testbed.runner.finished_runs import code_differences, complete_results, update_targets
-from testbed.runner.learning_rates import tuned
-from testbed.runner.missing_runs import missing_runs
-from testbed.runner.reading import no_results, run_command
-from testbed.runner.trials import trials_so_far
+from testbed.runner.loading import no_results, run_command
+from testbed.runner.planning import missing_runs
+from testbed.runner.tuning import tuned
+from testbed.runner.tuning_trials import trials_so_far
 
 if TYPE_CHECKING:
     from testbed.analysis.markdown.claims import Studied
@@ -39,7 +39,7 @@ def finished(file: Path, sweep: Sweep, results: Path, engine: str | None) -> tup
 
     UserError if some runs are not finished, or belong to another file.
     """
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     command, folder = run_command(file, engine, results), results / sweep.name
     if not folder.is_dir():
@@ -61,9 +61,9 @@ def studied_in(file: Path, sweep: Sweep, results: Path, engine: str | None, unli
     UserError if some are not finished, or belong to another experiment file.
     """
     from testbed.analysis.markdown.claims import Studied
-    from testbed.record.folder import RunFolder
-    from testbed.record.reports import FILE as REPORT
-    from testbed.record.reports import read_report
+    from testbed.record.progress_file import FILE as REPORT
+    from testbed.record.progress_file import read_report
+    from testbed.record.run_dir import RunFolder
 
     tried = trials_so_far(sweep, results)
     sweep, figure = finished(file, sweep, results, engine)

@@ -17,8 +17,8 @@ from threading import Lock
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.atomic_write import write_whole
-from testbed.record.folder import RunFolder, run_folders
 from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder, run_folders
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 

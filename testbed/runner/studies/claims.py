@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
-from testbed.runner.reading import read_experiment
-from testbed.runner.studied import MODEL, relative_path, studied_in, write_markdown
+from testbed.runner.loading import read_experiment
+from testbed.runner.studies.common import MODEL, relative_path, studied_in, write_markdown
 
 if TYPE_CHECKING:
     from testbed.analysis.markdown.claims import Finding, Studied

@@ -38,14 +38,14 @@ from typing import Any
 
 from testbed.atomic_write import write_whole
 from testbed.errors import UserError
-from testbed.record.input_files import drop_outputs, stamp_inputs
 from testbed.record.json_file import read_json
-from testbed.record.kept_spec import KeptSpec, fingerprint
 from testbed.record.legacy import translate_digest
-from testbed.record.own_code import own_files
-from testbed.record.project_code import reading_digest
-from testbed.record.provenance import Provenance, recorded_provenance, serialise_provenance
+from testbed.record.provenance.collect import Provenance, recorded_provenance, serialise_provenance
+from testbed.record.provenance.input_files import drop_outputs, stamp_inputs
+from testbed.record.provenance.project_code import reading_digest
+from testbed.record.provenance.user_code import own_files
 from testbed.record.revisions import FLOW_MODEL, PARSER
+from testbed.record.stored_spec import KeptSpec, fingerprint
 from testbed.record.superseded import is_rerun, supersede
 from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, writing
 from testbed.record.learning_rates import HOW, RATES
-from testbed.runner.missing_runs import refuse_other
-from testbed.runner.trials import NOWHERE, Tried, judged_by_tests, missing, so_far, trial_runs, tried
+from testbed.runner.planning import refuse_other
+from testbed.runner.tuning_trials import NOWHERE, Tried, judged_by_tests, missing, so_far, trial_runs, tried
 from testbed.spec.faults import SpecError
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ def refuse_foreign(sweep: Sweep, results: Path) -> None:
 
 def with_earlier_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return all runs. Where trials choose the rate, it is the one with which a run has finished before, if it has."""
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
     from testbed.spec.spec_yaml import read_spec_yaml
 
     there, with_trials = [], {part.experiment.name for part in sweep.parts if part.experiment.tune is not None}
@@ -55,7 +55,7 @@ def tuned(sweep: Sweep, results: Path) -> Sweep:
 
     If the trials are those of version 0.1.0, its `tune` holds out nothing, and a warning is logged.
     """
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     if all(part.experiment.tune is None for part in sweep.parts):
         return sweep

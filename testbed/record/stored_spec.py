@@ -10,8 +10,8 @@ from functools import lru_cache
 from pathlib import Path
 
 from testbed.atomic_write import write_whole
-from testbed.record.differences import differences, from_data_file, site_name_differences
-from testbed.record.project_code import reading_digest
+from testbed.record.provenance.project_code import reading_digest
+from testbed.record.spec_diff import differences, from_data_file, site_name_differences
 from testbed.spec.faults import SpecError
 from testbed.spec.horizon import Horizon
 from testbed.spec.plain import to_plain

@@ -1,6 +1,6 @@
 """The activity of workers and links in a run under way, a line each.
 
-It must not import pandas or torch, like `testbed.terminal.live_runs`.
+It must not import pandas or torch, like `testbed.terminal.progress`.
 """
 
 from __future__ import annotations

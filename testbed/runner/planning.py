@@ -1,6 +1,6 @@
 """Which finished runs are kept, and which runs are missing: the same answer for every command.
 
-`testbed.record.pooling` decides which runs may be pooled.
+`testbed.record.provenance.pooling` decides which runs may be pooled.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, TypeAlias
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.record.folder import RunFolder
-    from testbed.record.provenance import Provenance
+    from testbed.record.provenance.collect import Provenance
+    from testbed.record.run_dir import RunFolder
     from testbed.spec.run import RunSpec
 
     Work: TypeAlias = list[tuple[RunSpec, RunFolder]]
@@ -40,7 +40,7 @@ def missing_runs(runs: Sequence[RunSpec], results: Path, again: bool = False, on
 
 def refuse_other(runs: Sequence[RunSpec], results: Path) -> None:
     """Raise UserError if the folders of these runs hold other ones; the message says what differs."""
-    from testbed.record.differences import summary
+    from testbed.record.spec_diff import summary
 
     other = []
     for run, folder in _places(runs, results):
@@ -66,7 +66,7 @@ def missing_or_outdated(runs: Sequence[RunSpec], results: Path, again: bool = Fa
     algorithm, model, data or image. Those of otherwise different code are kept until new ones would be averaged with
     them, as a curve only has runs of the same code. The log says which.
     """
-    from testbed.record.pooling import may_keep
+    from testbed.record.provenance.pooling import may_keep
 
     curves: dict[tuple[str, str], Work] = {}
     for run, folder in _places(runs, results):
@@ -115,8 +115,8 @@ class _CurrentCode:
     def provenance(self, run: RunSpec) -> Provenance:
         """Return the provenance of a run; it is computed once for all runs that share it."""
         from testbed.engines.inputs import describe_inputs
-        from testbed.record.environment import environment
-        from testbed.record.provenance import provenance
+        from testbed.record.provenance.collect import provenance
+        from testbed.record.provenance.environment import environment
         from testbed.record.revisions import list_components
 
         load, choice = run.workload, run.algorithm
@@ -128,8 +128,8 @@ class _CurrentCode:
 
     def difference(self, run: RunSpec, folder: RunFolder, made: Provenance) -> tuple[str, bool]:
         """Say what has `made` a finished run instead, and whether that is the user's own; empty if it is the same."""
-        from testbed.record.differences import summary
-        from testbed.record.provenance import provenance_differences
+        from testbed.record.provenance.collect import provenance_differences
+        from testbed.record.spec_diff import summary
 
         if rates := folder.spec.differences_from(run):
             return f"an earlier choice of learning rates ({summary(rates)})", True
@@ -143,9 +143,9 @@ class _CurrentCode:
 
         Between versions, the reference runs vouch for a revision. Nothing does for an edit in the user's checkout.
         """
-        from testbed.record.environment import environment
         from testbed.record.json_file import read_json
-        from testbed.record.provenance import find_changed_keys, hash_built_in_algorithms
+        from testbed.record.provenance.collect import find_changed_keys, hash_built_in_algorithms
+        from testbed.record.provenance.environment import environment
 
         key, stored = (run.algorithm.name, run.algorithm.file), read_json(folder.path / "env.json")
         if key not in self._built_in:
@@ -177,7 +177,7 @@ def _kernel() -> Path | None:
 
 
 def _places(runs: Sequence[RunSpec], results: Path) -> Work:
-    from testbed.record.folder import RunFolder
+    from testbed.record.run_dir import RunFolder
 
     return [(run, RunFolder.of(results, run)) for run in runs]
 

@@ -10,8 +10,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from testbed.record.own_code import program_files, with_imports
-from testbed.record.sense import LENGTH, code_digest
+from testbed.record.provenance.ast_digest import LENGTH, code_digest
+from testbed.record.provenance.user_code import program_files, with_imports
 from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
 from testbed.spec.run import RunSpec
 

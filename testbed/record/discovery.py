@@ -10,8 +10,8 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from testbed.record.folder import RunFolder
-from testbed.record.pooling import FinishedRun, differences_from_latest, unpoolable
+from testbed.record.provenance.pooling import FinishedRun, differences_from_latest, unpoolable
+from testbed.record.run_dir import RunFolder
 from testbed.record.tables import schema
 from testbed.spec.faults import SpecError
 from testbed.spec.run import RunSpec
