@@ -18,8 +18,8 @@ from typing import TypeAlias
 from testbed.atomic_write import write_whole
 from testbed.paths import cache_folder
 from testbed.record.provenance.user_code import code_of_function, with_imports
-from testbed.spec.outside import FILES, is_user_code
 from testbed.spec.run import RunSpec
+from testbed.spec.user_code import FILES, is_user_code
 
 Files: TypeAlias = Mapping[str, bytes]
 """Contents of files by their paths, relative to the folder from which Python imports them."""

@@ -22,8 +22,8 @@ from testbed.cluster.worker_pool import JOIN_TIMEOUT, Roster, send
 from testbed.engines.host.signals import defer_signals
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 
 TICK = 0.3
 """seconds between checks of the cluster."""

@@ -22,8 +22,8 @@ from testbed.cluster.worker_pool import ANSWER_TIMEOUT, Roster
 from testbed.errors import Unfinished, UserError
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 from testbed.workload.datasets import content
 
 CONNECT = 10.0

@@ -23,8 +23,8 @@ from testbed.engines.virtual.engine import VirtualEngine, how_many_at_once
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
-from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain
 from testbed.workload.datasets import content, refresh_dataset
 from testbed.workload.net import slow_imports
 

@@ -55,7 +55,7 @@ def get_data_sets(
 
 def _get(name: str, place: Path | None) -> str:
     """Install a data set from `place`, or from where it is published; return the line to print."""
-    from testbed.spec.outside import is_user_code, resolved, unknown_name
+    from testbed.spec.user_code import is_user_code, resolved, unknown_name
     from testbed.workload.data import DataMissing
     from testbed.workload.datasets import DATASETS, ORIGINS, get, load, source
 

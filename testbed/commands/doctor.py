@@ -43,7 +43,7 @@ def doctor(
 
     Also says how much this machine can carry. The exit code is 0 if the named engine works, by default the virtual one.
     """
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
 
     if engine is not None and engine not in ABOUT:
         raise typer.BadParameter(unknown(engine, "an engine", ABOUT))

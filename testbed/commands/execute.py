@@ -88,7 +88,7 @@ def _chosen(named: Sequence[AlgorithmChoice], only: str, on: str, file: Path) ->
 
 
 def _seconds(text: str, option: str) -> float:
-    from testbed.spec.units import DURATION, parse
+    from testbed.spec.parsing.units import DURATION, parse
 
     try:
         return parse(text, DURATION)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def _tracker(word: str) -> Tracker:
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
     from testbed.trackers.catalogue import TRACKERS
 
     if word not in TRACKERS:

@@ -46,7 +46,7 @@ def measure_step(
 
 def _resolved(model: str, data: str, batch: int) -> tuple[str, str]:
     """Return the full names of a model and a data set; UserError if the model cannot be trained on it."""
-    from testbed.spec.outside import is_user_code, resolved, unknown_name
+    from testbed.spec.user_code import is_user_code, resolved, unknown_name
     from testbed.workload.datasets import DATASETS, source
     from testbed.workload.layout import model_fault
     from testbed.workload.models import MODELS
@@ -66,7 +66,7 @@ def profiles() -> None:
 
     An experiment names one like this: compute: {step: p100/resnet-50}, or energy: orange-pi-5.
     """
-    from testbed.spec.profiles import published
+    from testbed.spec.sections.profiles import published
     from testbed.terminal.console import show
     from testbed.terminal.profile_table import listed
 

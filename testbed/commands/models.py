@@ -51,7 +51,7 @@ def models(
 
 def described(data: str | None) -> list[Described]:
     """Describe every model that fits a data set, or every model on its usual one. UserError for an unknown data set."""
-    from testbed.spec.outside import resolved, unknown_name
+    from testbed.spec.user_code import resolved, unknown_name
     from testbed.workload.datasets import DATASETS, source
     from testbed.workload.layout import dimension, layout_path
     from testbed.workload.models import MODELS
@@ -82,7 +82,7 @@ def left_out(found: list[Described]) -> list[str]:
 
 def listed(found: list[Described]) -> RenderableType:
     """Return the models as a table."""
-    from testbed.spec.units import SIZE, format_quantity
+    from testbed.spec.parsing.units import SIZE, format_quantity
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
     for heading in ("name", "data"):

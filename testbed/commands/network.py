@@ -12,7 +12,7 @@ from testbed.paths import NETWORKS
 from testbed.terminal.console import out, say, show
 
 if TYPE_CHECKING:
-    from testbed.spec.topology import Topology
+    from testbed.spec.network.topology import Topology
 
 MAX_FORMER_NAMES = 30
 """former names of sites that are printed; none are if there are more."""
@@ -23,7 +23,7 @@ network = typer.Typer(no_args_is_help=True, help="List networks, draw one, or ch
 @network.command("list")
 def list_networks() -> None:
     """List the networks that an experiment can name."""
-    from testbed.spec.topology import load_topology
+    from testbed.spec.network.topology import load_topology
     from testbed.terminal.network_table import listed
 
     show(listed(load_topology(path) for path in sorted(NETWORKS.glob("*.yaml"), key=lambda path: path.stem)))
@@ -64,7 +64,7 @@ def check_network(
 ) -> None:
     """Check a network's file, and say what it describes. Nothing is written."""
     from testbed.analysis.text.network import headline
-    from testbed.spec.topology import load_topology
+    from testbed.spec.network.topology import load_topology
 
     found = load_topology(file)
     print(f"{file}: {headline(found)}" + ("; the experiment must set the rates" if found.lacks_rates else ""))
@@ -74,8 +74,8 @@ def _found(name: str) -> Topology:
     """Return the network of that name; UserError or SpecError if there is none."""
     from pydantic import ValidationError
 
-    from testbed.spec.faults import faults_of
-    from testbed.spec.topology import is_network_file, load_topology, partial_topology
+    from testbed.spec.network.topology import is_network_file, load_topology, partial_topology
+    from testbed.spec.parsing.diagnostics import faults_of
 
     if is_network_file(name):
         return load_topology(Path(name))

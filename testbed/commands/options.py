@@ -23,7 +23,7 @@ class Engine(StrEnum):
 
 
 def _engine(word: str) -> Engine:
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
 
     if word not in list(Engine):
         raise typer.BadParameter(unknown(word, "an engine", Engine))

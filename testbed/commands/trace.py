@@ -50,7 +50,7 @@ def _runs(source: Path, engine: Engine | None, results: Path) -> list[RunFolder]
     """Return the finished runs of an experiment, by algorithm and seed; UserError if there are none."""
     from testbed.record.run_dir import RunFolder
     from testbed.spec.experiment import named_after
-    from testbed.spec.located import read
+    from testbed.spec.parsing.yaml_loader import read
 
     folder = source
     if os.path.isdir(source):
@@ -71,7 +71,7 @@ def _runs(source: Path, engine: Engine | None, results: Path) -> list[RunFolder]
 
 
 def _choose(runs: list[RunFolder], algorithm: str | None, seed: int | None) -> RunFolder:
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
 
     labels = list(dict.fromkeys(run.path.parent.name for run in runs))
     if algorithm is not None and algorithm not in labels:

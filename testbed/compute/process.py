@@ -28,8 +28,8 @@ from testbed.compute.replicas import Replicas, evaluate_shown
 from testbed.compute.shared_memory import PAUSE, Job, Slot, Slots, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim, take
-from testbed.spec.plain import from_plain
 from testbed.spec.run import Workload
+from testbed.spec.serialisation import from_plain
 from testbed.workload.objective import Objective
 
 

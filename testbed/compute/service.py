@@ -20,8 +20,8 @@ from typing import Any
 
 from testbed.compute.determinism import SETTINGS
 from testbed.compute.shared_memory import Slots
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 
 IDLE = ("chrt", "--idle", "0")
 

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from testbed.compute.determinism import pin_arithmetic
-from testbed.spec.profiles import short
 from testbed.spec.run import Workload
+from testbed.spec.sections.profiles import short
 
 if TYPE_CHECKING:
     from testbed.workload.objective import Objective

@@ -11,8 +11,8 @@ from pathlib import Path
 from testbed.compute.step_benchmark import MeasuredStep
 from testbed.compute.throughput_benchmark import Throughputs
 from testbed.record.provenance.environment import environment
-from testbed.spec.profiles import PerSample, fitted, short
 from testbed.spec.run import AlgorithmChoice
+from testbed.spec.sections.profiles import PerSample, fitted, short
 
 
 def sizes_around(batch: int) -> list[int]:

@@ -13,8 +13,8 @@ from typing import Any
 from testbed.emulation import probe
 from testbed.emulation.probe import Disagreement
 from testbed.network.plan import Plan
-from testbed.spec.plain import to_plain
 from testbed.spec.run import Fidelity
+from testbed.spec.serialisation import to_plain
 
 
 @dataclass(frozen=True)

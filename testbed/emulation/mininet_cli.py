@@ -9,7 +9,7 @@ from testbed.emulation.build import build
 from testbed.emulation.mininet_compat import CLI
 from testbed.emulation.shaping import shape
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 
 def serve_prompt(plain: dict[str, Any]) -> None:

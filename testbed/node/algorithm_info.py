@@ -17,10 +17,10 @@ from typing import Annotated, Any, Literal
 from testbed.api import Algorithm
 from testbed.node.algorithm_loader import NoSuchAlgorithm, algorithm_names, find_algorithm
 from testbed.spec.catalogue import is_path
-from testbed.spec.faults import unknown
-from testbed.spec.hyper import suggestion
-from testbed.spec.plain import to_plain
+from testbed.spec.parsing.diagnostics import unknown
 from testbed.spec.run import AlgorithmChoice
+from testbed.spec.sections.algorithms import suggestion
+from testbed.spec.serialisation import to_plain
 
 _LIMITS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
            "max_length": "length <="}  # fmt: skip

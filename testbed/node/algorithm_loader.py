@@ -20,9 +20,9 @@ from testbed.api import Algorithm
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.spec.catalogue import Catalogue, KnownAlgorithm
-from testbed.spec.outside import CannotUse, import_failed, module_of_file
-from testbed.spec.plain import from_plain
 from testbed.spec.run import AlgorithmChoice
+from testbed.spec.serialisation import from_plain
+from testbed.spec.user_code import CannotUse, import_failed, module_of_file
 
 _RESERVED = ("label", "use")
 """Keys that experiment files use beside hyper-parameters."""

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from testbed.record.legacy import omit_new_defaults, translate_digest
 from testbed.record.revisions import FLOW_MODEL
-from testbed.spec.plain import from_plain, to_plain
 from testbed.spec.run import AlgorithmChoice, RunSpec, Torch
+from testbed.spec.serialisation import from_plain, to_plain
 
 FILE = "calibration.json"
 PROBES = "calibration"

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 from testbed.record.provenance.pooling import FinishedRun, differences_from_latest, unpoolable
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import schema
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 

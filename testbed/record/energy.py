@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.spec.plain import from_plain, to_plain
-from testbed.spec.power import Power
+from testbed.spec.sections.power import Power
+from testbed.spec.serialisation import from_plain, to_plain
 
 FILE = "energy.json"
 

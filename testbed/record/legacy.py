@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.record.revisions import find_algorithm_component
-from testbed.spec.plain import to_plain
+from testbed.spec.serialisation import to_plain
 
 _KEYS = {
     r"the testbed's own code( for programs)?": "core",

@@ -25,8 +25,8 @@ from testbed.record.run_dir import RunFolder
 from testbed.record.scale_error import ScaleError, read_scale_errors
 from testbed.record.tables import TABLES, schema
 from testbed.spec.horizon import Horizon
-from testbed.spec.power import Power
 from testbed.spec.run import RunSpec
+from testbed.spec.sections.power import Power
 
 __all__ = ["RUN_COLUMNS", "Results", "load", "load_results", "read_table"]
 PREFIX = "seed="

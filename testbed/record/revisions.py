@@ -18,8 +18,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from testbed.spec.outside import is_user_code
 from testbed.spec.run import RunSpec
+from testbed.spec.user_code import is_user_code
 
 INCREMENTS: list[tuple[str, str]] = [
     ("workload.clip.synchronous", "synchronous algorithms clip the mean gradient, and DGC clips at clip / sqrt(N)"),

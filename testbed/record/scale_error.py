@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testbed.atomic_write import write_whole
 from testbed.record.json_file import read_json
-from testbed.spec.plain import from_plain, to_plain
+from testbed.spec.serialisation import from_plain, to_plain
 
 FILE = "scale_error.json"
 TOLERANCE = 0.1

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from testbed.record.provenance.user_code import with_paths_of
 from testbed.spec.metric import METRICS
-from testbed.spec.plain import to_plain
 from testbed.spec.run import Fidelity, FlowModel, RunSpec
+from testbed.spec.serialisation import to_plain
 from testbed.spec.throughput import COMPRESSION_METHODS
 
 MOST = 3
@@ -29,7 +29,7 @@ _UNITS = {
     "SIZE": ("queue", "buffer", "payload", "size", "memory"),
     "SHARE": ("loss", "goodput"),
 }  # fmt: skip
-"""Keys by the kind of quantity they hold, as named in `testbed.spec.units`."""
+"""Keys by the kind of quantity they hold, as named in `testbed.spec.parsing.units`."""
 _SECTIONS = {"tcp": "network.tcp", "events": "network.events", "traffic": "network.traffic", "container": "workers"}
 """Section of an experiment file for each part that `RunSpec` keeps outside the network."""
 _VALUES = ": other values in the file"
@@ -191,6 +191,6 @@ def _quantity(value: float, kind: str) -> str:
     """Format a number with its unit, if it has one."""
     if not kind or not math.isfinite(value):
         return f"{value:.12g}"
-    from testbed.spec import units  # imports pydantic, which takes guests too long
+    from testbed.spec.parsing import units  # imports pydantic, which takes guests too long
 
     return units.format_quantity(value, getattr(units, kind))

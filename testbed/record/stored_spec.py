@@ -12,10 +12,10 @@ from pathlib import Path
 from testbed.atomic_write import write_whole
 from testbed.record.provenance.project_code import reading_digest
 from testbed.record.spec_diff import differences, from_data_file, site_name_differences
-from testbed.spec.faults import SpecError
 from testbed.spec.horizon import Horizon
-from testbed.spec.plain import to_plain
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 from testbed.spec.spec_yaml import read_spec_yaml
 
 _HORIZON = re.compile(r"^horizon:\n(?:  .*\n)+", re.MULTILINE)

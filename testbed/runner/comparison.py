@@ -174,8 +174,8 @@ def aim_at(comparison: Comparison, written: str) -> Comparison:
     from testbed.analysis.measures.retarget import aimed_at
     from testbed.analysis.measures.summary import summarise
     from testbed.analysis.measures.sweep import summarise_sweep
-    from testbed.spec.goal import read_goal
     from testbed.spec.metric import METRICS
+    from testbed.spec.sections.target import read_goal
 
     own = next(iter(comparison.parts[0][1].specs.values())).horizon
     try:

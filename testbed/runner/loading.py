@@ -13,7 +13,7 @@ from testbed.paths import NETWORKS
 
 if TYPE_CHECKING:
     from testbed.spec.experiment import Experiment
-    from testbed.spec.located import Document
+    from testbed.spec.parsing.yaml_loader import Document
     from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
 
@@ -23,7 +23,7 @@ def read_experiment(file: Path, engine: str | None = None) -> Sweep:
 
     SpecError lists what is wrong in the file; UserError if its engine cannot carry them.
     """
-    from testbed.spec.located import read
+    from testbed.spec.parsing.yaml_loader import read
 
     arguments = (str(file), "--engine", str(engine)) if engine else (str(file),)
     return replace(read_document(read(file), file, engine), arguments=arguments)
@@ -33,7 +33,7 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
     """As `read_experiment`, for a document that is already parsed."""
     from testbed.node.algorithm_loader import catalogue
     from testbed.spec.experiment import ENGINES
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
     from testbed.spec.sweep import sweep_of
 
     if engine is not None and engine not in ENGINES:

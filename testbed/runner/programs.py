@@ -19,7 +19,7 @@ def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
     The file may lack every section but `network`.
     """
     from testbed.runner.loading import only_one, read_document, warn_about_ignored_settings
-    from testbed.spec.located import read
+    from testbed.spec.parsing.yaml_loader import read
 
     document = read(file)
     written = document.value if isinstance(document.value, dict) else {}

@@ -21,8 +21,8 @@ import numpy as np
 from testbed.api import ComputeFailed, TestbedError, Vector
 from testbed.engines.sim.simulate import Deadlock, simulate
 from testbed.node.algorithm_loader import make_algorithm
-from testbed.spec.outside import failure
 from testbed.spec.run import RunSpec
+from testbed.spec.user_code import failure
 from testbed.workload.datasets import source
 from testbed.workload.layout import tensors
 from testbed.workload.objective import Objective

@@ -20,7 +20,7 @@ from testbed.errors import UserError, writing
 from testbed.record.learning_rates import HOW, RATES
 from testbed.runner.planning import refuse_other
 from testbed.runner.tuning_trials import NOWHERE, Tried, judged_by_tests, missing, so_far, trial_runs, tried
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 
 if TYPE_CHECKING:
     from testbed.spec.run import RunSpec

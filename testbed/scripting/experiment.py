@@ -10,7 +10,7 @@ from testbed.errors import UserError
 from testbed.scripting.source_export import file_of
 
 if TYPE_CHECKING:
-    from testbed.spec.located import Document
+    from testbed.spec.parsing.yaml_loader import Document
 
 Section: TypeAlias = Mapping[str, Any]
 HEAD = "# Written by testbed.Experiment.\n"
@@ -81,7 +81,7 @@ class Experiment:
 
 def document_of(sections: Section) -> Document:
     """Return the experiment file with these sections. UserError if an object cannot be written to one."""
-    from testbed.spec.located import Document
+    from testbed.spec.parsing.yaml_loader import Document
 
     try:
         return Document(str(sections.get("name", "")), _plain(sections))

@@ -85,7 +85,7 @@ def load(folder: Path | str) -> Results:
 def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | None = None) -> Sweep:
     """Return all experiments that a file or an object describes. SpecError lists what is wrong with it."""
     from testbed.runner.loading import read_document, read_experiment
-    from testbed.spec.faults import SpecError
+    from testbed.spec.parsing.diagnostics import SpecError
 
     if isinstance(experiment, (str, Path)):
         return read_experiment(Path(experiment), engine)

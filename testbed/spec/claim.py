@@ -7,10 +7,10 @@ from typing import Annotated, Any, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from testbed.spec.faults import shown
-from testbed.spec.located import read, validated
-from testbed.spec.section import Section
-from testbed.spec.units import SHARE, parse
+from testbed.spec.parsing.diagnostics import shown
+from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import SHARE, parse
+from testbed.spec.parsing.yaml_loader import read, validated
 
 
 def _as_shown(where: Any) -> Any:

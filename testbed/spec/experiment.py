@@ -18,10 +18,12 @@ from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
 from pydantic import Field, PlainValidator, ValidationInfo, field_validator, model_validator
 
 from testbed.spec.catalogue import Catalogue, Context
-from testbed.spec.compute import ComputeSection
-from testbed.spec.energy import Energy, read_energy
-from testbed.spec.failures import Failures, failure_findings
-from testbed.spec.faults import (
+from testbed.spec.folder_names import is_valid_name
+from testbed.spec.horizon import ROUNDING, Horizon
+from testbed.spec.matrix import KEY as MATRIX
+from testbed.spec.network.presets import UP_DOWN
+from testbed.spec.network.topology import Topology, topology
+from testbed.spec.parsing.diagnostics import (
     Fault,
     Place,
     SpecError,
@@ -31,23 +33,21 @@ from testbed.spec.faults import (
     shown,
     unknown,
 )
-from testbed.spec.folder_names import is_valid_name
-from testbed.spec.goal import Goal
-from testbed.spec.horizon import ROUNDING, Horizon
-from testbed.spec.hyper import choices
-from testbed.spec.located import Document, read, validated
-from testbed.spec.matrix import KEY as MATRIX
-from testbed.spec.power import Power
-from testbed.spec.presets import UP_DOWN
-from testbed.spec.profiles import Profile
-from testbed.spec.programs import Programs
+from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import Duration
+from testbed.spec.parsing.yaml_loader import Document, read, validated
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.running import FidelitySection, SimSection, TorchSection, TuneSection, WorkersSection
-from testbed.spec.section import Section
-from testbed.spec.seeds import seeds as read_seeds
-from testbed.spec.topology import Topology, topology
-from testbed.spec.units import Duration
-from testbed.spec.workload import WorkloadSection
+from testbed.spec.sections.algorithms import choices
+from testbed.spec.sections.compute import ComputeSection
+from testbed.spec.sections.energy import Energy, read_energy
+from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, TuneSection, WorkersSection
+from testbed.spec.sections.failures import Failures, failure_findings
+from testbed.spec.sections.power import Power
+from testbed.spec.sections.profiles import Profile
+from testbed.spec.sections.programs import Programs
+from testbed.spec.sections.seeds import seeds as read_seeds
+from testbed.spec.sections.target import Goal
+from testbed.spec.sections.workload import WorkloadSection
 
 LONGEST = 9e9
 """seconds of a run; clocks count nanoseconds in 64 bits."""

@@ -19,9 +19,9 @@ from itertools import product
 from math import prod
 from typing import Any
 
-from testbed.spec.faults import Fault, Place, SpecError, dotted, shown
-from testbed.spec.located import Document
-from testbed.spec.naming import tidy
+from testbed.spec.importers.site_names import tidy
+from testbed.spec.parsing.diagnostics import Fault, Place, SpecError, dotted, shown
+from testbed.spec.parsing.yaml_loader import Document
 
 KEY = "matrix"
 MOST_CELLS = 1000

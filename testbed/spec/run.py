@@ -354,6 +354,6 @@ class RunSpec:
     def _streams(self, purpose: Purpose, count: int) -> list[np.random.Generator]:
         if not count:
             return []
-        from testbed.spec.streams import stream  # imports numpy, which not every guest needs
+        from testbed.spec.rng import stream  # imports numpy, which not every guest needs
 
         return [stream(self.seed, purpose, number) for number in range(count)]

@@ -11,10 +11,10 @@ from typing import Any, cast
 from ruamel.yaml import YAML
 from ruamel.yaml.representer import SafeRepresenter
 
-from testbed.spec.faults import Fault, SpecError, refuse_if_any
-from testbed.spec.located import parse
-from testbed.spec.plain import from_plain, to_plain
+from testbed.spec.parsing.diagnostics import Fault, SpecError, refuse_if_any
+from testbed.spec.parsing.yaml_loader import parse
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain, to_plain
 
 _HEAD = "# One run, frozen. Times are seconds, sizes bytes, rates bit/s; delays are one-way.\n"
 

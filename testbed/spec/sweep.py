@@ -10,9 +10,9 @@ from pathlib import Path
 from testbed.spec.catalogue import Catalogue
 from testbed.spec.expand import expand, with_engine
 from testbed.spec.experiment import Experiment, experiment_of
-from testbed.spec.faults import Fault, refuse_if_any
-from testbed.spec.located import Document, read
 from testbed.spec.matrix import cells
+from testbed.spec.parsing.diagnostics import Fault, refuse_if_any
+from testbed.spec.parsing.yaml_loader import Document, read
 from testbed.spec.run import RunSpec
 
 

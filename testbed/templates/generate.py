@@ -12,7 +12,7 @@ from pathlib import Path
 from testbed.errors import UserError
 from testbed.node.algorithm_loader import algorithm_names
 from testbed.paths import EXPERIMENTS, PROJECT
-from testbed.spec.faults import shown, unknown
+from testbed.spec.parsing.diagnostics import shown, unknown
 
 log = logging.getLogger(__name__)
 LONGEST_NAME = 30

@@ -14,7 +14,7 @@ from testbed.analysis.text.caption import span, unit_of
 from testbed.analysis.text.network import channel_in_words, headline, hosts_in_words, rate_in_words
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
-from testbed.spec.topology import Topology
+from testbed.spec.network.topology import Topology
 
 MOST_ROWS = 30
 """sites and links that are listed at most."""

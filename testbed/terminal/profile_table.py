@@ -10,7 +10,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from testbed.spec.profiles import Profile
+from testbed.spec.sections.profiles import Profile
 
 
 def listed(profiles: Mapping[str, Profile]) -> RenderableType:

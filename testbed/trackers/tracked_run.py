@@ -16,8 +16,8 @@ from testbed.analysis.measures.network_bytes import crossing
 from testbed.record.results import Results
 from testbed.record.run_dir import RunFolder
 from testbed.spec.metric import METRICS
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 
 CURVES = ("accuracy", "loss")
 AXES = ("time", "samples", "rounds", "sent")

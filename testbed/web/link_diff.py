@@ -8,8 +8,8 @@ from testbed.analysis.text.headline import NOTHING
 from testbed.network.model import Channel, Network
 from testbed.network.scaling import scaled_network
 from testbed.record.spec_diff import with_site_names_of
+from testbed.spec.parsing.units import DURATION, RATE, SHARE, SIZE, format_quantity
 from testbed.spec.run import RunSpec
-from testbed.spec.units import DURATION, RATE, SHARE, SIZE, format_quantity
 
 MAX_ROWS = 50
 """Individual links to list; the rest are counted."""

@@ -15,8 +15,8 @@ from testbed.analysis.text.caption import network_in_words
 from testbed.analysis.text.link_speed import TABLE
 from testbed.analysis.text.sweep import verdict
 from testbed.network.scaling import scaled_network
-from testbed.spec.faults import SpecError
 from testbed.spec.metric import METRICS
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import CONTROL, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.web.chart import Chart, Stroke, draw, legend_of, strokes

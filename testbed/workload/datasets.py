@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from testbed.spec.outside import CannotUse, is_user_code
+from testbed.spec.user_code import CannotUse, is_user_code
 from testbed.workload.data import Data, DataMissing, Kind, Source
 from testbed.workload.sources.characters import TINY_SHAKESPEARE, tiny_shakespeare
 from testbed.workload.sources.cifar import CIFAR10, CIFAR100, cifar10, cifar100

@@ -6,8 +6,8 @@ from typing import Any
 
 import numpy as np
 
-from testbed.spec.outside import is_user_code
 from testbed.spec.run import Partition, RunSpec
+from testbed.spec.user_code import is_user_code
 from testbed.workload.data import Kind, Source, labels_of
 from testbed.workload.datasets import load, source
 from testbed.workload.parts import worker_parts

@@ -16,7 +16,7 @@ from pathlib import Path
 from testbed.api import Tensor
 from testbed.atomic_write import write_whole
 from testbed.paths import cache_folder
-from testbed.spec.outside import CannotUse, code_files, is_user_code, text_of
+from testbed.spec.user_code import CannotUse, code_files, is_user_code, text_of
 from testbed.workload.data import DataMissing
 from testbed.workload.datasets import source
 from testbed.workload.dense import HIDDEN, dense_tensors

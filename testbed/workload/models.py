@@ -6,7 +6,7 @@ import importlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
-from testbed.spec.outside import is_user_code
+from testbed.spec.user_code import is_user_code
 from testbed.workload.data import Kind, Source
 
 if TYPE_CHECKING:

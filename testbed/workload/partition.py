@@ -9,7 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.spec.purpose import Purpose
-from testbed.spec.streams import stream
+from testbed.spec.rng import stream
 
 Indices: TypeAlias = npt.NDArray[np.int64]
 

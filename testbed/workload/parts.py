@@ -8,8 +8,8 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.spec.purpose import Purpose
+from testbed.spec.rng import stream
 from testbed.spec.run import Workload
-from testbed.spec.streams import stream
 from testbed.workload.data import Data, labels_of
 from testbed.workload.partition import Indices
 from testbed.workload.skew import split

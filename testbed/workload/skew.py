@@ -15,8 +15,8 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.spec.purpose import Purpose
+from testbed.spec.rng import stream
 from testbed.spec.run import Partition
-from testbed.spec.streams import stream
 from testbed.workload.partition import Indices, iid
 
 Labels: TypeAlias = npt.NDArray[np.uint8]

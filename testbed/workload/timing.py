@@ -9,8 +9,8 @@ from itertools import cycle
 import numpy as np
 
 from testbed.spec.purpose import Purpose
+from testbed.spec.rng import stream
 from testbed.spec.run import Compute, Jitter, Stragglers
-from testbed.spec.streams import stream
 from testbed.workload.partition import jitter_stream
 
 

@@ -12,8 +12,8 @@ from dataclasses import replace
 import numpy as np
 
 from testbed.spec.purpose import Purpose
+from testbed.spec.rng import stream
 from testbed.spec.run import Partition, Workload
-from testbed.spec.streams import stream
 from testbed.workload.data import Data, Kind, Source, labels_of
 from testbed.workload.partition import Indices
 

@@ -10,8 +10,8 @@ from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
 from testbed.spec.horizon import Horizon
+from testbed.spec.network.topology import Topology
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
-from testbed.spec.topology import Topology
 
 HORIZON = 120.0
 TARGET = 0.8

@@ -17,7 +17,7 @@ from testbed.record.provenance.environment import algorithm_digest, environment
 from testbed.record.run_dir import RunFolder
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment, load_experiment
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import AlgorithmChoice
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 

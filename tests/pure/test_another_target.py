@@ -9,7 +9,7 @@ import pytest
 
 from testbed.analysis.measures.retarget import aimed_at
 from testbed.analysis.measures.summary import summarise
-from testbed.spec.goal import read_goal
+from testbed.spec.sections.target import read_goal
 from tests.commands import command
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three

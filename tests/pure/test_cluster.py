@@ -15,8 +15,8 @@ from testbed.cluster.fingerprint import difference
 from testbed.cluster.result_transfer import land
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.record.run_dir import RunFolder
-from testbed.spec.outside import function_of
 from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.user_code import function_of
 from tests.commands import command
 from tests.pure.made_up_results import run_spec
 from tests.pure.test_cli import EXPERIMENT

@@ -13,7 +13,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.spec.outside import CannotUse
+from testbed.spec.user_code import CannotUse
 from testbed.workload.data import DataMissing, Kind
 from testbed.workload.datasets import get, load, source
 from testbed.workload.holdings import metric_fault

@@ -19,8 +19,8 @@ from testbed.errors import UserError
 from testbed.record import load_results
 from testbed.record.energy import FILE, write_power
 from testbed.record.results import Results
-from testbed.spec.power import Power
 from testbed.spec.run import Failure
+from testbed.spec.sections.power import Power
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import run_spec, three_against_three
 

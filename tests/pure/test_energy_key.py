@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from testbed.spec.expand import expand
-from testbed.spec.power import Power
+from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import write_spec_yaml
 from tests.pure.small_experiment import FILE, faults, load
 

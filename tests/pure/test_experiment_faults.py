@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from tests.pure.small_experiment import CATALOGUE, FILE, faults, load
 
 

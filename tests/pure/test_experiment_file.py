@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from testbed.runner.loading import read_experiment
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import AlgorithmChoice, Compute, Failure, FlowModel, Jitter, RunSpec, SpeedChange, Stragglers
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.pure.small_experiment import CATALOGUE, FILE, ROOT, faults, load

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from testbed.node.tasks import reason
-from testbed.spec.outside import CannotUse, module_of_file
+from testbed.spec.user_code import CannotUse, module_of_file
 
 MUTE = """
 class Mute(Exception):
@@ -55,7 +55,7 @@ def test_a_usual_mistake_has_a_remedy(text: str, remedy: str, tmp_path: Path) ->
 def test_a_failed_run_names_the_line_of_the_algorithm(tmp_path: Path) -> None:
     """The error itself is raised by the project's code, which the algorithm has called."""
     file = tmp_path / "mine.py"
-    file.write_text("from testbed.spec.units import DURATION, parse\n\ndef f():\n    parse('20', DURATION)\n")
+    file.write_text("from testbed.spec.parsing.units import DURATION, parse\n\ndef f():\n    parse('20', DURATION)\n")
     with pytest.raises(ValueError, match="no unit") as fault:
         module_of_file(file).f()
     assert fault.tb is not None

@@ -13,7 +13,7 @@ from testbed.emulation.sdn.flows import Flow, to_hosts, to_sites
 from testbed.network.model import Tcp
 from testbed.network.plan import Plan
 from testbed.network.planner import plan
-from testbed.spec.plain import from_plain, to_plain
+from testbed.spec.serialisation import from_plain, to_plain
 from tests.pure.test_network_files import FOLDER, SITES, drawn, faults
 from tests.virtual.networks import loop
 

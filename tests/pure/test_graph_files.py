@@ -7,8 +7,8 @@ import networkx as nx
 import pytest
 
 from testbed.network.model import Channel
-from testbed.spec.faults import SpecError
-from testbed.spec.topology import Topology, load_topology
+from testbed.spec.network.topology import Topology, load_topology
+from testbed.spec.parsing.diagnostics import SpecError
 
 PLACES = {"Wien": (48.2, 16.4), "Graz": (47.1, 15.4), "Linz": (48.3, 14.3)}
 NODE = '  node [\n    id {}\n    label "{}"\n    Longitude {}\n    Internal 1\n    Latitude {}\n  ]\n'

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.node.algorithm_info import AlgorithmDescription, describe_algorithms
 from testbed.runner.loading import read_experiment
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 
 COEFFICIENTS = {
     "attraction", "changes", "compensation", "global_lr", "nesterov", "outer_lr", "power", "proximal", "region_lr",

@@ -10,7 +10,7 @@ SITES = 10_000
 READER = """
 import resource, sys
 from pathlib import Path
-from testbed.spec.topology import topology
+from testbed.spec.network.topology import topology
 resource.setrlimit(resource.RLIMIT_CPU, (60, 60))
 resource.setrlimit(resource.RLIMIT_AS, (4 << 30, 4 << 30))
 network = topology(sys.argv[1], [], Path(sys.argv[2])).network

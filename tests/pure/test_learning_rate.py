@@ -17,7 +17,7 @@ from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import catalogue
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import Workload
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from testbed.workload.objective import Objective

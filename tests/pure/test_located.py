@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.spec.faults import SpecError
-from testbed.spec.located import parse, read
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.yaml_loader import parse, read
 
 
 def test_words_and_numbers_are_those_of_yaml_1_2() -> None:
@@ -156,7 +156,7 @@ def test_a_megabyte_is_read_in_linear_time(tmp_path: Path) -> None:
     reader = """
 import resource, sys
 from pathlib import Path
-from testbed.spec.located import read
+from testbed.spec.parsing.yaml_loader import read
 resource.setrlimit(resource.RLIMIT_AS, (2 << 30, 2 << 30))
 resource.setrlimit(resource.RLIMIT_CPU, (30, 30))
 document = read(Path(sys.argv[1]))

@@ -18,9 +18,9 @@ from testbed.node.algorithm_info import describe_algorithms
 from testbed.record.tables import TABLES
 from testbed.runner.loading import read_experiment
 from testbed.spec.experiment import Experiment
-from testbed.spec.profiles import read_profile
-from testbed.spec.section import Section
-from testbed.spec.topology import load_topology
+from testbed.spec.network.topology import load_topology
+from testbed.spec.parsing.section import Section
+from testbed.spec.sections.profiles import read_profile
 from tests.aftermath import ROOT
 from tests.manual import PAGES, Block, blocks, write_files
 

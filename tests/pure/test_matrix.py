@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.spec.faults import SpecError
-from testbed.spec.located import parse
 from testbed.spec.matrix import cells
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.yaml_loader import parse
 
 FILE = """
 network: {preset: star, links: {rate: 1 Mbit/s, delay: 1 ms}}

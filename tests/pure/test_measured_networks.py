@@ -12,10 +12,10 @@ from pydantic import ValidationError
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.planner import plan
 from testbed.network.routes import bottleneck, round_trip, site_paths
-from testbed.spec.faults import SpecError, faults_of
-from testbed.spec.hub import hub_names
-from testbed.spec.located import parse
-from testbed.spec.topology import Topology, load_topology, topology
+from testbed.spec.importers.topohub import hub_names
+from testbed.spec.network.topology import Topology, load_topology, topology
+from testbed.spec.parsing.diagnostics import SpecError, faults_of
+from testbed.spec.parsing.yaml_loader import parse
 from tests.pure.made_up_results import changes
 
 FOLDER = Path(__file__).parents[2] / "topologies"

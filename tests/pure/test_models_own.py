@@ -10,7 +10,7 @@ import pytest
 import torch  # so that models are built in this process
 from torch import nn
 
-from testbed.spec.outside import CannotUse, module_of_file
+from testbed.spec.user_code import CannotUse, module_of_file
 from testbed.workload.datasets import source
 from testbed.workload.layout import dimension, model_fault, tensors
 from testbed.workload.models import build

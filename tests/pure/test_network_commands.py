@@ -13,7 +13,7 @@ from mininet.util import buildTopo
 from rich.console import Console
 
 from testbed.analysis.figures.network_map import network_figure
-from testbed.spec.topology import partial_topology
+from testbed.spec.network.topology import partial_topology
 from testbed.terminal.network_table import summary
 from tests.commands import command
 from tests.pure.test_cli import EXPERIMENT

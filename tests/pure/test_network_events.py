@@ -15,8 +15,8 @@ from testbed.network.link_state import Effect, timeline, with_peak_links
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
 from testbed.network.planner import plan
 from testbed.network.presets import star
-from testbed.spec.faults import faults_of
-from testbed.spec.topology import topology
+from testbed.spec.network.topology import topology
+from testbed.spec.parsing.diagnostics import faults_of
 from tests.pure.made_up_results import changes
 
 EVER = math.inf

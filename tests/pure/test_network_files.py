@@ -7,9 +7,9 @@ from pydantic import ValidationError
 
 from testbed.network.model import SMALLEST_QUEUE, Channel, Placement
 from testbed.network.routes import bottleneck, round_trip
-from testbed.spec.faults import SpecError, faults_of
-from testbed.spec.located import parse
-from testbed.spec.topology import Topology, load_topology, topology
+from testbed.spec.network.topology import Topology, load_topology, topology
+from testbed.spec.parsing.diagnostics import SpecError, faults_of
+from testbed.spec.parsing.yaml_loader import parse
 
 FOLDER = Path(__file__).parents[2] / "topologies"
 

@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.spec.streams import stream
+from testbed.spec.rng import stream
 from testbed.workload.partition import Batches, iid, node_stream
 
 

@@ -13,7 +13,7 @@ from testbed.network import routes
 from testbed.network.model import SMALLEST_QUEUE, Channel, Link, Network, Site, Tcp
 from testbed.network.plan import Plan
 from testbed.network.planner import plan
-from testbed.spec.plain import from_plain, to_plain
+from testbed.spec.serialisation import from_plain, to_plain
 
 
 def channel(draw: st.DrawFn) -> Channel:

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from testbed.analysis.text.caption import compute_in_words
 from testbed.cli import app
 from testbed.spec.expand import expand
-from testbed.spec.profiles import fitted, published
+from testbed.spec.sections.profiles import fitted, published
 from tests.pure.small_experiment import FILE, faults, load
 
 

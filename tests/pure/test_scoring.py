@@ -12,8 +12,8 @@ from testbed.analysis.exports import comparison_frame
 from testbed.analysis.figures.styles import styles_of
 from testbed.analysis.measures.curves import score_steps, time_to_target
 from testbed.record.evaluations import Evaluations
-from testbed.spec.faults import SpecError
 from testbed.spec.horizon import Horizon
+from testbed.spec.parsing.diagnostics import SpecError
 from tests.virtual.small import small
 
 EASY = {

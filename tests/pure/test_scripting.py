@@ -15,8 +15,8 @@ import testbed as tb
 from testbed.node.algorithm_loader import algorithm_of_file
 from testbed.scripting.run import read
 from testbed.scripting.source_export import file_of
-from testbed.spec.faults import SpecError
-from testbed.spec.outside import function_of
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.user_code import function_of
 
 SECTIONS = {
     "network": {"preset": "star", "workers": 2, "links": {"rate": "10 Mbit/s", "delay": "10 ms"}},

@@ -25,7 +25,7 @@ from testbed.record.energy import write_power
 from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, Command, Reporter
 from testbed.record.run_dir import RunFolder
-from testbed.spec.power import Power
+from testbed.spec.sections.power import Power
 from testbed.web import summary
 from tests.commands import command
 from tests.pure.made_up_results import MadeUp, run_spec, three_against_three

@@ -12,9 +12,9 @@ from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan
 from testbed.network.routes import round_trip
 from testbed.record.run_dir import RunFolder
-from testbed.spec.faults import SpecError
-from testbed.spec.naming import former_names, numbered, other_names
-from testbed.spec.topology import Topology, load_topology
+from testbed.spec.importers.site_names import former_names, numbered, other_names
+from testbed.spec.network.topology import Topology, load_topology
+from testbed.spec.parsing.diagnostics import SpecError
 from tests.pure.made_up_results import run_spec
 
 REGIONS = """a,b,rtt_ms

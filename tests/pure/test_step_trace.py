@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.run import Compute
-from testbed.spec.step_trace import read_step_trace
 from testbed.workload.timing import StepTimes
 from tests.pure.small_experiment import FILE, faults, load
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.faults import SpecError
-from testbed.spec.heading import Heading, heading
-from testbed.spec.table import Table, read_table
-from testbed.spec.units import DURATION, RATE
+from testbed.spec.parsing.csv_header import Heading, heading
+from testbed.spec.parsing.csv_table import Table, read_table
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.units import DURATION, RATE
 
 PLAIN = "time_s,mbit_per_s\n0,12\n1.5,3.25\n"
 CELLS = [("time_s", "mbit_per_s"), ("0", "12"), ("1.5", "3.25")]

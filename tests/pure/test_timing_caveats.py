@@ -19,7 +19,7 @@ from testbed.runner.comparison import WholeSweep
 from testbed.runner.loading import read_experiment
 from testbed.runner.scale_check import preview_scale_warning
 from testbed.runner.scale_simulation import compare_messages
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sweep import Sweep
 from testbed.terminal.sweep_table import sweep_table
 from testbed.trackers.tracked_run import tracked_runs

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.spec.faults import SpecError
-from testbed.spec.mahimahi import rates
-from testbed.spec.traces import Steps, read_trace
+from testbed.spec.importers.bandwidth_trace import Steps, read_trace
+from testbed.spec.importers.mahimahi import rates
+from testbed.spec.parsing.diagnostics import SpecError
 
 PACKET = 12_000
 """bits that a line of mahimahi's lets pass."""

@@ -9,8 +9,8 @@ import pytest
 from pydantic import ValidationError
 
 from testbed.network.traffic import Traffic, transfers
-from testbed.spec.faults import faults_of
-from testbed.spec.topology import topology
+from testbed.spec.network.topology import topology
+from testbed.spec.parsing.diagnostics import faults_of
 
 
 def until(traffic: Traffic, seconds: float) -> np.ndarray:

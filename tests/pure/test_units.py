@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.spec.units import (
+from testbed.spec.parsing.units import (
     DURATION,
     ENERGY_PER_DATA,
     POWER,

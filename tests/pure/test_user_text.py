@@ -15,9 +15,9 @@ from testbed.analysis.figures.sweep import over_matrix, sweep
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.record import load_results
 from testbed.runner.loading import read_experiment
-from testbed.spec.faults import SpecError
-from testbed.spec.measured import from_measurements
-from testbed.spec.step_trace import read_step_trace
+from testbed.spec.importers.measurements import from_measurements
+from testbed.spec.importers.step_trace import read_step_trace
+from testbed.spec.parsing.diagnostics import SpecError
 from tests.pure.made_up_results import MadeUp, star
 
 VALUES = ("a$_$b", "$5 to $9", r"$\mathdefault{_}$")

@@ -13,7 +13,7 @@ import pytest
 from testbed.cluster.validation import require_repeatable
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
-from testbed.spec.faults import SpecError
+from testbed.spec.parsing.diagnostics import SpecError
 from tests.commands import command
 from tests.pure.test_cli import EXPERIMENT
 from tests.pure.test_edges import refused

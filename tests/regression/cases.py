@@ -9,7 +9,7 @@ from typing import Any
 from testbed.record.revisions import VERSIONED_ALGORITHMS
 from testbed.runner.loading import read_document
 from testbed.runner.tuning_trials import trial_runs
-from testbed.spec.located import Document
+from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
 from testbed.workload.data import Kind
 from testbed.workload.datasets import DATASETS

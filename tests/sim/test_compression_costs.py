@@ -15,8 +15,8 @@ from testbed.network.model import Tcp
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.record.spec_diff import differences
 from testbed.runner.loading import read_document
-from testbed.spec.faults import SpecError
-from testbed.spec.located import Document
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import AlgorithmChoice, Compute, Failure, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.sim.uneven import NAMES, SETTINGS

@@ -10,7 +10,7 @@ from algorithms.ssgd import SSGD
 from testbed.analysis.measures.energy import energy_by_host, energy_frame, energy_until
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
-from testbed.spec.power import Power
+from testbed.spec.sections.power import Power
 from tests.pure.made_up_frames import recorded
 from tests.pure.made_up_results import run_spec
 from tests.sim.quadratic import solve

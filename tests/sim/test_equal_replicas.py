@@ -9,8 +9,8 @@ import pytest
 
 from testbed.api import Node
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.spec.plain import from_plain
 from testbed.spec.run import AlgorithmChoice
+from testbed.spec.serialisation import from_plain
 from tests.sim.quadratic import WORKLOAD, Quadratic, models, solve
 from tests.sim.uneven import SPEEDS, uneven
 

@@ -12,8 +12,8 @@ from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel, Network
 from testbed.network.presets import star
 from testbed.node.algorithm_loader import algorithm_names, find_algorithm
-from testbed.spec.plain import from_plain
 from testbed.spec.run import AlgorithmChoice, Jitter
+from testbed.spec.serialisation import from_plain
 from tests.sim.quadratic import WORKLOAD, Quadratic, solve
 
 NAMES = algorithm_names()

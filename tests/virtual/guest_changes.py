@@ -17,7 +17,7 @@ from testbed.emulation.namespaces import inside
 from testbed.emulation.shaping import change, port_counters, shape
 from testbed.network.model import Channel
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 _UDP_SEGMENT = 103
 _DATAGRAM = 1472

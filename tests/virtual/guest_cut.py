@@ -12,7 +12,7 @@ from testbed.emulation import probe
 from testbed.emulation.build import build, widen_tcp_memory
 from testbed.emulation.shaping import port_counters, shape
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 
 def main(path: str, a: str, b: str) -> None:

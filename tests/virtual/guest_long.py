@@ -14,7 +14,7 @@ from testbed.emulation.build import address, build, namespace_fd, widen_tcp_memo
 from testbed.emulation.namespaces import inside
 from testbed.emulation.shaping import shape
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 CHUNK = 1 << 20
 

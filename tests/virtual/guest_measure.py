@@ -11,7 +11,7 @@ from testbed.emulation import probe
 from testbed.emulation.build import build, widen_tcp_memory
 from testbed.emulation.shaping import port_counters, shape
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain, to_plain
+from testbed.spec.serialisation import from_plain, to_plain
 
 
 def main(path: str, samples: str = "30", size: str = "0") -> None:

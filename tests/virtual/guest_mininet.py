@@ -19,7 +19,7 @@ from testbed.emulation import probe, shaping
 from testbed.emulation.build import build
 from testbed.emulation.mininet_compat import CLI
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 found: dict[str, Any] = {}
 

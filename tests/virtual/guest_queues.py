@@ -10,7 +10,7 @@ from pathlib import Path
 from testbed.emulation.build import build
 from testbed.emulation.shaping import port_counters, shape
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 BULK = """import socket, sys
 with socket.create_connection((sys.argv[1], 9)) as sock:

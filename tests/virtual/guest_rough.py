@@ -14,7 +14,7 @@ from testbed.emulation.build import address, build, namespace_fd
 from testbed.emulation.namespaces import inside
 from testbed.emulation.shaping import port_counters, shape
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 COUNT = 4000
 

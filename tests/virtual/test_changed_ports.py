@@ -12,7 +12,7 @@ import pytest
 
 from testbed.network.model import Channel, Network, Site, Tcp
 from testbed.network.planner import plan
-from testbed.spec.plain import to_plain
+from testbed.spec.serialisation import to_plain
 
 from .conftest import boot
 from .networks import both

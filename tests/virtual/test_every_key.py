@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.channel import ChannelSection, JoiningLink, LanSection, UpDownLink
-from testbed.spec.described import Described
-from testbed.spec.events import KINDS, Event, Moment
-from testbed.spec.located import read
-from testbed.spec.presets import PRESETS
-from testbed.spec.section import Section
-from testbed.spec.sites import Sites, SiteSection
-from testbed.spec.tcp import TcpSection
-from testbed.spec.topology import FORMS
-from testbed.spec.traffic import TrafficSection
+from testbed.spec.network.events import KINDS, Event, Moment
+from testbed.spec.network.links import ChannelSection, JoiningLink, LanSection, UpDownLink
+from testbed.spec.network.metadata import Described
+from testbed.spec.network.presets import PRESETS
+from testbed.spec.network.sites import Sites, SiteSection
+from testbed.spec.network.tcp import TcpSection
+from testbed.spec.network.topology import FORMS
+from testbed.spec.network.traffic import TrafficSection
+from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.yaml_loader import read
 from tests.commands import command
 
 SITES = """

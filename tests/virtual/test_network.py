@@ -13,7 +13,7 @@ import pytest
 
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan
-from testbed.spec.plain import to_plain
+from testbed.spec.serialisation import to_plain
 
 from . import networks
 from .conftest import RunInGuest

@@ -13,7 +13,7 @@ import pytest
 from testbed.analysis.measures.energy import energy_frame
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
-from testbed.spec.power import Power
+from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.workload.layout import dimension
 from testbed.workload.objective import Objective

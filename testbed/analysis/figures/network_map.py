@@ -28,7 +28,7 @@ from testbed.analysis.figures.point_labels import Points, place_labels
 from testbed.analysis.figures.styles import GREY, INK
 from testbed.analysis.text.network import headline, hosts_in_words, rate_in_words
 from testbed.network.model import Network
-from testbed.spec.topology import Topology
+from testbed.spec.network.topology import Topology
 
 Ends: TypeAlias = tuple[float, float]
 """The slowest and the fastest rate of a network."""

@@ -21,7 +21,7 @@ from testbed.analysis.text.headline import (
 )
 from testbed.analysis.text.sweep import verdict
 from testbed.spec.claim import Claim, Ending, Study
-from testbed.spec.running import TuneSection
+from testbed.spec.sections.execution import TuneSection
 
 ENOUGH = 0.9
 """share of the smallest claimed factor that counts as reproduced."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from testbed.analysis.text.caption import span
 from testbed.record.results import Results
-from testbed.spec.power import Power
+from testbed.spec.sections.power import Power
 
 _KEYS: tuple[tuple[str, Callable[[Power], float]], ...] = (
     ("W computing", lambda power: power.computing),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from testbed.analysis.text.caption import span, unit_of
 from testbed.network.model import Channel, Site
-from testbed.spec.topology import Topology
+from testbed.spec.network.topology import Topology
 
 
 def headline(topology: Topology) -> str:

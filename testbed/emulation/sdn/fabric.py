@@ -16,7 +16,7 @@ from testbed.emulation.netlink import Netlink
 from testbed.emulation.nodes import NlNode
 from testbed.emulation.sdn.vswitch import OpenVSwitch
 from testbed.network.plan import Plan, Port
-from testbed.spec.plain import to_plain
+from testbed.spec.serialisation import to_plain
 
 _UP = 1
 _READY_TIMEOUT = 60.0

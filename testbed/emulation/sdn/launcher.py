@@ -19,7 +19,7 @@ from testbed.emulation.sdn.openflow import HANDLER, AppManager, hub
 from testbed.emulation.sdn.port_stats import PortCounters
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 
 class ControllerService:

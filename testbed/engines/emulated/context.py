@@ -17,8 +17,8 @@ from testbed.node.loop import ExactLoop
 from testbed.node.participant import RunContext
 from testbed.node.placement import Place, places
 from testbed.node.tcp_transport import PORT
-from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain
 from testbed.workload.partition import node_stream
 
 

@@ -30,8 +30,8 @@ from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.node.participant import Pipes
 from testbed.node.tasks import reason
-from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain
 
 TRAFFIC = "background traffic"
 SYN_RETRY_ALLOWANCE = 3.0

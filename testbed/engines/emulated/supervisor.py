@@ -25,8 +25,8 @@ from testbed.record.progress import Progress, State
 from testbed.record.provenance.environment import environment
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_rows
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 from testbed.workload.holdings import holdings
 from testbed.workload.layout import tensors
 

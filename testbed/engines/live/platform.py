@@ -26,8 +26,8 @@ from testbed.network.plan import Plan
 from testbed.node.loop import RealTimeLoop
 from testbed.node.participant import RunContext, live
 from testbed.node.placement import Place
-from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain
 from testbed.workload.objective import Objective
 
 if TYPE_CHECKING:

@@ -60,7 +60,7 @@ def _named(process: Process, taken: set[str]) -> Process:
 
 
 def _hosts(named: Sequence[str], network: Network) -> Sequence[str]:
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
 
     for name in named:
         if name not in network.hosts:

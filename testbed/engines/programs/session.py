@@ -34,8 +34,8 @@ from testbed.engines.programs.launch_env import METRIC, Program
 from testbed.engines.programs.launcher import start, training_steps
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
-from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain
 
 LONGEST_LINE = 1 << 16
 """bytes; a longer line is reported in parts."""

@@ -16,8 +16,8 @@ from testbed.engines.programs.launch_env import Program
 from testbed.engines.virtual.engine import PinnedGuest
 from testbed.engines.virtual.guest import compile_project
 from testbed.images.image import unpacked
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 
 TICK = 0.1
 """seconds between looks at the guest's console."""

@@ -26,8 +26,8 @@ from testbed.node.placement import Participants, Place, places
 from testbed.node.tasks import final_error, unhandled_error
 from testbed.spec.horizon import NOTICE
 from testbed.spec.purpose import Purpose
+from testbed.spec.rng import stream
 from testbed.spec.run import RunSpec
-from testbed.spec.streams import stream
 from testbed.workload.objective import Objective
 
 SAMPLES_PER_RUN = 40

@@ -12,7 +12,7 @@ from testbed.engines.virtual import bulk_transfer
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.network.planner import plan
-from testbed.spec.plain import to_plain
+from testbed.spec.serialisation import to_plain
 
 TIMEOUT = 30.0
 """seconds for a guest to boot; half of one is usual."""

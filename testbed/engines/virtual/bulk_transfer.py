@@ -11,7 +11,7 @@ from testbed.emulation.probe import goodput
 from testbed.emulation.shaping import shape
 from testbed.engines.emulated.status import say
 from testbed.network.plan import Plan
-from testbed.spec.plain import from_plain
+from testbed.spec.serialisation import from_plain
 
 SIZE = 20_000_000
 """bytes of a transfer; a tenth of a second on a usual machine."""

@@ -13,8 +13,8 @@ from testbed.engines.emulated.participants import Child, RunFailed, ended_by
 from testbed.engines.virtual.containers import SHARED, namespaces, start_containers, visiting
 from testbed.engines.virtual.init import RESULTS
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
-from testbed.spec.plain import from_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import from_plain
 
 PROJECT = SHARED / "project"
 """Where containers have this project."""

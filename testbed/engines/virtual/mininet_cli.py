@@ -7,8 +7,8 @@ from pathlib import Path
 from testbed.engines.virtual.guest import Guest
 from testbed.engines.virtual.init import FAILED
 from testbed.network.planner import plan
-from testbed.spec.plain import to_plain
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import to_plain
 
 
 def open_prompt(kernel: Path, run: RunSpec) -> int:

@@ -30,8 +30,8 @@ from testbed.record.provenance.user_code import (
     with_imports,
 )
 from testbed.record.revisions import CORE, VERSIONED_ALGORITHMS, find_algorithm_component, get_revision, list_components
-from testbed.spec.outside import is_user_code
 from testbed.spec.run import RunSpec
+from testbed.spec.user_code import is_user_code
 
 Provenance: TypeAlias = Mapping[str, str]
 """Revision, version or digest of each item, by a stable identifier. `format_key` gives its name in messages."""

@@ -14,8 +14,8 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 
 from testbed.paths import ALGORITHMS, IMPORTED_FROM
-from testbed.spec.outside import FILES, code_files, is_user_code
 from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.user_code import FILES, code_files, is_user_code
 
 EVERYWHERE = ("testbed", ALGORITHMS.name) if ALGORITHMS.parent == IMPORTED_FROM else ("testbed",)
 """Packages that every machine has. If the project is installed as a package, `algorithms` belongs to the user."""

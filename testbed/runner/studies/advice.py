@@ -30,10 +30,10 @@ from testbed.spec.run import CONTROL
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
     from testbed.runner.experiment import Options
-    from testbed.spec.located import Document
+    from testbed.spec.parsing.units import Quantity
+    from testbed.spec.parsing.yaml_loader import Document
     from testbed.spec.run import AlgorithmChoice
     from testbed.spec.sweep import Sweep
-    from testbed.spec.units import Quantity
 
 log = logging.getLogger(__name__)
 Sections: TypeAlias = Mapping[str, Any]
@@ -82,9 +82,9 @@ class Advice:
 
 def training_on(network: str, payload: str, step: str) -> Sections:
     """Return an experiment without algorithms: a small model, which weighs `payload`, is trained on a network."""
-    from testbed.spec.faults import SpecError
-    from testbed.spec.topology import as_section
-    from testbed.spec.units import DURATION, SIZE
+    from testbed.spec.network.topology import as_section
+    from testbed.spec.parsing.diagnostics import SpecError
+    from testbed.spec.parsing.units import DURATION, SIZE
 
     megabytes, seconds = _quantity("--payload", payload, SIZE) / 1e6, _quantity("--step", step, DURATION)
     sections: dict[str, Any] = {
@@ -113,7 +113,7 @@ def training_on(network: str, payload: str, step: str) -> Sections:
 
 
 def _quantity(option: str, text: str, kind: Quantity) -> float:
-    from testbed.spec.units import parse
+    from testbed.spec.parsing.units import parse
 
     try:
         return parse(text, kind)
@@ -136,7 +136,7 @@ def name_of(what: str, payload: str = "", step: str = "") -> str:
 
 def _experiment_file(path: Path) -> Document | None:
     """Read an experiment file; None if this is a network, by its name or its file."""
-    from testbed.spec.located import read
+    from testbed.spec.parsing.yaml_loader import read
 
     if path.suffix not in (".yaml", ".yml") or not path.exists():
         return None
@@ -171,7 +171,7 @@ def advise(
     The user's own ones take part if the experiment names them. Paths in it are relative to `folder`. UserError if it
     cannot be used, or if nobody reaches the target.
     """
-    from testbed.spec.faults import SpecError
+    from testbed.spec.parsing.diagnostics import SpecError
 
     horizon = {"samples": SAMPLES, **sections["horizon"], "until_target": True}
     common = {"tune": TUNE, **sections, "horizon": horizon, "seeds": SEEDS[:1]}
@@ -239,7 +239,7 @@ def _shorter(sweep: Sweep, share: float) -> Sweep:
 
 
 def _sweep(sections: Sections, name: str, folder: Path) -> Sweep:
-    from testbed.spec.located import Document
+    from testbed.spec.parsing.yaml_loader import Document
 
     return read_document(Document(name, {"name": name, **sections}), folder / "experiment.yaml")
 
@@ -247,7 +247,7 @@ def _sweep(sections: Sections, name: str, folder: Path) -> Sweep:
 def _able(common: Sections, name: str, folder: Path) -> list[Any]:
     """Return all algorithms that can run there, those of the experiment included."""
     from testbed.node.algorithm_loader import algorithm_names
-    from testbed.spec.faults import SpecError
+    from testbed.spec.parsing.diagnostics import SpecError
 
     own = [one for one in common.get("algorithms", ()) if _path(one)]
     every = [*algorithm_names(), *own]

@@ -27,8 +27,8 @@ def add_to_atlas(idea: str, file: Path, results: Path, options: Options, listene
     from testbed.analysis.measures.leaderboard import earlier_times, standings
     from testbed.node.algorithm_loader import algorithm_names
     from testbed.spec.experiment import named_after
-    from testbed.spec.faults import SpecError
-    from testbed.spec.located import Document, read
+    from testbed.spec.parsing.diagnostics import SpecError
+    from testbed.spec.parsing.yaml_loader import Document, read
 
     combinations, table = [part.values for part in _suite(file).parts], file.with_suffix(".csv")
     if not table.is_file():
@@ -63,7 +63,7 @@ def _suite(file: Path, engine: str | None = None) -> Sweep:
 def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None) -> None:
     """Write a page on who is first in each combination of a suite, and why. UserError if runs are missing."""
     from testbed.analysis.markdown.atlas import HEAD, atlas_chapters
-    from testbed.spec.file_text import read_text
+    from testbed.spec.parsing.encoding import read_text
 
     suite, shown = _suite(file, engine), relative_path(file)
     sweep, drawn = finished(shown, suite, results, engine)

@@ -117,7 +117,7 @@ def _require_algorithms(ending: Ending, sweep: Sweep, file: Path) -> None:
 
 
 def _require_labels(wanted: Iterable[str], experiment: Experiment, name: str, file: Path) -> None:
-    from testbed.spec.faults import unknown
+    from testbed.spec.parsing.diagnostics import unknown
 
     labels = [choice.label for choice in experiment.algorithms]
     for label in wanted:

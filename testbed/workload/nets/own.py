@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from testbed.spec.outside import CannotUse, call, call_failed, type_name
+from testbed.spec.user_code import CannotUse, call, call_failed, type_name
 from testbed.workload.data import Kind, Source
 
 SAMPLES = 2

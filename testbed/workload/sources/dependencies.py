@@ -14,7 +14,7 @@ from typing import Any
 
 from testbed.paths import PACKAGE, cache_folder
 from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
-from testbed.spec.outside import code_files, module_of_file
+from testbed.spec.user_code import code_files, module_of_file
 
 _recording: dict[object, set[str]] = {}
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from testbed.spec.outside import type_name
+from testbed.spec.user_code import type_name
 from testbed.workload.data import Array, Kind
 
 PARTS = ("train_inputs", "train_labels", "test_inputs", "test_labels")

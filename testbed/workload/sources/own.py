@@ -16,8 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.spec.outside import CannotUse, call, code_files, text_of
-from testbed.spec.plain import from_plain, to_plain
+from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.user_code import CannotUse, call, code_files, text_of
 from testbed.workload.data import Array, Data, Kind, Source
 from testbed.workload.sources.characters import read_characters
 from testbed.workload.sources.dependencies import have_changed, track_dependencies

@@ -1,0 +1,41 @@
+"""The keys `compression` and `aggregation` of the `compute` section and of device profiles."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from pydantic import Field, PlainValidator
+
+from testbed.spec.parsing.diagnostics import shown
+from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import RATE, parse
+from testbed.spec.throughput import COMPRESSION_METHODS, Compression
+
+MIN_THROUGHPUT = 8e3
+"""In bit/s."""
+
+
+def _parse_throughput(value: Any) -> float:
+    rate = parse(value, RATE)
+    if rate < MIN_THROUGHPUT:
+        raise ValueError(f'{shown(value)} is too low for a throughput; write 1 kB/s or more, like "2 GB/s".')
+    return rate
+
+
+ThroughputKey = Annotated[float | None, PlainValidator(_parse_throughput), Field(examples=["2 GB/s"])]
+
+
+class _CompressionSection(Section):
+    quantisation: ThroughputKey = None
+    top_k: ThroughputKey = None
+    low_rank: ThroughputKey = None
+    dct: ThroughputKey = None
+
+
+def _parse_compression(value: Any) -> Compression:
+    if isinstance(value, dict):
+        return Compression(**dict(_CompressionSection.model_validate(value)))
+    return Compression(**dict.fromkeys(COMPRESSION_METHODS, _parse_throughput(value)))
+
+
+CompressionKey = Annotated[Compression | None, PlainValidator(_parse_compression), Field(examples=["500 MB/s"])]
