@@ -24,7 +24,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
-from testbed.workload.datasets import content
+from testbed.workload.datasets.registry import content
 
 CONNECT = 10.0
 """seconds for the scheduler to answer."""

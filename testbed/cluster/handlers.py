@@ -25,8 +25,8 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
-from testbed.workload.datasets import content, refresh_dataset
-from testbed.workload.net import slow_imports
+from testbed.workload.backends.base import slow_imports
+from testbed.workload.datasets.registry import content, refresh_dataset
 
 REPORT_INTERVAL = 1.0
 """seconds between progress reports of a run whose state does not change."""

@@ -10,7 +10,7 @@ import typer
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.workload.data import Source
+    from testbed.workload.datasets.base import Source
 
 data_sets = typer.Typer(no_args_is_help=True, help="List data sets, and get those that are not installed.")
 
@@ -18,7 +18,7 @@ data_sets = typer.Typer(no_args_is_help=True, help="List data sets, and get thos
 @data_sets.command("list")
 def list_data_sets() -> None:
     """List the data sets that an experiment can name."""
-    from testbed.workload.datasets import DATASETS
+    from testbed.workload.datasets.registry import DATASETS
 
     print(f"{'name':<18}{'kind':<9}{'size':<13}{'classes':>7}{'samples':>10}{'groups':>9}")
     for name, source in DATASETS.items():
@@ -56,8 +56,8 @@ def get_data_sets(
 def _get(name: str, place: Path | None) -> str:
     """Install a data set from `place`, or from where it is published; return the line to print."""
     from testbed.spec.user_code import is_user_code, resolved, unknown_name
-    from testbed.workload.data import DataMissing
-    from testbed.workload.datasets import DATASETS, ORIGINS, get, load, source
+    from testbed.workload.datasets.base import DataMissing
+    from testbed.workload.datasets.registry import DATASETS, ORIGINS, get, load, source
 
     if is_user_code(name):
         if place is not None:

@@ -47,9 +47,9 @@ def measure_step(
 def _resolved(model: str, data: str, batch: int) -> tuple[str, str]:
     """Return the full names of a model and a data set; UserError if the model cannot be trained on it."""
     from testbed.spec.user_code import is_user_code, resolved, unknown_name
-    from testbed.workload.datasets import DATASETS, source
+    from testbed.workload.datasets.registry import DATASETS, source
     from testbed.workload.layout import model_fault
-    from testbed.workload.models import MODELS
+    from testbed.workload.models.registry import MODELS
 
     if not is_user_code(model) and model not in MODELS:
         raise UserError(unknown_name(model, "a model", MODELS))

@@ -52,9 +52,9 @@ def models(
 def described(data: str | None) -> list[Described]:
     """Describe every model that fits a data set, or every model on its usual one. UserError for an unknown data set."""
     from testbed.spec.user_code import resolved, unknown_name
-    from testbed.workload.datasets import DATASETS, source
+    from testbed.workload.datasets.registry import DATASETS, source
     from testbed.workload.layout import dimension, layout_path
-    from testbed.workload.models import MODELS
+    from testbed.workload.models.registry import MODELS
 
     data = data and resolved(data, Path.cwd())
     try:
@@ -75,7 +75,7 @@ def described(data: str | None) -> list[Described]:
 
 def left_out(found: list[Described]) -> list[str]:
     """Return the names of all models that are not in `found`."""
-    from testbed.workload.models import MODELS
+    from testbed.workload.models.registry import MODELS
 
     return [name for name in MODELS if name not in [one.name for one in found]]
 

@@ -33,8 +33,8 @@ def _compute_digest() -> str:
     import torch
     from torch import nn
 
-    from testbed.workload.datasets import DATASETS
-    from testbed.workload.dense import DenseNet
+    from testbed.workload.backends.numpy_mlp import DenseNet
+    from testbed.workload.datasets.registry import DATASETS
 
     torch.set_num_threads(1)
     torch.manual_seed(1)

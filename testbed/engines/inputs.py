@@ -10,7 +10,7 @@ from testbed.images.archive import saved
 from testbed.images.errors import ImageFault
 from testbed.record.provenance.collect import Provenance, list_content_digests, own_part
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets import content, get_installed_digest
+from testbed.workload.datasets.registry import content, get_installed_digest
 
 
 def describe_inputs(run: RunSpec) -> dict[str, str]:

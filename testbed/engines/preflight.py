@@ -14,7 +14,7 @@ from testbed.spec.run import RunSpec
 def require_workload(runs: Sequence[RunSpec]) -> None:
     """Raise UserError if data or a compute device is missing."""
     from testbed.compute import device
-    from testbed.workload.datasets import source
+    from testbed.workload.datasets.registry import source
 
     for data, kind in dict.fromkeys((run.workload.data, run.torch.device) for run in runs):
         if missing := source(data).missing() or device.missing(kind):

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from statistics import median
 
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets import source
+from testbed.workload.datasets.registry import source
 from testbed.workload.layout import model_bytes
 
 STARTUP = 3.0

@@ -50,10 +50,10 @@ def make_algorithm(choice: AlgorithmChoice) -> Algorithm[Any]:
 
 def catalogue() -> Catalogue:
     """Return every name that an experiment file may use."""
-    from testbed.workload.datasets import DATASETS, data_fault
-    from testbed.workload.holdings import metric_fault, partition_fault
+    from testbed.workload.datasets.registry import DATASETS, data_fault
     from testbed.workload.layout import list_shapes, model_bytes, model_fault
-    from testbed.workload.models import MODELS
+    from testbed.workload.models.registry import MODELS
+    from testbed.workload.partition.class_counts import metric_fault, partition_fault
 
     return Catalogue(
         _ProjectAlgorithms(), DATASETS, MODELS, partition_fault, data_fault, model_fault, metric_fault, model_bytes,

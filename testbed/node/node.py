@@ -28,8 +28,8 @@ from testbed.node.quorum import Quorum
 from testbed.node.tasks import Running
 from testbed.spec.run import RunSpec
 from testbed.workload.optimiser import Optimiser
-from testbed.workload.partition import node_stream
-from testbed.workload.timing import StepTimes
+from testbed.workload.partition.iid import node_stream
+from testbed.workload.step_time import StepTimes
 
 T = TypeVar("T")
 

@@ -23,7 +23,7 @@ from testbed.engines.sim.simulate import Deadlock, simulate
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import failure
-from testbed.workload.datasets import source
+from testbed.workload.datasets.registry import source
 from testbed.workload.layout import tensors
 from testbed.workload.objective import Objective
 

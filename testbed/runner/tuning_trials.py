@@ -93,7 +93,7 @@ def trials(sweep: Sweep, shares: Mapping[str, float] | None = None) -> list[tupl
 
 
 def _refuse_too_few_samples(experiment: Experiment, share: float) -> None:
-    from testbed.workload.holdings import partition_fault
+    from testbed.workload.partition.class_counts import partition_fault
 
     load = experiment.workload
     holders, crowd = load.holders(experiment.network.network)

@@ -73,7 +73,7 @@ def start_experiment(file: Path, like: str) -> Path:
 
     Where Fashion-MNIST is not installed, the digits take its place, which need no file.
     """
-    from testbed.workload.datasets import source
+    from testbed.workload.datasets.registry import source
 
     known = {path.stem: path for path in EXPERIMENTS.glob("*.yaml") if "\nnetwork:" in path.read_text(encoding="utf-8")}
     known["template"] = Path(__file__).with_name("experiment.yaml")

@@ -17,11 +17,11 @@ from testbed.api import Tensor
 from testbed.atomic_write import write_whole
 from testbed.paths import cache_folder
 from testbed.spec.user_code import CannotUse, code_files, is_user_code, text_of
-from testbed.workload.data import DataMissing
-from testbed.workload.datasets import source
-from testbed.workload.dense import HIDDEN, dense_tensors
-from testbed.workload.models import MODELS, build
-from testbed.workload.store import writable_folder
+from testbed.workload.backends.numpy_mlp import HIDDEN, dense_tensors
+from testbed.workload.datasets.base import DataMissing
+from testbed.workload.datasets.cache import writable_folder
+from testbed.workload.datasets.registry import source
+from testbed.workload.models.registry import MODELS, build
 
 LIMIT = 120.0
 """seconds allowed for importing torch and building a model."""
@@ -121,7 +121,7 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
     with torch.random.fork_rng(devices=()):  # building the model draws its initial weights
         net = build(model, known)
         if is_user_code(model):
-            from testbed.workload.nets.own import check_trainable
+            from testbed.workload.models.custom import check_trainable
 
             check_trainable(model, net, known)
     for name, parameter in net.named_parameters():

@@ -11,14 +11,14 @@ import numpy.typing as npt
 
 from testbed.api import Vector
 from testbed.spec.run import RunSpec, Workload
-from testbed.workload.data import Array, Data, Kind
-from testbed.workload.datasets import load, source
+from testbed.workload.backends.base import make_net
+from testbed.workload.datasets.base import Array, Data, Kind
+from testbed.workload.datasets.registry import load, source
 from testbed.workload.layout import layout_path, tensors
-from testbed.workload.net import make_net
 from testbed.workload.optimiser import Optimiser
-from testbed.workload.partition import Batches
-from testbed.workload.parts import worker_parts
-from testbed.workload.strata import ScoreSums, Strata
+from testbed.workload.partition.iid import Batches
+from testbed.workload.partition.shards import worker_parts
+from testbed.workload.per_worker_eval import ScoreSums, Strata
 from testbed.workload.validation import held_out, with_fewer_texts, with_test_samples
 
 RECALIBRATION = 1000

@@ -14,8 +14,8 @@ import numpy as np
 from testbed.spec.purpose import Purpose
 from testbed.spec.rng import stream
 from testbed.spec.run import Partition, Workload
-from testbed.workload.data import Data, Kind, Source, labels_of
-from testbed.workload.partition import Indices
+from testbed.workload.datasets.base import Data, Kind, Source, labels_of
+from testbed.workload.partition.iid import Indices
 
 MOST_TEXTS = 1000
 """test samples on which a language model is evaluated."""

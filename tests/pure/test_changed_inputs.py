@@ -18,7 +18,7 @@ from testbed.record.tables import write_rows
 from testbed.runner.loading import read_single
 from testbed.runner.planning import missing_runs
 from testbed.spec.run import AlgorithmChoice, Container, OwnProgram, RunSpec
-from testbed.workload.datasets import ORIGINS, load
+from testbed.workload.datasets.registry import ORIGINS, load
 from tests.pure.made_up_results import run_spec
 from tests.saved_image import layer, write_archive, write_oci
 

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from testbed.spec.run import Workload
-from testbed.workload.data import Data, DataMissing, Kind
-from testbed.workload.datasets import DATASETS, data_fault, get, load, source
-from testbed.workload.parts import worker_parts
-from testbed.workload.sources.characters import characters
+from testbed.workload.datasets.base import Data, DataMissing, Kind
+from testbed.workload.datasets.char_lm import characters
+from testbed.workload.datasets.registry import DATASETS, data_fault, get, load, source
+from testbed.workload.partition.shards import worker_parts
 from testbed.workload.validation import held_out, with_fewer_texts, with_test_samples
 
 TEXT = "".join(chr(ord("a") + (number * number) % 23) for number in range(1000))
@@ -107,7 +107,7 @@ def test_a_trial_holds_out_one_stretch_of_a_text_and_looks_at_some_of_it() -> No
 
 def test_the_text_is_fetched_from_its_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    monkeypatch.setattr("testbed.workload.sources.characters.TINY", (tmp_path / "there.txt").as_uri())
+    monkeypatch.setattr("testbed.workload.datasets.char_lm.TINY", (tmp_path / "there.txt").as_uri())
     with pytest.raises(DataMissing, match=r"could not be fetched .* check the network, or get input"):
         get("tiny-shakespeare")
     (tmp_path / "there.txt").write_text("ab" * 557_697)  # as long as the original

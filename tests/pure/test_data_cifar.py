@@ -16,8 +16,8 @@ from typing import Any, ClassVar
 import numpy as np
 import pytest
 
-from testbed.workload.data import DataMissing
-from testbed.workload.sources.cifar import CIFAR10, CIFAR100, cifar10, cifar100
+from testbed.workload.datasets.base import DataMissing
+from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, cifar10, cifar100
 
 TEN = [*(f"data_batch_{number}" for number in range(1, 6)), "test_batch"]
 
@@ -138,6 +138,6 @@ def test_torchvision_fetches_it_where_it_is_installed(tmp_path: Path, monkeypatc
     played = ModuleType("torchvision.datasets")
     vars(played)["CIFAR10"] = download
     monkeypatch.setitem(sys.modules, "torchvision.datasets", played)
-    monkeypatch.setattr("testbed.workload.sources.cifar._has_torchvision", lambda: True)
+    monkeypatch.setattr("testbed.workload.datasets.cifar._has_torchvision", lambda: True)
     CIFAR10.get(5)
     assert cifar10().train_labels.tolist() == [1] * 5

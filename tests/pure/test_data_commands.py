@@ -14,12 +14,12 @@ from typer.testing import CliRunner
 
 from testbed.cli import app
 from testbed.errors import UserError
-from testbed.workload.data import DataMissing
-from testbed.workload.datasets import DATASETS, ORIGINS, get, load
-from testbed.workload.sources.idx import NAMES
-from testbed.workload.sources.mnist import read_mnist
-from testbed.workload.sources.origin import fetch_with
-from testbed.workload.store import array_path, cached_array
+from testbed.workload.datasets.base import DataMissing
+from testbed.workload.datasets.cache import array_path, cached_array
+from testbed.workload.datasets.download import fetch_with
+from testbed.workload.datasets.idx import NAMES
+from testbed.workload.datasets.mnist import read_mnist
+from testbed.workload.datasets.registry import DATASETS, ORIGINS, get, load
 from tests.commands import command
 from tests.pure.test_setup import SETUP, Machine
 
@@ -85,7 +85,7 @@ def test_others_images_are_not_taken_for_mnist(tmp_path: Path, monkeypatch: pyte
 def test_mnist_is_found_under_the_names_that_7_zip_gives(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Unpacking train-images-idx3-ubyte.gz, it takes the name that stands inside: train-images.idx3-ubyte."""
     files = [b"\0\0\x08\x01\0\0\0\x01" + bytes([number]) for number in range(4)]
-    monkeypatch.setattr("testbed.workload.sources.mnist.MD5", [hashlib.md5(one).hexdigest() for one in files])
+    monkeypatch.setattr("testbed.workload.datasets.mnist.MD5", [hashlib.md5(one).hexdigest() for one in files])
     for name, content in zip(NAMES, files, strict=True):
         (tmp_path / name.replace("-idx", ".idx")).write_bytes(content)
     assert [int(array[0]) for array in read_mnist(tmp_path).values()] == [0, 1, 2, 3]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from testbed.workload.data import Array
-from testbed.workload.datasets import DATASETS, load
+from testbed.workload.datasets.base import Array
+from testbed.workload.datasets.registry import DATASETS, load
 
 DATA = load("linear")
 

@@ -14,10 +14,10 @@ import pandas as pd
 import pytest
 
 from testbed.spec.user_code import CannotUse
-from testbed.workload.data import DataMissing, Kind
-from testbed.workload.datasets import get, load, source
-from testbed.workload.holdings import metric_fault
-from testbed.workload.sources.given import check_arrays
+from testbed.workload.datasets.base import DataMissing, Kind
+from testbed.workload.datasets.registry import get, load, source
+from testbed.workload.datasets.validation import check_arrays
+from testbed.workload.partition.class_counts import metric_fault
 
 MINE = """
 import numpy as np
@@ -45,7 +45,7 @@ def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def elsewhere(code: str, name: str) -> subprocess.CompletedProcess[str]:
     """Run it in another process."""
-    whole = f"import sys; from testbed.workload.datasets import load, source; {code}"
+    whole = f"import sys; from testbed.workload.datasets.registry import load, source; {code}"
     root = Path(__file__).parents[2]
     return subprocess.run([sys.executable, "-c", whole, name], check=True, cwd=root, capture_output=True, text=True)
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from testbed.workload.data import Array
-from testbed.workload.datasets import DATASETS, load
-from testbed.workload.sources.shakespeare import ALPHABET, lines_by_speaker, read_plays, windows
+from testbed.workload.datasets.base import Array
+from testbed.workload.datasets.registry import DATASETS, load
+from testbed.workload.datasets.shakespeare import ALPHABET, lines_by_speaker, read_plays, windows
 
 PLAY = """# A Play
 

@@ -6,7 +6,7 @@ import resource
 
 import torch
 
-from testbed.workload.kept_memory import keep_freed_memory
+from testbed.workload.backends.malloc_tuning import keep_freed_memory
 
 BLOCKS, PAGES = 10, 2048
 """Blocks of 8 MB that are in use at a time, and the pages of 4 KiB in each."""

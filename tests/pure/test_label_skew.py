@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 from testbed.analysis.measures.label_skew import dirichlet_skew, label_skew, skew_in_words
-from testbed.workload.skew import split
+from testbed.workload.partition.non_iid import split
 
 
 def held(*workers: list[int]) -> pd.DataFrame:

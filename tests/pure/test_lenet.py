@@ -5,9 +5,9 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from testbed.workload.datasets import source
-from testbed.workload.lenet import LeNet, has_formula
-from testbed.workload.torch_net import TorchNet
+from testbed.workload.backends.numpy_lenet import LeNet, has_formula
+from testbed.workload.backends.pytorch import TorchNet
+from testbed.workload.datasets.registry import source
 
 
 @pytest.mark.parametrize("name", ["fashion-mnist", "cifar10"])

@@ -10,13 +10,13 @@ import torch
 from torch import nn
 from torch.utils.flop_counter import FlopCounterMode
 
-from testbed.workload.data import Data, Kind, Source
-from testbed.workload.models import MODELS, build
-from testbed.workload.nets.cnn import cnn
-from testbed.workload.nets.lstm import lstm
-from testbed.workload.nets.mobilenet import mobilenet
-from testbed.workload.nets.resnet import Block, resnet18, resnet18_bn, resnet20, resnet20_bn
-from testbed.workload.nets.transformer import transformer
+from testbed.workload.datasets.base import Data, Kind, Source
+from testbed.workload.models.cnn import cnn
+from testbed.workload.models.lstm import lstm
+from testbed.workload.models.mobilenet import mobilenet
+from testbed.workload.models.registry import MODELS, build
+from testbed.workload.models.resnet import Block, resnet18, resnet18_bn, resnet20, resnet20_bn
+from testbed.workload.models.transformer import transformer
 
 
 def _nothing() -> Data:

@@ -8,7 +8,7 @@ import pytest
 
 from testbed.commands.models import described, models
 from testbed.errors import UserError
-from testbed.workload.models import MODELS
+from testbed.workload.models.registry import MODELS
 
 
 def test_every_model_is_on_its_usual_data(capsys: pytest.CaptureFixture[str]) -> None:

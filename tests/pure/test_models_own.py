@@ -11,9 +11,9 @@ import torch  # so that models are built in this process
 from torch import nn
 
 from testbed.spec.user_code import CannotUse, module_of_file
-from testbed.workload.datasets import source
+from testbed.workload.datasets.registry import source
 from testbed.workload.layout import dimension, model_fault, tensors
-from testbed.workload.models import build
+from testbed.workload.models.registry import build
 
 FILE = """\
 import torch

@@ -128,7 +128,7 @@ def test_an_experiment_to_start_from_can_be_checked_at_once(tmp_path: Path) -> N
 def test_an_experiment_to_start_from_needs_no_data_that_are_not_there(
     like: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("testbed.workload.sources.idx.FASHION_FILES", [tmp_path / "none"])
+    monkeypatch.setattr("testbed.workload.datasets.idx.FASHION_FILES", [tmp_path / "none"])
     file = start_experiment(tmp_path / "first.yaml", like)
     assert {run.workload.data for run in read_experiment(file, "sim").runs} == {"digits"}
 

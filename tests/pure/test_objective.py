@@ -10,7 +10,7 @@ import pytest
 from sklearn.datasets import load_digits
 
 from testbed.spec.run import Workload
-from testbed.workload.datasets import load
+from testbed.workload.datasets.registry import load
 from testbed.workload.layout import dimension
 from testbed.workload.objective import NotFinite, Objective
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.rng import stream
-from testbed.workload.partition import Batches, iid, node_stream
+from testbed.workload.partition.iid import Batches, iid, node_stream
 
 
 @given(st.integers(1, 300), st.integers(1, 12), st.integers(0, 2**32))

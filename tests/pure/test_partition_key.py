@@ -18,7 +18,7 @@ from testbed.record.tables import write_rows
 from testbed.spec.expand import expand
 from testbed.spec.run import Partition, Workload
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from testbed.workload.holdings import holdings
+from testbed.workload.partition.class_counts import holdings
 from tests.pure.made_up_results import MadeUp, run_spec
 from tests.pure.small_experiment import FILE, left_by, load
 

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.run import Workload
-from testbed.workload.data import Data
-from testbed.workload.datasets import load
-from testbed.workload.holdings import partition_fault
-from testbed.workload.parts import natural, worker_parts
+from testbed.workload.datasets.base import Data
+from testbed.workload.datasets.registry import load
+from testbed.workload.partition.class_counts import partition_fault
+from testbed.workload.partition.shards import natural, worker_parts
 
 DIGITS = load("digits")
 

@@ -7,7 +7,7 @@ import torch
 from torch.nn.functional import linear as torch_linear
 from torch.nn.functional import scaled_dot_product_attention
 
-from testbed.workload.nets.products import causal_attention, linear
+from testbed.workload.models.blas_ops import causal_attention, linear
 
 
 def leaf(*shape: int) -> torch.Tensor:

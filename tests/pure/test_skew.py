@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.run import Partition
-from testbed.workload.datasets import DATASETS, load
-from testbed.workload.holdings import partition_fault
-from testbed.workload.partition import Indices, iid
-from testbed.workload.skew import Labels, split
+from testbed.workload.datasets.registry import DATASETS, load
+from testbed.workload.partition.class_counts import partition_fault
+from testbed.workload.partition.iid import Indices, iid
+from testbed.workload.partition.non_iid import Labels, split
 
 SORTED = np.repeat(np.arange(10, dtype=np.uint8), 600)
 PARTITIONS: st.SearchStrategy[Partition] = st.one_of(

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.run import Compute
-from testbed.workload.timing import StepTimes
+from testbed.workload.step_time import StepTimes
 from tests.pure.small_experiment import FILE, faults, load
 
 

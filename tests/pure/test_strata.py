@@ -10,9 +10,9 @@ from testbed.record.evaluations import Evaluations
 from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS
 from testbed.spec.run import Workload
-from testbed.workload.data import Data, Kind, Source
+from testbed.workload.datasets.base import Data, Kind, Source
 from testbed.workload.objective import Objective
-from testbed.workload.strata import Strata
+from testbed.workload.per_worker_eval import Strata
 from tests.pure.made_up_results import run_spec
 
 

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
-from testbed.workload.timing import StepTimes
+from testbed.workload.step_time import StepTimes
 
 BATCH = 32
 

@@ -9,11 +9,11 @@ import pytest
 import torch
 
 from testbed.spec.run import Partition, Workload
-from testbed.workload.data import Data, Kind, Source
-from testbed.workload.datasets import load
-from testbed.workload.holdings import partition_fault
+from testbed.workload.datasets.base import Data, Kind, Source
+from testbed.workload.datasets.registry import load
 from testbed.workload.objective import Objective
-from testbed.workload.parts import worker_parts
+from testbed.workload.partition.class_counts import partition_fault
+from testbed.workload.partition.shards import worker_parts
 from testbed.workload.validation import after_holding_out, held_out
 
 TRIAL = Workload("digits", "softmax", 16, 0.1, validation=0.1)

@@ -11,9 +11,9 @@ from testbed.runner.loading import read_document
 from testbed.runner.tuning_trials import trial_runs
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
-from testbed.workload.data import Kind
-from testbed.workload.datasets import DATASETS
-from testbed.workload.models import MODELS
+from testbed.workload.datasets.base import Kind
+from testbed.workload.datasets.registry import DATASETS
+from testbed.workload.models.registry import MODELS
 
 Case = dict[str, Any]
 

@@ -19,7 +19,7 @@ from testbed.node.placement import Place, places
 from testbed.node.tcp_transport import PORT
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
-from testbed.workload.partition import node_stream
+from testbed.workload.partition.iid import node_stream
 
 
 class Computing(ABC):

@@ -27,8 +27,8 @@ from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_rows
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
-from testbed.workload.holdings import holdings
 from testbed.workload.layout import tensors
+from testbed.workload.partition.class_counts import holdings
 
 _STATES: dict[str, State] = {
     "booted": "booting", "built": "probing", "probing": "probing", "probed": "probing", "ready": "probing",

@@ -15,7 +15,7 @@ from testbed.engines.live.cleanup import NoDocker, left_containers
 from testbed.engines.live.run_process import Session
 from testbed.record.run_dir import InUse, RunFolder
 from testbed.spec.run import RunSpec
-from testbed.workload.net import slow_imports
+from testbed.workload.backends.base import slow_imports
 
 LOADED_WITHIN = 60.0
 """seconds for the evaluating process to load; if it needs longer, it is waited for later."""

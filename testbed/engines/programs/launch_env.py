@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from testbed.spec.run import RunSpec
-from testbed.workload.timing import StepTimes
+from testbed.workload.step_time import StepTimes
 
 METRIC = "metric: "
 """begins a line that a program writes with numbers about its training."""

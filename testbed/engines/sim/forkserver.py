@@ -9,7 +9,7 @@ from multiprocessing import forkserver, resource_tracker
 from testbed.compute.determinism import pin_arithmetic
 from testbed.engines.host.signals import defer_signals
 from testbed.spec.run import RunSpec
-from testbed.workload.net import slow_imports
+from testbed.workload.backends.base import slow_imports
 
 FORKED = multiprocessing.get_context("forkserver")
 PRELOADED = ("testbed.engines.sim.process", "testbed.engines.sim.simulate", "pyarrow.parquet", "pandas")

@@ -55,8 +55,8 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
     from testbed.compute.snapshot import Snapshot
     from testbed.engines.sim.simulate import Simulated, simulate
     from testbed.node.algorithm_loader import make_algorithm
-    from testbed.workload.holdings import holdings
     from testbed.workload.objective import Objective
+    from testbed.workload.partition.class_counts import holdings
 
     objective = Objective.of(run)
     if run.compute.measured:

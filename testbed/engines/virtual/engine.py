@@ -16,8 +16,8 @@ from testbed.engines.virtual.guest import Guest, compile_project
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec, Torch
+from testbed.workload.backends.base import slow_imports
 from testbed.workload.layout import model_bytes
-from testbed.workload.net import slow_imports
 
 
 def how_many_at_once(runs: Sequence[RunSpec]) -> int:
