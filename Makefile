@@ -121,7 +121,7 @@ SIDE_BY_SIDE := $(BIN)/pytest -n auto --dist worksteal
 # Tests start hundreds of processes, each of which would compile the project where PYTHONDONTWRITEBYTECODE is set.
 test-fast: setup check
 	@$(BIN)/python -m compileall -q testbed algorithms
-	@$(SIDE_BY_SIDE) tests/pure tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
+	@$(SIDE_BY_SIDE) tests/unit tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
 
 # Tests that measure this machine, or want its cores.
 ALONE := tests/virtual/test_real_time.py tests/virtual/test_cluster.py tests/virtual/test_doctor.py tests/live
@@ -135,7 +135,7 @@ test-alone: setup
 
 test-long: setup
 	@testbed/setup/programs.sh
-	@$(SIDE_BY_SIDE) tests/long $(PYTEST) || [ $$? -eq 5 ]
+	@$(SIDE_BY_SIDE) tests/e2e $(PYTEST) || [ $$? -eq 5 ]
 
 # Without Docker the tests are skipped and say why.
 test-containers: setup

@@ -15,7 +15,7 @@ import pytest
 
 from testbed.analysis.report.build import write_page
 from testbed.record import load_results
-from tests.pure.made_up_results import three_against_three
+from tests.support.result_factory import three_against_three
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the path")

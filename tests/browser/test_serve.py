@@ -13,8 +13,8 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
 from testbed.record.run_dir import RunFolder
-from tests.pure.made_up_results import MadeUp, run_spec, three_against_three
-from tests.served import served
+from tests.support.result_factory import MadeUp, run_spec, three_against_three
+from tests.support.web_server import served
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the path")

@@ -16,8 +16,8 @@ import pytest
 
 from testbed.engines.emulated.workdirs import PrivateFolder
 from testbed.engines.live.containers import LABEL
-from tests.aftermath import Command, clean, nothing_left, processes_of, wait_until
 from tests.containers.daemon import Daemon, started_in
+from tests.support.orphans import Command, clean, nothing_left, processes_of, wait_until
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 0 ms}}

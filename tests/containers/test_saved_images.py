@@ -10,7 +10,7 @@ from testbed.images.docker_export import handed_in
 from testbed.images.errors import ImageFault
 from testbed.images.image import unpacked
 from tests.containers.daemon import Daemon
-from tests.saved_image import layer, write_archive
+from tests.support.image_archive import layer, write_archive
 
 NAME = "test:latest"
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.aftermath import Command, children, clean, control_group, kill, nothing_left, processes_of, wait_until
+from tests.support.orphans import Command, children, clean, control_group, kill, nothing_left, processes_of, wait_until
 
 # No delays, so that kernels without netem can run it.
 EXPERIMENT = """

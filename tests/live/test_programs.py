@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load_results
-from tests.commands import ACTIVATED, command
+from tests.support.cli import ACTIVATED, command
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}

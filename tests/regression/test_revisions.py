@@ -18,9 +18,9 @@ from testbed.record.provenance.collect import provenance, provenance_differences
 from testbed.record.run_dir import RunFolder
 from testbed.runner.planning import missing_runs
 from testbed.spec.run import AlgorithmChoice
-from tests.aftermath import ROOT
 from tests.regression.cases import build_run
 from tests.regression.reference import run_case
+from tests.support.orphans import ROOT
 
 LEGACY_CODE = {
     "algorithms/fedavg.py": "9e3628576f14f754",

@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Algorithm, Gradient, Node, Vector
-from tests.sim.quadratic import Quadratic, Reference
+from tests.support.quadratic import Quadratic, Reference
 
 SETTLED = 10**6
 """the version of what a peer shows when all that was under way has come"""

@@ -14,7 +14,7 @@ from testbed.network.presets import star
 from testbed.node.algorithm_loader import algorithm_names, find_algorithm
 from testbed.spec.run import AlgorithmChoice, Jitter
 from testbed.spec.serialisation import from_plain
-from tests.sim.quadratic import WORKLOAD, Quadratic, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, solve
 
 NAMES = algorithm_names()
 SETTINGS: dict[str, dict[str, Any]] = {

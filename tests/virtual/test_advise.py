@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.runner.studies.advice import experiment_in, training_on
-from tests.commands import command
+from tests.support.cli import command
 
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 40 ms}}

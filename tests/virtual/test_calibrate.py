@@ -11,7 +11,7 @@ import pytest
 
 from testbed.record.calibration import Calibration, read_calibration
 from testbed.record.run_dir import RunFolder
-from tests.commands import command
+from tests.support.cli import command
 
 EXPERIMENT = """
 network:

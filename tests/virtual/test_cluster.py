@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from testbed.record.run_dir import RunFolder
-from tests.aftermath import children, command_line, wait_until
-from tests.commands import command
-from tests.dask import ClusterCommand, DaskCluster, dask_cluster
+from tests.support.cli import command
+from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
+from tests.support.orphans import children, command_line, wait_until
 from tests.virtual.test_repeatable import assert_equal_records
 
 EXPERIMENT = """

@@ -12,8 +12,8 @@ import pytest
 
 from testbed.record.tables import read_rows
 from testbed.spec.run import Container
-from tests.commands import command
-from tests.saved_image import folders, layer, libraries, programs, write_archive
+from tests.support.cli import command
+from tests.support.image_archive import folders, layer, libraries, programs, write_archive
 from tests.virtual.small import carry_out, small
 
 EXPERIMENT = """

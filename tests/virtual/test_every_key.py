@@ -18,7 +18,7 @@ from testbed.spec.network.topology import FORMS
 from testbed.spec.network.traffic import TrafficSection
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.yaml_loader import read
-from tests.commands import command
+from tests.support.cli import command
 
 SITES = """
 name: places

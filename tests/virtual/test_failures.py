@@ -23,7 +23,7 @@ from testbed.engines.virtual.guest import Guest
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
-from tests.aftermath import Command, clean, command_line, processes_of, wait_until
+from tests.support.orphans import Command, clean, command_line, processes_of, wait_until
 from tests.virtual.small import carry_out, small
 
 EXPERIMENT = """

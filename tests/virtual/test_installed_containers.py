@@ -7,7 +7,7 @@ import pytest
 
 from testbed.engines.virtual.installed_containers import select_mounts
 from testbed.spec.run import Container
-from tests.commands import command
+from tests.support.cli import command
 from tests.virtual.small import carry_out, scenes, small
 
 INSTALLED = Container("")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.emulated.workdirs import PrivateFolder
-from tests.aftermath import Command, nothing_left
+from tests.support.orphans import Command, nothing_left
 from tests.virtual.conftest import RunInGuest
 
 EXPERIMENT = """

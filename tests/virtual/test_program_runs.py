@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record.results import load
-from tests.commands import ACTIVATED, command
+from tests.support.cli import ACTIVATED, command
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}

@@ -9,7 +9,7 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from tests.commands import command
+from tests.support.cli import command
 
 Run = Callable[..., CompletedProcess[str]]
 

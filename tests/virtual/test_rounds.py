@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.sim.test_rounds import ROUNDS, SAMPLES, ends_after_a_thousand_samples, ends_after_three_rounds
+from tests.sim.engine.test_rounds import ROUNDS, SAMPLES, ends_after_a_thousand_samples, ends_after_three_rounds
 from tests.virtual.small import carry_out
 
 

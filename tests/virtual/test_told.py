@@ -8,7 +8,7 @@ import pandas as pd
 import pytest
 
 from testbed.spec.run import Failure
-from tests.sim.test_told import agrees_with_its_records
+from tests.sim.engine.test_told import agrees_with_its_records
 from tests.virtual.small import carry_out, small
 
 

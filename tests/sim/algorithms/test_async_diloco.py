@@ -1,0 +1,39 @@
+"""Asynchronous DiLoCo: with a barrier it is DiLoCo, and without one each takes the steps that its speed allows."""
+
+from __future__ import annotations
+
+import numpy as np
+import pytest
+
+from algorithms.async_diloco import AsyncDiLoCo, Hyper
+from algorithms.diloco import DiLoCo
+from algorithms.diloco import Hyper as DiLoCoHyper
+from tests.support.quadratic import models, notes, solve
+
+
+@pytest.mark.parametrize("waiting", [{"synchronous_rounds": 100}, {"grace": 0.05}])
+def test_rounds_in_which_all_wait_are_those_of_diloco(waiting: dict[str, float]) -> None:
+    speeds = (1.0, 1.1, 1.2, 1.3)  # the last change comes 30 ms after the first
+    ours, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, dynamic=False, **waiting), speeds=speeds)
+    theirs, _ = solve(DiLoCo, DiLoCoHyper(local_steps=5), speeds=speeds)
+    shown, expected = models(ours, "server"), models(theirs, "w1")
+    for round in (1, 2, 3, 10):
+        np.testing.assert_allclose(shown[4 * round], expected[round], rtol=1e-4, atol=1e-5)
+
+
+def test_the_barrier_falls_after_its_rounds() -> None:
+    left, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, synchronous_rounds=3), speeds=(1.0, 1.1, 1.2, 5.0))
+    stale = notes(left, "staleness")
+    assert stale[:12] == [0, 1, 2, 3] * 3  # the others of the round came first
+    assert max(notes(left, "staleness", "server")[12:]) > 3
+
+
+@pytest.mark.parametrize(("dynamic", "expected"), [(True, [10, 5, 2]), (False, [10, 10, 10])])
+def test_slow_workers_take_fewer_steps(dynamic: bool, expected: list[int]) -> None:
+    # Speeds of 1, 1/2 and 1/4.2: 10, 5 and 2.4 steps, rounded, once the server has heard of the fastest.
+    speeds = (1.0, 2.0, 4.2)
+    left, _ = solve(AsyncDiLoCo, Hyper(local_steps=10, dynamic=dynamic), workers=3, speeds=speeds)
+    for rank, slowdown in enumerate(speeds):
+        spans = [row for row in left.spans if row["phase"] == "compute" and row["node"] == f"w{rank + 1}"]
+        steps = [round((row["end"] - row["start"]) / (0.02 * slowdown)) for row in spans]
+        assert steps[0] == 10 and set(steps[1:-1]) == {expected[rank]}  # the last may have been cut short

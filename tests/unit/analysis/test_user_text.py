@@ -1,0 +1,84 @@
+"""Names and titles from users' files stay text, in any script and with any punctuation."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from matplotlib.figure import Figure
+from matplotlib.text import Text
+
+from testbed.analysis.figures.comparison import time_to_accuracy
+from testbed.analysis.figures.fonts import make_legible
+from testbed.analysis.figures.sweep import over_matrix, sweep
+from testbed.analysis.measures.sweep import summarise_sweep
+from testbed.record import load_results
+from testbed.runner.loading import read_experiment
+from testbed.spec.importers.measurements import from_measurements
+from testbed.spec.importers.step_trace import read_step_trace
+from testbed.spec.parsing.diagnostics import SpecError
+from tests.support.result_factory import MadeUp, star
+
+VALUES = ("a$_$b", "$5 to $9", r"$\mathdefault{_}$")
+EXPERIMENT = """
+name: "NAME"
+network: {preset: star, workers: 2, links: {rate: 12 Mbit/s, rtt: 40 ms}}
+workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
+compute: {step: 20 ms}
+algorithms: [{use: fedavg, label: "NAME"}]
+horizon: {time: 4 s, evaluate_every: 1 s, target: 80 %}
+"""
+
+
+def render_texts(figure: Figure) -> str:
+    figure.draw_without_rendering()
+    return " ".join(text.get_text() for text in figure.findobj(Text))
+
+
+def test_dollar_signs_are_not_parsed_as_formulas(tmp_path: Path) -> None:
+    MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(tmp_path, replace(star(), name="net$_$"))
+    results = load_results(tmp_path, "demo")
+    assert r"net\$_\$" in render_texts(time_to_accuracy(results))
+    swept = summarise_sweep("x", [({"$^$": value, "panel": "$_$"}, results) for value in VALUES])
+    for draw in (over_matrix, sweep):
+        texts = render_texts(draw(swept, results))
+        assert all(value.replace("$", r"\$") in texts for value in (*VALUES, "$^$"))
+
+
+def test_logarithmic_tick_labels_remain_formulas() -> None:
+    figure, labels = Figure(), [r"$\mathdefault{10^{-2}}$", r"$\mathdefault{2\times10^{1}}$"]
+    figure.subplots().set_xticks([0, 1], labels)
+    make_legible(figure)
+    assert [label.get_text() for label in figure.axes[0].get_xticklabels()] == labels
+
+
+@pytest.mark.parametrize("name", ["Zürich", "東京-2", "दिल्ली"])
+def test_names_and_labels_accept_any_script(name: str, tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("NAME", name))
+    run = read_experiment(tmp_path / "x.yaml").runs[0]
+    assert (run.experiment, run.algorithm.label) == (name, name)
+
+
+@pytest.mark.parametrize("name", ["ü/x", ".ü", "ü" * 65, "\U00020000" * 64])
+def test_names_that_cannot_be_folders_are_rejected(name: str, tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("NAME", name))
+    with pytest.raises(SpecError, match="cannot name a folder"):
+        read_experiment(tmp_path / "x.yaml")
+
+
+@pytest.mark.parametrize("title", ["Report,,\n,,\n", "2024 survey\nDate:,2024-05-01\n", "RTT in ms\n", '"May, June"\n'])
+@pytest.mark.parametrize("table", ["From,To,RTT (ms)\nparis,lima,180\n", "rtt_ms,paris,lima\nparis,,180\nlima,180,\n"])
+def test_titles_above_a_matrix_are_skipped(title: str, table: str, tmp_path: Path) -> None:
+    (tmp_path / "m.csv").write_text(title + table)
+    (link,) = from_measurements(tmp_path / "m.csv").links
+    assert (link.a, link.b, link.forward.delay) == ("paris", "lima", 0.09)
+
+
+def test_title_above_a_single_column_is_skipped_but_a_measurement_is_not(tmp_path: Path) -> None:
+    file = tmp_path / "steps.csv"
+    file.write_text("Laptop\nseconds\n1\n3\n")
+    assert read_step_trace(file) == (0.5, 1.5)
+    file.write_text("2 s\nseconds\n1\n3\n")
+    with pytest.raises(SpecError):
+        read_step_trace(file)

@@ -1,0 +1,52 @@
+"""Guests are sized from their experiment, and what the machine cannot hold is rejected before anything runs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from testbed.engines.virtual.capacity import max_parallel_runs, memory_for_guests, require_memory
+from testbed.engines.virtual.sizing import expected_memory, guest_size
+from testbed.errors import UserError
+from testbed.network.model import Channel, Tcp
+from testbed.spec.run import Fidelity, Workload
+from tests.support.cli import command
+from tests.virtual.small import small, star
+
+
+def test_small_run_gets_the_minimum() -> None:
+    assert guest_size(small()) == 1024
+
+
+@pytest.mark.parametrize(
+    ("tcp", "queued"), [(Tcp(), 50e6), (Tcp(buffer=10**7), 10e6), (Tcp(buffer=10**7, streams=4), 40e6)]
+)
+def test_sockets_hold_a_message_or_a_full_buffer(tcp: Tcp, queued: float) -> None:
+    run = small(network=star(*[Channel(1e9, 0.1)] * 10), tcp=tcp, workload=Workload("digits", "softmax", 8, 0.1))
+    padded = replace(run, workload=replace(run.workload, payload=50_000_000))
+    assert 10 * queued < expected_memory(padded) - expected_memory(run) < 15 * queued
+    assert 0.75 * guest_size(padded) * 2**20 > 10 * 9 * queued  # all-to-all traffic causes no memory pressure
+
+
+def test_parallel_runs_must_fit_together() -> None:
+    runs = [small(fidelity=Fidelity(memory=memory_for_guests() * 2 // 3))] * 4
+    require_memory(runs)
+    assert max_parallel_runs(runs) == 1
+    with pytest.raises(UserError, match=r"4 parallel runs need about .* lower --at-once"):
+        require_memory(runs, 4)
+
+
+def test_oversized_run_is_rejected(tmp_path: Path) -> None:
+    """100 workers x 100 GB, plus a quarter, are 12.5 TB."""
+    (tmp_path / "x.yaml").write_text(
+        "network: {preset: star, workers: 100, links: {rate: 1 Gbit/s, rtt: 9 ms}, tcp: {buffer: 2 GB, streams: 64}}\n"
+        "workload: {data: digits, model: softmax, batch: 4, lr: 0.1, payload: 100 GB}\n"
+        "compute: {step: 1 s}\nalgorithms: [fedavg]\nhorizon: {time: 60 s, evaluate_every: 1 s, target: 99 %}\n"
+    )
+    done = command(tmp_path, "run", "x.yaml")
+    assert done.returncode == 2
+    assert "x: the guest needs about 12,50" in done.stderr
+    assert "x: the guest needs about 12,50" in command(tmp_path, "check", "x.yaml").stderr
+    assert not (tmp_path / "results").exists()

@@ -1,0 +1,116 @@
+"""Reading an experiment back: frames of finished runs, and a row for every run that is not."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from testbed.record import load, load_results
+from testbed.record.run_dir import RunFolder
+from tests.support.result_factory import MadeUp, run_spec
+
+
+def test_frames_carry_algorithm_and_seed_and_specs_come_back(tmp_path: Path) -> None:
+    MadeUp("ssgd", 2, [(1.0, 0.5)], [(0.5, 100)]).write(tmp_path)
+    MadeUp("fedavg", 10, [(2.0, 0.6), (3.0, 0.7)]).write(tmp_path)
+    results = load(tmp_path / "demo")
+    assert results.metrics[["algorithm", "seed", "time"]].values.tolist() == [
+        ["fedavg", 10, 2.0],
+        ["fedavg", 10, 3.0],
+        ["ssgd", 2, 1.0],
+    ]
+    assert results.messages["bytes"].tolist() == [100]
+    assert list(results.links.columns)[:3] == ["algorithm", "seed", "time"]
+    assert results.specs["ssgd", 2] == run_spec("ssgd", 2)
+
+
+def test_runs_that_are_not_done_are_listed_with_their_reason(tmp_path: Path) -> None:
+    MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    RunFolder.of(tmp_path, run_spec("fedavg", 2)).fail("w3 is lost: reset\n\nconsole:\n...")
+    RunFolder.of(tmp_path, run_spec("ssgd", 1)).begin(run_spec("ssgd", 1), {})
+    results = load_results(tmp_path, "demo", expected=[("ssgd", 1), ("fedavg", 1), ("fedavg", 2), ("easgd", 1)])
+    assert results.algorithms == ["ssgd", "fedavg", "easgd"]
+    assert results.lost[["algorithm", "seed", "state"]].values.tolist() == [
+        ["ssgd", 1, "unfinished"],
+        ["fedavg", 2, "failed"],
+        ["easgd", 1, "missing"],
+    ]
+    assert results.lost["reason"].tolist()[1] == "w3 is lost: reset"
+    assert results.metrics["seed"].tolist() == [1]
+
+
+def test_only_the_expected_runs_are_compared(tmp_path: Path) -> None:
+    for label, seed in (("fedavg", 1), ("fedavg", 2), ("removed", 1)):
+        MadeUp(label, seed, [(1.0, 0.5)]).write(tmp_path)
+    found = load_results(tmp_path, "demo", expected=[("fedavg", 1)])
+    assert found.runs[["algorithm", "seed", "state"]].values.tolist() == [["fedavg", 1, "done"]]
+    assert load_results(tmp_path, "demo").algorithms == ["fedavg", "removed"]
+
+
+def test_a_seed_that_only_others_have_is_missing(tmp_path: Path) -> None:
+    for seed in (1, 2):
+        MadeUp("fedavg", seed, [(1.0, 0.5)]).write(tmp_path)
+    MadeUp("ssgd", 2, [(1.0, 0.5)]).write(tmp_path)
+    lost = load_results(tmp_path, "demo").lost
+    assert lost[["algorithm", "seed", "state"]].values.tolist() == [["ssgd", 1, "missing"]]
+
+
+def test_what_else_lies_there_is_no_run(tmp_path: Path) -> None:
+    MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    for name in ("seed=01", "seed=--1", "seed=", "seed=x"):
+        (tmp_path / "demo" / "fedavg" / name).mkdir()
+    (tmp_path / "demo" / "calibration.json").mkdir()
+    found = load_results(tmp_path, "demo")
+    assert found.runs["seed"].tolist() == [1] and not len(found.lost)
+    assert found.calibration is None and found.calibration_doubt.startswith("calibration.json is damaged")
+
+
+def test_done_without_metrics_does_not_count(tmp_path: Path) -> None:
+    folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    folder.table("metrics").unlink()
+    assert load_results(tmp_path, "demo").lost["state"].tolist() == ["failed"]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "said"),
+    [([], ""), (["a", "b"], "a; b"), ("late", "late"), (True, "marked as degraded"), (False, "")],
+)
+def test_the_fidelity_record_marks_a_run(tmp_path: Path, verdict: object, said: str) -> None:
+    folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    (folder.path / "fidelity.json").write_text(json.dumps({"degraded": verdict}))
+    assert load_results(tmp_path, "demo").runs["degraded"].tolist() == [said]
+
+
+def test_no_such_experiment(tmp_path: Path) -> None:
+    with pytest.raises(FileNotFoundError, match="nothing"):
+        load_results(tmp_path, "nothing")
+
+
+@pytest.mark.parametrize("name", ["spec.yaml", "metrics.parquet", "by_worker.parquet", "fidelity.json"])
+def test_a_damaged_file_names_itself_and_the_rest_is_shown(tmp_path: Path, name: str) -> None:
+    folders = [MadeUp("fedavg", seed, [(1.0, 0.5)]).write(tmp_path) for seed in (1, 2)]
+    (folders[0].path / name).write_text("experiment: [")
+    results = load_results(tmp_path, "demo")
+    assert results.lost[["seed", "state"]].values.tolist() == [[1, "damaged"]]
+    assert f"{folders[0].path}/{name}" in results.lost["reason"].iloc[0]
+    assert results.metrics["seed"].tolist() == [2] and list(results.specs) == [("fedavg", 2)]
+
+
+def test_a_run_without_its_spec_is_no_result(tmp_path: Path) -> None:
+    folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    (folder.path / "spec.yaml").unlink()
+    assert load_results(tmp_path, "demo").lost["reason"].tolist() == [f"{folder.path}/spec.yaml is missing"]
+
+
+def test_what_is_imported_early_stays_light() -> None:
+    code = (
+        "import sys, testbed.terminal.progress, testbed.record.tables, testbed.record.run_dir;"
+        "heavy = ('pandas', 'pyarrow', 'matplotlib', 'torch', 'numpy');"
+        "print([name for name in heavy if name in sys.modules])"
+    )
+    said = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert said.stdout.strip() == "[]"

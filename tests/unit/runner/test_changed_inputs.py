@@ -1,0 +1,122 @@
+"""Runs become stale when the content of their data or image changes, and only then."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from testbed.engines.inputs import describe_inputs
+from testbed.record.provenance.environment import environment
+from testbed.record.run_dir import RunFolder
+from testbed.record.tables import write_rows
+from testbed.runner.loading import read_single
+from testbed.runner.planning import missing_runs
+from testbed.spec.run import AlgorithmChoice, Container, OwnProgram, RunSpec
+from testbed.workload.datasets.registry import ORIGINS, load
+from tests.support.image_archive import layer, write_archive, write_oci
+from tests.support.result_factory import run_spec
+
+EXPERIMENT = """\
+network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
+workload: {data: ./mine.py:load, model: softmax, batch: 2, lr: 0.1}
+compute: {step: 40 ms}
+algorithms: [ssgd]
+horizon: {time: 2 s, evaluate_every: 1 s, target: 60 %}
+engine: sim
+"""
+LOADER = """\
+import glob, numpy as np
+{head}
+def load():
+    x, y = np.full((8, 2), float({value}), np.float32), np.arange(8) % 2
+    return dict(train_inputs=x, train_labels=y, test_inputs=x, test_labels=y)
+"""
+RESULTS = Path("results")
+
+
+@pytest.fixture(autouse=True)
+def work_in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    Path("data").mkdir()
+    yield
+    sys.modules.pop("data_helper", None)
+
+
+def store(run: RunSpec) -> None:
+    folder = RunFolder.of(RESULTS, run)
+    folder.begin(run, environment(None, run.algorithm) | describe_inputs(run))
+    write_rows(folder.table("metrics"), "metrics", [])
+    folder.finish()
+
+
+@pytest.mark.parametrize(
+    ("head", "value", "file", "content"),
+    [
+        ("", "np.loadtxt('data/' + 'a.csv')", "data/a.csv", "2"),
+        ("VALUE = np.loadtxt('data/' + 'a.csv')", "VALUE", "data/a.csv", "2"),
+        ("", "sum(map(np.loadtxt, glob.glob('data/*')))", "data/b.csv", "1"),
+        ("import pyarrow", "pyarrow.OSFile('data/a.csv').read()", "data/a.csv", "2"),
+        ("import data_helper", "data_helper.VALUE", "data_helper.py", "VALUE = 1 + 1"),
+    ],
+    ids=["computed path", "read on import", "added file", "native reader", "imported module"],
+)
+def test_custom_dataset(head: str, value: str, file: str, content: str) -> None:
+    Path("x.yaml").write_text(EXPERIMENT)
+    Path("mine.py").write_text(LOADER.format(head=head, value=value))
+    Path("data_helper.py").write_text("VALUE = 1")
+    Path("data/a.csv").write_text("1")
+    store(read_single(Path("x.yaml"))[1][0])
+    os.utime("data/a.csv", (0, 0))
+    assert missing_runs(read_single(Path("x.yaml"))[1], RESULTS) == []
+    Path(file).write_text(content)
+    os.utime("data/a.csv", (0, 0))  # neither size nor modification time reveals the change
+    ((run, _),) = missing_runs(read_single(Path("x.yaml"))[1], RESULTS)
+    assert (load(run.workload.data).train_inputs == 2).all()
+
+
+def test_reinstalled_dataset() -> None:
+    def install(label: int) -> None:
+        replace(ORIGINS["mnist"], read=lambda _: {"train_labels": np.array([label])}).get(1, Path("data"))
+
+    run = replace(run_spec("ssgd", 1), workload=replace(run_spec("ssgd", 1).workload, data="mnist"))
+    install(1)
+    store(run)
+    install(1)
+    assert not missing_runs([run], RESULTS, again=True)
+    install(2)
+    assert missing_runs([run], RESULTS, again=True)
+
+
+@pytest.mark.parametrize("command", ["cat data/big.bin", "job --in=data/big.bin", "job data", "python job.py"])
+def test_program_input(command: str, tmp_path: Path) -> None:
+    choice = AlgorithmChoice("job", "job", programs=(OwnProgram(command),), folder=str(tmp_path))
+    run = replace(run_spec("job", 1), algorithm=choice)
+    Path("job.py").write_text("open('data/big.bin')")
+    Path("data/big.bin").write_bytes(bytes(2_000_000))
+    store(run)
+    Path("data/big.bin").touch()
+    assert not missing_runs([run], RESULTS)
+    Path("data/big.bin").write_bytes(bytes(1_999_999) + b"1")
+    assert missing_runs([run], RESULTS)
+
+
+def test_image(tmp_path: Path) -> None:
+    image, layers = tmp_path / "image", [layer({"/a": b"1"})]
+    run = replace(run_spec("ssgd", 1), container=Container(str(write_archive(image, layers))))
+    store(run)
+    write_archive(image, [layer({"/a": b"2"})])
+    assert missing_runs([run], RESULTS)
+    write_archive(image, layers, ["THREADS=2"])
+    assert missing_runs([run], RESULTS)
+    image.unlink()
+    assert not missing_runs([run], RESULTS)
+    write_oci(image, layers)  # the same image in another format
+    assert not missing_runs([run], RESULTS)

@@ -1,0 +1,54 @@
+"""Trials for finalists, which last no longer than it takes to find them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from testbed.runner.loading import read_experiment
+from testbed.runner.tuning import tuned
+from testbed.runner.tuning_trials import lasting, missing_trials, trials_so_far, tried
+from tests.support.cli import command
+
+TEXT = """
+network: {preset: star, workers: 2, links: {rate: 100 Mbit/s, rtt: 10 ms}}
+workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+compute: {step: 50 ms}
+algorithms: [fedavg, ssgd, {use: fedavg, label: rare, local_steps: 200}]
+tune: {lr: [0.01, 0.3], seeds: [1001], finalists: 2}
+seeds: [1]
+horizon: {time: 64 s, evaluate_every: 0.1 s, target: 80 %}
+engine: sim
+"""
+
+
+def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
+    """Whoever has not arrived when the second one does can be third at best."""
+    (tmp_path / "short.yaml").write_text(TEXT)
+    (tmp_path / "whole.yaml").write_text(TEXT.replace(", finalists: 2", ""))
+    for name in ("short", "whole"):
+        done = command(tmp_path, "run", f"{name}.yaml")
+        assert done.returncode == 0, done.stderr
+    results = tmp_path / "results"
+    short, whole = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
+    assert lasting(whole, results) == {"whole": 1.0}
+    share = lasting(short, results)["short"]
+    assert share < 1 and not missing_trials(short, results)
+    every = tried(whole, results, {})["whole"]
+    times = {label: min(one.time for one in rates.values()) for label, rates in every.items()}
+    fastest = sorted(times, key=lambda label: times[label])[:2]
+    assert times[fastest[1]] <= 64 * share
+    chosen, all_rates = (
+        {one.label: one.lr for one in tuned(sweep, results).first.algorithms} for sweep in (short, whole)
+    )
+    assert chosen == {label: all_rates[label] for label in all_rates if label in fastest}
+    assert all((results / run.experiment).is_dir() for run in trials_so_far(short, results))
+
+
+def test_trials_get_longer_until_enough_algorithms_arrive(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(TEXT.replace("80 %", "99.9 %").replace("64 s", "8 s"))
+    done = command(tmp_path, "run", "x.yaml")
+    assert done.returncode == 0, done.stderr
+    sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"
+    assert lasting(sweep, results) == {"x": 1.0}
+    folders = sorted(path.name for path in (results / "x" / "trials").iterdir())
+    assert folders == ["lr=0.01", "lr=0.01,within=2s", "lr=0.3", "lr=0.3,within=2s"]

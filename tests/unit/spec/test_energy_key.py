@@ -1,0 +1,106 @@
+"""The `energy` section: what each host uses, from the file, a profile or a published device, and what is refused."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from testbed.spec.expand import expand
+from testbed.spec.sections.power import Power
+from testbed.spec.spec_yaml import write_spec_yaml
+from tests.support.small_experiment import FILE, faults, load
+
+FULL = Power(computing=10, waiting=3, sent=5e-6, received=4e-6)
+PI = Power(7.2, 1.6)
+
+
+def with_energy(energy: str) -> str:
+    return f"{FILE}energy: {energy}\n"
+
+
+@pytest.mark.parametrize(
+    ("energy", "power"),
+    [
+        ("{computing: 10 W, waiting: 3 W, sent: 5 J/MB, received: 4 J/MB}", {"w1": FULL, "w2": FULL}),
+        ("{computing: 0.01 kW, waiting: 3000 mW, sent: 625 mJ/Mbit, received: 4 mJ/kB}", {"w1": FULL, "w2": FULL}),
+        ("raspberry-pi-4", {"w1": PI, "w2": PI}),
+        ("{device: raspberry-pi-4, waiting: 2 W, sent: 5 J/MB}", dict.fromkeys(("w1", "w2"), Power(7.2, 2, 5e-6))),
+        ("[raspberry-pi-4, {computing: 1 W, waiting: 0 W}]", {"w1": PI, "w2": Power(1, 0)}),
+        ("{workers: raspberry-pi-4, server: {waiting: 60 W}}", {"w1": PI, "w2": PI, "server": Power(0, 60)}),
+        ("./laptop.yaml", {"w1": Power(30, 8), "w2": Power(30, 8)}),
+    ],
+)
+def test_who_uses_what(tmp_path: Path, energy: str, power: dict[str, Power]) -> None:
+    (tmp_path / "laptop.yaml").write_text("device: Laptop\nenergy: {computing: 30 W, waiting: 8 W}\n")
+    assert load(tmp_path, with_energy(energy)).power == power
+
+
+def test_the_device_that_gives_the_steps_gives_its_power_too(tmp_path: Path) -> None:
+    text = "device: Laptop\nmodel: mlp\nstep: {base: 1 ms, sample: 1 ms}\n"
+    (tmp_path / "fast.yaml").write_text(text)
+    (tmp_path / "known.yaml").write_text(f"{text}energy: {{computing: 30 W, waiting: 8 W}}\n")
+    assert load(tmp_path, FILE.replace("40 ms", "./fast.yaml")).power == {}
+    known = FILE.replace("40 ms", "./known.yaml")
+    assert load(tmp_path, known).power["w2"] == Power(30, 8)
+    assert load(tmp_path, f"{known}energy: raspberry-pi-4\n").power["w2"] == PI
+
+
+def test_runs_do_not_depend_on_it(tmp_path: Path) -> None:
+    plain, known = (expand(load(tmp_path, text)) for text in (FILE, with_energy("raspberry-pi-4")))
+    assert [write_spec_yaml(run) for run in plain] == [write_spec_yaml(run) for run in known]
+
+
+@pytest.mark.parametrize(
+    ("energy", "fault"),
+    [
+        (
+            "{computing: 10, waiting: 3 W}",
+            'energy.computing: 10 has no unit, so it is not a power. Write it like "10 W".',
+        ),
+        ("{computing: 10 J, waiting: 3 W}", 'energy.computing: "10 J" is not a power. Write it like "10 W".'),
+        (
+            "{computing: 1 W, waiting: 1 W, sent: 5 W}",
+            'energy.sent: "5 W" is a power, not a number of joules per megabyte. Write it like "5 J/MB".',
+        ),
+        (
+            "{computing: 1 W, waiting: 1 W, sent: 5 J/Mb}",
+            'energy.sent: "5 J/Mb" may mean 5 J/Mbit or 5 J/MB; write one of these.',
+        ),
+        ("{computing: 10 W}", 'energy.waiting: is missing; write it like "waiting: 3 W".'),
+        ("{computing: 10 W, wating: 3 W}", 'energy.wating: "wating" is not a known key; did you mean "waiting"?'),
+        ("10 W", 'energy: "10 W" is not a device, or a mapping like {computing: 10 W, waiting: 3 W}'),
+        ("raspberry-pi4", 'did you mean "raspberry-pi-4"?'),
+        ("p100/resnet-50", 'energy: "p100/resnet-50" is not a device'),
+        ("./none.yaml", 'energy: "./none.yaml" is not a file'),
+        ("./fast.yaml", 'energy: "./fast.yaml" has no energy; add it there, like "energy: {computing: 10 W'),
+        ("5", "energy: 5 is not a device; write {computing: 10 W, waiting: 3 W}, or a name like orange-pi-5."),
+        ("[raspberry-pi-4]", "energy: has 1 for 2 workers; write one for each, or a single one for all."),
+        ("[raspberry-pi-4, {computing: 1 W}]", "energy[1].waiting: is missing"),
+        ("{server: {waiting: 60 W}}", 'energy.workers: is missing; write it like "workers: raspberry-pi-4".'),
+        ("{workers: rock-5b, server: {computing: 60 W}}", "energy.server.waiting: is missing"),
+    ],
+)
+def test_refusals(tmp_path: Path, energy: str, fault: str) -> None:
+    (tmp_path / "fast.yaml").write_text("device: Laptop\nmodel: mlp\nstep: {base: 1 ms, sample: 1 ms}\n")
+    (found,) = faults(tmp_path, with_energy(energy))
+    assert found.startswith("small.yaml:10: ") and fault in found
+
+
+def test_a_server_that_is_not_there_or_trains(tmp_path: Path) -> None:
+    """The second one is a worker, whose energy counts already."""
+    sites = "network: {sites: {a: {hosts: [h1, h2]}}, links: []"
+    asked = with_energy("{workers: rock-5b, server: {waiting: 60 W}}").replace("[ssgd]", "[gossip]")
+    after = asked[asked.index("workload:") :]
+    (absent,) = faults(tmp_path, f"{sites}}}\n{after}")
+    assert "energy.server: the network has no server; remove it." in absent
+    (worker,) = faults(tmp_path, f"{sites}, server: h1, workers: [h1, h2]}}\n{after}")
+    assert "energy.server: h1 is also a worker, whose energy counts already; remove it." in worker
+
+
+def test_a_device_without_a_speed_gives_no_steps(tmp_path: Path) -> None:
+    (tmp_path / "board.yaml").write_text("device: Board\nenergy: {computing: 7 W, waiting: 2 W}\n")
+    (own,) = faults(tmp_path, FILE.replace("40 ms", "./board.yaml"))
+    assert 'compute.step: "./board.yaml" has no step; add it there, like "step: {base: 10 ms, sample: 1 ms}".' in own
+    (known,) = faults(tmp_path, FILE.replace("40 ms", "raspberry-pi-4"))
+    assert 'compute.step: "raspberry-pi-4" is not a duration like "40 ms"' in known

@@ -1,0 +1,95 @@
+"""Measured step times from files, as factors on the steps of a run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from testbed.spec.importers.step_trace import read_step_trace
+from testbed.spec.run import Compute
+from testbed.workload.step_time import StepTimes
+from tests.support.small_experiment import FILE, faults, load
+
+
+@given(st.lists(st.floats(1e-6, 1e6), min_size=2, max_size=50))
+def test_factors_are_the_times_with_a_mean_of_one(times: list[float]) -> None:
+    with TemporaryDirectory() as folder:
+        path = Path(folder) / "steps.csv"
+        path.write_text("# measured\nseconds\n" + "\n".join(map(repr, times)))
+        factors = read_step_trace(path)
+    assert np.mean(factors) == pytest.approx(1)
+    assert np.array(factors) * times[0] == pytest.approx(np.array(times) * factors[0])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "seconds\n0.04\n0.05\n0.12\n",
+        "Step (ms)\r\n40\r\n50\r\n120\r\n",
+        "Seconds\n0,04\n0,05\n0,12\n",
+        "step;seconds;\n1;0,04;\n2;0,05;\n3;0,12;\n",
+    ],
+)
+def test_steps_as_spreadsheets_save_them(tmp_path: Path, text: str) -> None:
+    """40, 50 and 120 ms have a mean of 70 ms."""
+    (tmp_path / "steps.csv").write_text(text, newline="")
+    assert read_step_trace(tmp_path / "steps.csv") == pytest.approx((4 / 7, 5 / 7, 12 / 7))
+
+
+def test_workers_go_round_from_places_of_their_own(tmp_path: Path) -> None:
+    """1, 2, 3 and 6 s have a mean of 3 s. What follows what stays as it was measured."""
+    (tmp_path / "steps.csv").write_text("seconds\n1\n2\n3\n6\n")
+    jitter = load(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}")).compute.jitter
+    compute = Compute(3.0, jitter=jitter)
+    starts = set()
+    for rank in range(20):
+        times = StepTimes(compute, 32, rank, seed=1)
+        steps = [times.following(1, 32, 0.0) for _ in range(9)]
+        first = [1, 2, 3, 6].index(round(steps[0]))
+        assert steps == pytest.approx([[1, 2, 3, 6][(first + number) % 4] for number in range(9)])
+        starts.add(first)
+    assert len(starts) == 4  # as with 79 seeds of 80
+
+
+def test_jitter_of_two_kinds(tmp_path: Path) -> None:
+    (tmp_path / "steps.csv").write_text("seconds\n1\n2\n")
+    (found,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv, pareto: 2}"))
+    assert "compute.jitter: must name one distribution" in found
+
+
+@pytest.mark.parametrize(
+    ("text", "fault"),
+    [
+        ("", 'steps.csv: has no rows; write "seconds", then the time of one step per line.'),
+        (
+            "1\n2\n",
+            'steps.csv:1: "1" is not a header with a duration and its unit; '
+            'start with a header like "seconds", then the time of one step per line.',
+        ),
+        (
+            "seconds\n0.041\n#N/A\n0.039\n",
+            'steps.csv:3: has "#N/A", a spreadsheet error; correct its formula, or remove the row.',
+        ),
+        ("seconds\n1\nfast\n", 'steps.csv:3: "fast" is not a number.'),
+        ("seconds\n1\n\n0\n", "steps.csv:4: 0 s is not the time of a step; it must be more than 0 and less than 1e9."),
+        ("seconds\nnan\n", 'steps.csv:2: "nan" is not a number.'),
+        ("seconds\n1\n", "steps.csv:2: is the last line; a trace must have 2 to 10,000 steps, not 1."),
+        (
+            "seconds\n" + 10_001 * "1\n",
+            "steps.csv:10002: is the last line; a trace must have 2 to 10,000 steps, not 10,001.",
+        ),
+    ],
+)
+def test_a_damaged_trace(tmp_path: Path, text: str, fault: str) -> None:
+    (tmp_path / "steps.csv").write_text(text)
+    assert faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}")) == [fault]
+
+
+def test_a_trace_that_does_not_exist(tmp_path: Path) -> None:
+    (found,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./none.csv}"))
+    assert found.startswith('small.yaml:6: compute.jitter.trace: "./none.csv" is not a file; write its path')

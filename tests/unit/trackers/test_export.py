@@ -1,0 +1,162 @@
+"""Runs exported to experiment trackers, read back as these read them."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import struct
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from testbed.errors import UserError
+from testbed.record.run_dir import RunFolder
+from testbed.record.tables import write_rows
+from testbed.runner.loading import read_experiment
+from testbed.trackers.catalogue import TRACKERS
+from tests.support.cli import command
+from tests.support.result_factory import three_against_three
+from tests.unit.commands.test_cli import EXPERIMENT
+
+FEDAVG_1 = {10.0: (320, 0.5), 22.0: (640, 0.8), 100.0: (960, 0.91)}
+"""Samples and accuracy by virtual time."""
+NAMES = [f"{label} seed={seed}" for label in ("fedavg", "ssgd") for seed in (1, 2, 3)]
+BLOCK = 32768
+"""bytes; no record of an offline run crosses the end of one."""
+RESULTS = {"time_to_target": 22.0, "bytes_to_target": 1e6, "rounds_to_target": 2.0, "samples_to_target": 640.0}
+
+
+@pytest.fixture(scope="module")
+def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("export")
+    three_against_three(folder / "results")
+    shutil.copy(
+        Path(__file__).parents[2] / "docs" / "gallery" / "quickstart.png", folder / "results/demo/time_to_accuracy.png"
+    )
+    return folder
+
+
+def exported(folder: Path, tracker: str) -> Path:
+    """Export twice, which must not double anything."""
+    for _ in range(2):
+        done = command(folder, "export", "results/demo", "--to", tracker)
+        assert (done.returncode, done.stderr) == (0, "")
+        assert f"results/demo/{tracker}: 6 runs" in done.stdout
+    return folder / "results/demo" / tracker
+
+
+def test_tensorboard(results: Path) -> None:
+    pytest.importorskip("tensorboard")
+    from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+
+    root = exported(results, "tensorboard")
+    runs = sorted(str(path.parent.relative_to(root)) for path in root.rglob("events*"))
+    assert runs == [
+        "demo/comparison", *(f"demo/{label}/seed={seed}" for label in ("fedavg", "ssgd") for seed in (1, 2, 3)),
+    ]  # fmt: skip
+    read = EventAccumulator(str(root / "demo/fedavg/seed=1")).Reload()
+    points = read.Scalars("accuracy")
+    start = points[0].wall_time - 10.0
+    assert {round(one.wall_time - start, 3): (one.step, pytest.approx(one.value)) for one in points} == FEDAVG_1
+    assert {name: read.Scalars(f"results/{name}")[0].value for name in RESULTS} == RESULTS
+    settings = read.SummaryMetadata("_hparams_/session_start_info").plugin_data.content
+    assert b"workload.lr" in settings
+    assert EventAccumulator(str(root / "demo/comparison")).Reload().Images("comparison")[0].width > 100
+
+
+def test_wandb(results: Path) -> None:
+    pytest.importorskip("wandb")
+    root = exported(results, "wandb")
+    runs = {}
+    for file in root.glob("wandb/offline-run-*/run-*.wandb"):
+        records = [*wandb_records(file)]
+        (run,) = (record.run for record in records if record.HasField("run"))
+        runs[run.display_name] = run, records, file.parent
+    assert sorted(runs) == NAMES
+    run, records, folder = runs["fedavg seed=1"]
+    assert (run.project, run.run_group) == ("demo", "fedavg")
+    assert {item.key: json.loads(item.value_json) for item in run.config.update}["workload.lr"] == 0.1
+    points = [values(record.history.item) for record in records if record.HasField("history")]
+    assert {point["time"]: (point["samples"], point["accuracy"]) for point in points} == FEDAVG_1
+    summary = {}
+    for record in records:
+        summary |= values(record.summary.update)
+    assert {name: summary[name] for name in RESULTS} == RESULTS
+    assert {file.name for file in (folder / "files").iterdir()} >= {"spec.yaml", "time_to_accuracy.png"}
+
+
+def wandb_records(file: Path) -> Iterator[Any]:
+    """The records of an offline run: a log in LevelDB's format with W&B's own messages."""
+    from wandb.proto.wandb_internal_pb2 import Record
+
+    data, place, whole = file.read_bytes(), 7, b""
+    while place + 7 <= len(data):
+        if (room := BLOCK - place % BLOCK) < 7:
+            place += room
+            continue
+        length, kind = struct.unpack_from("<HB", data, place + 4)
+        whole += data[place + 7 : place + 7 + length]
+        place += 7 + length
+        if kind in (1, 4):  # whole, or the last part
+            yield Record.FromString(whole)
+            whole = b""
+
+
+def values(items: Iterable[Any]) -> dict[str, Any]:
+    return {item.key or "/".join(item.nested_key): json.loads(item.value_json) for item in items}
+
+
+def test_mlflow(results: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("mlflow")
+    pytest.importorskip("sqlalchemy")
+    monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
+    root = exported(results, "mlflow")
+    from mlflow.tracking import MlflowClient
+
+    client = MlflowClient(f"sqlite:///{root}/mlflow.db")
+    experiment = client.get_experiment_by_name("demo")
+    assert experiment is not None
+    runs = {run.info.run_name: run for run in client.search_runs([experiment.experiment_id])}
+    assert sorted(runs) == NAMES
+    run = runs["fedavg seed=1"]
+    assert {name: run.data.metrics[name] for name in RESULTS} == RESULTS
+    assert (run.data.params["workload.lr"], run.data.params["workers"]) == ("0.1", "2")
+    points = client.get_metric_history(run.info.run_id, "accuracy")
+    start = run.info.start_time
+    assert {(one.timestamp - start) / 1000: (one.step, one.value) for one in points} == FEDAVG_1
+    assert {file.path for file in client.list_artifacts(run.info.run_id)} == {"spec.yaml", "time_to_accuracy.png"}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (["results/demo", "--to", "tensorbord"], 'did you mean "tensorboard"?'),
+        (["results/none", "--to", "tensorboard"], "results/none"),
+    ],
+)
+def test_wrong_input_is_one_message(results: Path, arguments: list[str], words: str) -> None:
+    done = command(results, "export", *arguments)
+    assert (done.returncode, done.stdout) == (2, "")
+    assert words in done.stderr and "Traceback" not in done.stderr
+
+
+def test_a_missing_package_is_named_with_the_command_that_installs_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("testbed.trackers.catalogue.find_spec", lambda name: None)
+    with pytest.raises(UserError, match=r"^--to wandb needs wandb; install it with: \S+ -m pip install wandb$"):
+        TRACKERS["wandb"].require_packages()
+
+
+def test_what_the_file_says_now_is_exported(tmp_path: Path) -> None:
+    """It had two algorithms when it ran."""
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    for run in read_experiment(tmp_path / "x.yaml").runs:
+        folder = RunFolder.of(tmp_path / "results", run)
+        folder.begin(run, {})
+        model = {"time": 1.0, "node": "server", "version": 1, "samples": 32, "loss": 1.0, "accuracy": 0.5}
+        write_rows(folder.table("metrics"), "metrics", [model])
+        folder.finish()
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("[ssgd, {fedavg: {local_steps: 5}}]", "[ssgd]"))
+    done = command(tmp_path, "export", "x.yaml", "--to", "tensorboard")
+    assert (done.returncode, done.stdout.partition("\n")[0]) == (0, "results/x/tensorboard: 3 runs")
