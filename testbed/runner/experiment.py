@@ -187,10 +187,10 @@ def _import_analysis(ended: Event) -> None:
 
     Figures follow the answer, so short runs do not share the processor with their imports.
     """
-    for module in ("measures.summary", "wording.answer", "wording.causes"):
+    for module in ("measures.summary", "text.headline", "text.explanation"):
         importlib.import_module(f"testbed.analysis.{module}")
     if not ended.wait(SHORT):
-        for module in ("figures.comparison", "figures.holdings", "page.build"):
+        for module in ("figures.comparison", "figures.class_distribution", "report.build"):
             importlib.import_module(f"testbed.analysis.{module}")
 
 

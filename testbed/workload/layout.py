@@ -90,7 +90,7 @@ def _files(model: str) -> list[Path]:
     """The source files that define a model."""
     if is_user_code(model):
         return code_files(model)
-    return [Path(__file__).parent / "nets" / f"{MODELS[model].function.partition(':')[0]}.py"]
+    return [Path(__file__).parent / "models" / f"{MODELS[model].function.partition(':')[0]}.py"]
 
 
 def _compute_in_process(model: str, data: str, path: Path) -> None:

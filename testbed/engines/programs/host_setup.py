@@ -63,7 +63,7 @@ def furnish(net: Any, plan: Plan, workers: Sequence[str], image: str | None) -> 
     ssh.write_text(SSH)
     ssh.chmod(0o755)
     Path(HOST_LIST).write_text("".join(f"{name}\n" for name in workers))
-    bind(str(Path(__file__).parent / "python"), str(folder(HOOKS.name)))
+    bind(str(Path(__file__).parent / "hooks"), str(folder(HOOKS.name)))
     if image is not None:
         shown = {path: path for path in (str(PLACE), os.getcwd())}
         start_containers(net, [host.name for host in plan.hosts], image, files, shown)

@@ -45,8 +45,8 @@ class Model:
 _IMAGES, _ANY, _TEXT = (Kind.IMAGE,), (Kind.IMAGE, Kind.TABLE), (Kind.TEXT,)
 
 MODELS: dict[str, Model] = {
-    "softmax": Model("plain:softmax", _ANY, "one linear layer", "mnist", regression=True),
-    "mlp": Model("plain:mlp", _ANY, "one hidden layer of 64", "mnist", regression=True),
+    "softmax": Model("mlp:softmax", _ANY, "one linear layer", "mnist", regression=True),
+    "mlp": Model("mlp:mlp", _ANY, "one hidden layer of 64", "mnist", regression=True),
     "lenet": Model("lenet:lenet", _IMAGES, "LeNet-5, LeCun et al. 1998", "mnist", min_side=8),
     "cnn": Model("cnn:cnn", _IMAGES, "of FedAvg, McMahan et al. 2017", "mnist", min_side=4),
     "resnet20": Model("resnet:resnet20", _IMAGES, "He et al. 2016, group norm", "cifar10", min_side=8),

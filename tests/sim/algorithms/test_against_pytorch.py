@@ -31,7 +31,7 @@ def pytorch(tmp_path_factory: pytest.TempPathFactory) -> Trajectories:
     labels = data.train_labels[samples].astype(np.int64)
     np.savez(folder / "inputs.npz", initial=objective.initial, inputs=inputs, labels=labels)
     command = [sys.executable, "-m", "tests.support.pytorch_reference", str(folder)]
-    subprocess.run(command, cwd=Path(__file__).parents[2], check=True, timeout=360)
+    subprocess.run(command, cwd=Path(__file__).parents[3], check=True, timeout=360)
     return dict(np.load(folder / "models.npz"))
 
 

@@ -53,7 +53,7 @@ def twice(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFolder]]:
     for seed in ("1", "77"):
         folder = tmp_path_factory.mktemp(f"hash{seed}")
         (folder / "script.py").write_text(SCRIPT)
-        environment = {**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": str(Path(__file__).resolve().parents[2])}
+        environment = {**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": str(Path(__file__).resolve().parents[3])}
         subprocess.run(
             [sys.executable, str(folder / "script.py"), str(folder)], env=environment, check=True, timeout=120
         )

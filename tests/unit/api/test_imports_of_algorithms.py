@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-FOLDER = Path(__file__).resolve().parents[2] / "algorithms"
+FOLDER = Path(__file__).resolve().parents[3] / "algorithms"
 ALLOWED = {"testbed.api", "numpy", "scipy", "annotated_types", "dataclasses", "typing", "itertools", "collections",
            "collections.abc", "math", "functools", "__future__", "enum"}  # fmt: skip
 

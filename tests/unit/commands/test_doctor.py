@@ -14,8 +14,8 @@ import pytest
 from testbed.engines.host import dependencies, resources
 from testbed.engines.virtual.capacity import max_workers
 
-ROOT = Path(__file__).resolve().parents[2]
-WITHOUT = [sys.executable, str(ROOT / "tests" / "pure" / "without_a_call.py")]
+ROOT = Path(__file__).resolve().parents[3]
+WITHOUT = [sys.executable, str(ROOT / "tests" / "unit" / "without_a_call.py")]
 PTRACE, UNSHARE = "101", "272"
 
 

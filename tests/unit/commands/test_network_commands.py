@@ -18,7 +18,7 @@ from testbed.terminal.network_table import summary
 from tests.support.cli import command
 from tests.unit.commands.test_cli import EXPERIMENT
 
-FOLDER = Path(__file__).parents[2] / "topologies"
+FOLDER = Path(__file__).parents[3] / "topologies"
 
 
 def test_the_list_names_every_file(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from testbed.runner.loading import read_experiment
 from testbed.templates.generate import CannotStart, Started, start_algorithm, start_experiment
 from tests.support.cli import command
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 
 
 def checkout(folder: Path) -> Path:

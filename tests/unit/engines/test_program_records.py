@@ -16,7 +16,7 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.support.result_factory import run_spec
 
-PYTHON = Path(session.__file__).parent / "python"
+PYTHON = Path(session.__file__).parent / "hooks"
 
 
 def test_only_lines_with_the_metric_of_the_target_are_points_of_the_curve(tmp_path: Path) -> None:

@@ -291,7 +291,7 @@ def test_results_describe_an_algorithm_from_outside(tmp_path: Path) -> None:
     own = replace(run, algorithm=AlgorithmChoice("ssgd", "ssgd"))
     folder.begin(own, environment(None, own.algorithm))
     assert not (folder.path / "algorithm.py").exists()
-    root = Path(__file__).parents[2]
+    root = Path(__file__).parents[3]
     assert made_by(folder) == hashlib.sha256((root / "algorithms" / "ssgd.py").read_bytes()).hexdigest()
     assert environment(None, own.algorithm)["kernel"] is None
     assert algorithm_digest(AlgorithmChoice("nothing", "nothing")) == ""

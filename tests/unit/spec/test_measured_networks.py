@@ -18,7 +18,7 @@ from testbed.spec.parsing.diagnostics import SpecError, faults_of
 from testbed.spec.parsing.yaml_loader import parse
 from tests.support.result_factory import changes
 
-FOLDER = Path(__file__).parents[2] / "topologies"
+FOLDER = Path(__file__).parents[3] / "topologies"
 LAN = 4 * 50e-6
 """seconds that the packaged networks spend on four passages between a host and its router."""
 

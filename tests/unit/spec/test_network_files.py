@@ -11,7 +11,7 @@ from testbed.spec.network.topology import Topology, load_topology, topology
 from testbed.spec.parsing.diagnostics import SpecError, faults_of
 from testbed.spec.parsing.yaml_loader import parse
 
-FOLDER = Path(__file__).parents[2] / "topologies"
+FOLDER = Path(__file__).parents[3] / "topologies"
 
 
 def drawn(text: str, *folders: Path) -> Topology:

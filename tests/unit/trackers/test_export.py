@@ -33,7 +33,7 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("export")
     three_against_three(folder / "results")
     shutil.copy(
-        Path(__file__).parents[2] / "docs" / "gallery" / "quickstart.png", folder / "results/demo/time_to_accuracy.png"
+        Path(__file__).parents[3] / "docs" / "gallery" / "quickstart.png", folder / "results/demo/time_to_accuracy.png"
     )
     return folder
 

@@ -46,7 +46,7 @@ def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def elsewhere(code: str, name: str) -> subprocess.CompletedProcess[str]:
     """Run it in another process."""
     whole = f"import sys; from testbed.workload.datasets.registry import load, source; {code}"
-    root = Path(__file__).parents[2]
+    root = Path(__file__).parents[3]
     return subprocess.run([sys.executable, "-c", whole, name], check=True, cwd=root, capture_output=True, text=True)
 
 
