@@ -12,6 +12,8 @@ from testbed.network.routes import bottleneck, round_trip
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 FOLDER = Path(__file__).parent / "probes"
+PROBE_FILES = {"both_ways": "bidirectional.py", "into_one": "incast.py"}
+"""Source file of each probe, by the name stored in results."""
 MAX_BYTES = 20_000_000
 """per probe; more would cost the virtual engine seconds and show nothing new."""
 MAX_MESSAGES = 10
@@ -71,7 +73,7 @@ def _placed(network: Network, **roles: str) -> Network:
 
 
 def _choice(name: str, label: str, **hyper: object) -> AlgorithmChoice:
-    return AlgorithmChoice(name, label, hyper, str(FOLDER / f"{name}.py"))
+    return AlgorithmChoice(name, label, hyper, str(FOLDER / PROBE_FILES[name]))
 
 
 def _probe(run: RunSpec, choice: AlgorithmChoice, network: Network, seconds: float) -> RunSpec:
