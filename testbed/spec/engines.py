@@ -1,0 +1,27 @@
+"""Engine names and capabilities. Code outside the engines tests a capability instead of comparing names."""
+
+from typing import NamedTuple
+
+
+class EngineInfo(NamedTuple):
+    """Capabilities of an engine."""
+
+    description: str
+    emulated: bool = False
+    """Whether real packets cross a Linux network stack. Programs, containers and SDN require this."""
+    real_time: bool = False
+    """Whether runs use the host's kernel and wall clock, and must therefore execute locally, one at a time."""
+    needs_kernel: bool = False
+    """Whether each run boots the guest kernel."""
+
+    @property
+    def simulated(self) -> bool:
+        """Whether the network is a flow-level model."""
+        return not self.emulated
+
+
+ENGINES = {
+    "virtual": EngineInfo("packet-level emulation in virtual time", emulated=True, needs_kernel=True),
+    "sim": EngineInfo("flow-level network simulation"),
+    "live": EngineInfo("packet-level emulation on the host kernel in real time", emulated=True, real_time=True),
+}
