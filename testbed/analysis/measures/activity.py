@@ -1,52 +1,89 @@
-"""What every node does in a stretch of a run: when it computes, and when its messages travel."""
+"""Compute and transfer intervals of each node in a time window, shared by the timeline renderers."""
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 import numpy as np
 import pandas as pd
 
 from testbed.analysis.measures.intervals import Times, union
+from testbed.record.results import Results
 
 ROUNDS = 3
-"""in the default window."""
+"""Number of rounds in the default window."""
 LIGHT = 0.02
-"""share of the largest message below which messages are control traffic, not models."""
+"""Messages smaller than this fraction of the largest message count as control traffic."""
+MAX_BARS = 250
+"""Maximum number of intervals per node that can be drawn as separate bars."""
+
+
+class WindowActivity(NamedTuple):
+    """Activity of a run in a time window."""
+
+    busy: dict[str, dict[str, Times]]
+    """Busy intervals by node and phase, with workers last."""
+    dense: bool
+    """Whether a node has more than `MAX_BARS` intervals, so that they must be binned."""
+    messages: pd.DataFrame
+    """All messages in flight, with their send and arrival times in the `start` and `end` columns."""
+    sampled: pd.DataFrame
+    """Every `stride`-th message, excluding control traffic."""
+    stride: int
+
+
+def extract_window(run: Results, start: float, end: float, max_messages: int) -> WindowActivity:
+    """Extract a single run's activity from `start` to `end` seconds, sampling at most `max_messages` messages."""
+    messages = within(run.messages.rename(columns={"sent": "start", "arrived": "end"}), start, end)
+    computing = within(run.spans[run.spans["phase"] == "compute"], start, end)
+    nodes = ordered_nodes(run, {*run.spans["node"], *run.messages["source"], *run.messages["target"]})
+    busy = {node: doing(node, messages, computing) for node in nodes}
+    dense = any(len(starts) > MAX_BARS for phases in busy.values() for starts, _ in phases.values())
+    data_messages = large(messages)
+    stride = -(-len(data_messages) // max_messages) or 1
+    return WindowActivity(busy, dense, messages, data_messages.iloc[::stride], stride)
+
+
+def ordered_nodes(run: Results, nodes: set[str]) -> list[str]:
+    """Sort the nodes of a single run for display: other nodes by name, then workers by rank."""
+    workers = [worker for worker in next(iter(run.specs.values())).network.workers if worker in nodes]
+    return [*sorted(nodes - set(workers)), *workers]
 
 
 def middle_rounds(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float) -> tuple[float, float]:
-    """Return a window of `ROUNDS` rounds in the middle of one run.
+    """Return a window of `WINDOW_ROUNDS` rounds in the middle of a run.
 
-    In a round every worker computes and sends a model at least once, so count the rarer of the two.
+    Every worker computes and sends a model at least once per round, so the less frequent of these events marks rounds.
     """
     messages = large(messages)
     computing = spans[spans["phase"] == "compute"]
-    workers = max(1, computing["node"].nunique())
+    num_workers = max(1, computing["node"].nunique())
     sent = messages["sent"][messages["source"].isin(computing["node"].unique())]
     events = [np.sort(times.to_numpy(float)) for times in (computing["start"], sent) if len(times)]
     if not events:
         return 0.0, horizon
-    rarer = min(events, key=lambda times: times.size)
-    first = max(0, int(np.searchsorted(rarer, horizon / 2)) - ROUNDS * workers // 2)
-    times = [*map(float, rarer[first : first + ROUNDS * workers + 1]), horizon]
-    start, end = times[0], times[min(ROUNDS * workers, len(times) - 1)]
+    round_times = min(events, key=lambda times: times.size)
+    first = max(0, int(np.searchsorted(round_times, horizon / 2)) - ROUNDS * num_workers // 2)
+    times = [*map(float, round_times[first : first + ROUNDS * num_workers + 1]), horizon]
+    start, end = times[0], times[min(ROUNDS * num_workers, len(times) - 1)]
     return (start, end) if end > start else (0.0, horizon)
 
 
 def within(frame: pd.DataFrame, start: float, end: float) -> pd.DataFrame:
-    """Select rows that overlap a window; rows without an end last beyond it."""
+    """Select the rows that overlap a window. Rows without an end time extend past it."""
     frame = frame[(frame["start"] < end) & ~(frame["end"] <= start)]
     return frame.assign(end=frame["end"].fillna(np.inf).clip(upper=end + (end - start)))
 
 
 def large(messages: pd.DataFrame) -> pd.DataFrame:
-    """Leave out control traffic."""
-    kept: pd.DataFrame = messages[messages["bytes"] >= LIGHT * messages["bytes"].max()]
-    return kept
+    """Return the messages that are not control traffic."""
+    selected: pd.DataFrame = messages[messages["bytes"] >= LIGHT * messages["bytes"].max()]
+    return selected
 
 
 def doing(node: str, messages: pd.DataFrame, computing: pd.DataFrame) -> dict[str, Times]:
-    """Return when a node computes, and when it computes or has a message in flight."""
-    busy = messages[(messages["source"] == node) | (messages["target"] == node)]
-    own = computing[computing["node"] == node]
-    either = pd.concat([busy[["start", "end"]], own[["start", "end"]]])
-    return {"transfer": union(either["start"], either["end"]), "compute": union(own["start"], own["end"])}
+    """Return a node's busy intervals by phase. The "transfer" intervals include the "compute" intervals."""
+    transfers = messages[(messages["source"] == node) | (messages["target"] == node)]
+    spans = computing[computing["node"] == node]
+    combined = pd.concat([transfers[["start", "end"]], spans[["start", "end"]]])
+    return {"transfer": union(combined["start"], combined["end"]), "compute": union(spans["start"], spans["end"])}

@@ -1,7 +1,6 @@
-"""The comparison in numbers: one row per algorithm, over its seeds.
+"""Per-algorithm summary statistics of an experiment, aggregated over seeds.
 
-A run that never reaches the target is censored at the horizon: it took longer than that, by an unknown amount. In
-medians it counts as infinitely long.
+A run that misses the target is right-censored at the horizon and counts as infinitely long in medians.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from functools import partial
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.measures.bootstrap import interval, mean, median
 from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets
 from testbed.analysis.measures.energy import energy_until
@@ -25,7 +25,7 @@ from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_s
 from testbed.analysis.measures.run_status import degraded_in_words, lost_in_words, unfinished
 from testbed.analysis.measures.sanity_checks import undelivered_in_words
 from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
-from testbed.analysis.measures.speedup import Speedup, faster, scale_resolution, slowest
+from testbed.analysis.measures.speedup import Speedup, faster, quicker, scale_resolution, slowest, thriftier  # noqa: F401
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded
 from testbed.record.results import Results
 from testbed.record.scale_error import ScaleError
@@ -45,57 +45,57 @@ class Spread:
 
 @dataclass(frozen=True)
 class EnergyUsed:
-    """Joules of all hosts whose power is known."""
+    """Energy in joules, summed over all hosts with a power model."""
 
     to_target: Spread
-    """median and interval."""
+    """Median energy to target, with its interval."""
     by_seed: dict[int, float]
-    """the same of each seed."""
+    """Energy to target of each seed."""
     whole: float
-    """in the whole run, median over seeds."""
+    """Median energy of a complete run."""
     resolution: float = 0.0
     """Joules used in one evaluation interval."""
 
 
 @dataclass(frozen=True)
 class AlgorithmSummary:
-    """One algorithm over its finished runs. None: not recorded, or never happened."""
+    """Statistics of an algorithm's finished runs. Optional fields are None if not recorded or not applicable."""
 
     algorithm: str
     seeds: int
-    """finished runs."""
+    """Number of finished runs."""
     reached: int
-    """finished runs that reached the target."""
+    """Number of finished runs that reached the target."""
     time: Spread
-    """seconds to the target: median and interval."""
+    """Median time to target in seconds, with its interval."""
     times: dict[int, float]
-    """the same of each seed."""
+    """Time to target of each seed."""
     speedup: Speedup | None
-    """None where neither the algorithm nor the baseline reached the target, or one of them ended too soon to tell."""
+    """Speedup over the baseline. None if both missed the target, or if one ended too early to be compared."""
     payload: float | None
-    """bytes of all messages that arrived in the whole run, median over seeds."""
+    """Median number of bytes delivered in a complete run."""
     payload_to_target: float | None
-    """bytes sent until the target, median over seeds; None where half of them or more never reached it."""
+    """Median bytes to target. None if at least half of the runs missed the target."""
     rounds: float | None
-    """until the target, as the algorithm counts them, median over seeds; None where half or more never reached it."""
+    """Median rounds to target, as counted by the algorithm. None if at least half of the runs missed the target."""
     samples: float | None
-    """that all workers had processed by then."""
+    """Median samples to target, summed over workers."""
     final: Spread | None
-    """score at the horizon: mean and interval."""
+    """Mean final score, with its interval."""
     replicas: Replicas | None
-    """the workers' own models at the end, where each keeps one."""
+    """Final replica statistics of a decentralised algorithm."""
     shares: dict[str, float] | None
-    """mean shares of the workers' time (`testbed.analysis.measures.phases`), summing to 1."""
+    """Mean fraction of worker time in each phase (see `testbed.analysis.measures.phases`). Sums to 1."""
     energy: EnergyUsed | None = None
-    """None where it is not known what devices use."""
+    """Energy usage. None without a power model."""
     epoch: Spread | None = None
-    """seconds per epoch over the whole run: median and interval; None where the size of the data is not recorded."""
+    """Median seconds per epoch, with its interval. None if the dataset size was not recorded."""
     epochs: Mapping[int, float] = field(default_factory=dict)
-    """the same of each seed."""
+    """Seconds per epoch of each seed."""
     limit: float = math.inf
-    """until when its runs had time, in seconds: the horizon, or when the last of them ended before that."""
+    """Time limit in seconds: the horizon, or the end of the last run if that is earlier."""
     censored_at: float = 0.0
-    """Seconds that every run which missed the target lasted at least."""
+    """Lower bound in seconds on the time to target of the censored runs."""
     resolution: float = 0.0
     """Seconds by which a time to target may have been rounded up to the next evaluation."""
     control: bool = False
@@ -106,43 +106,43 @@ class AlgorithmSummary:
 
 @dataclass(frozen=True)
 class Summary:
-    """An experiment's answer in numbers."""
+    """Comparison of the algorithms in an experiment."""
 
     experiment: str
     metric: Metric
-    """What the score is."""
+    """Metric in which scores and the target are expressed."""
     target: float
-    """of the score; shares in 0 to 1."""
+    """Target score. Accuracies are fractions in [0, 1]."""
     horizon: float
-    """seconds."""
+    """Maximum run duration in seconds."""
     resolution: float
-    """seconds between evaluated snapshots: times to target are known no better. 0 if programs report each point."""
+    """Evaluation interval in seconds, which limits the precision of time to target. 0 for programs."""
     baseline: str
-    """the algorithm that speed-ups refer to; empty when no run is done."""
+    """Reference algorithm for speedups. Empty if no run has finished."""
     algorithms: tuple[AlgorithmSummary, ...]
-    """fastest first; those that never reach the target by their final score; controls last."""
+    """Per-algorithm statistics, sorted by time to target and then by final score, with controls last."""
     lost: tuple[str, ...]
-    """runs left out of the numbers, a line each: "fedavg seed 2: failed: ..."."""
+    """Descriptions of excluded runs, such as "fedavg seed 2: failed: ..."."""
     degraded: tuple[str, ...]
-    """runs included although something was wrong with them, a line each."""
+    """Descriptions of degraded runs, which are included in the statistics."""
     runs: int
-    """runs of the experiment, lost ones included."""
+    """Total number of runs, including excluded ones."""
     ends: Mapping[str, float] = field(default_factory=dict)
-    """when the last run of each algorithm ended, seconds, where runs may end before the horizon; else empty."""
+    """End time in seconds of each algorithm's last run. Empty unless runs can stop early."""
     finished: Mapping[str, float] = field(default_factory=dict)
-    """when programs ended that take an algorithm's place, seconds, median over seeds; the first one first."""
+    """Median completion time in seconds of each entry that runs programs, in ascending order."""
     unfinished: tuple[str, ...] = ()
-    """algorithms that have yet to run: they could be faster than all others."""
+    """Algorithms that have yet to run and may still change the ranking."""
     truth: str = ""
-    """what is known of the error of simulated times; empty where none is simulated."""
+    """Note on the accuracy of the simulation. Empty if no run was simulated."""
     unlike: tuple[str, ...] = ()
-    """results made by other code than the rest, a line each."""
+    """Warnings about runs produced by a different code version."""
     undelivered: str = ""
-    """algorithms that never delivered a model, in words; empty where all did."""
+    """Warning about algorithms that never delivered a model, or an empty string."""
     left_out: tuple[str, ...] = ()
-    """network settings without effect on simulated times, as its file names them."""
+    """Network settings that the simulator ignored, as named in experiment files."""
     score: str = CONSENSUS
-    """The score that decides for decentralised methods."""
+    """Scoring mode used to rank decentralised algorithms."""
     sustain: int = 1
     """The number of consecutive evaluations that must meet the target."""
     scale_errors: Mapping[str, ScaleError] = field(default_factory=dict)
@@ -150,7 +150,24 @@ class Summary:
     degraded_counts: Mapping[str, int] = field(default_factory=dict)
     """The number of degraded runs of each algorithm."""
     payload_warnings: tuple[str, ...] = ()
-    """Warnings about messages whose sizes are not those of the payload model."""
+    """Warnings about message sizes that differ from those of the payload model."""
+    display_names: Mapping[str, str] = field(default_factory=dict)
+    """Display name of each algorithm label."""
+
+    def with_display_names(self) -> Summary:
+        """Return a copy for titles and captions, with labels replaced by display names. Warnings keep their labels."""
+
+        def rename(label: str) -> str:
+            return self.display_names.get(label, label)
+
+        return replace(
+            self,
+            baseline=rename(self.baseline),
+            algorithms=tuple(replace(result, algorithm=rename(result.algorithm)) for result in self.algorithms),
+            unfinished=tuple(map(rename, self.unfinished)),
+            ends={rename(label): time for label, time in self.ends.items()},
+            finished={rename(label): time for label, time in self.finished.items()},
+        )
 
     @property
     def ranked(self) -> tuple[AlgorithmSummary, ...]:
@@ -164,49 +181,56 @@ class Summary:
 
     @property
     def goal(self) -> str:
-        """The target in words: "80 %", "loss 0.5"."""
+        """The formatted target, such as "80%" or "loss 0.5"."""
         return self.metric.goal(self.target)
 
     @property
     def short_goal(self) -> str:
-        """The target's number, where the metric is named beside it: "80 %", "0.5"."""
+        """The formatted target without the metric name, such as "80%" or "0.5"."""
         return self.metric.shown(self.target)
 
 
 def summarise(results: Results, baseline: str | None = None) -> Summary:
-    """Compare the finished runs of `results`.
+    """Summarise the finished runs of an experiment.
 
-    Speed-ups refer to `baseline`, or to the slowest algorithm.
-    ValueError if the runs have no spec or different horizons, if they ended before they could reach the target, or if
-    the baseline has no finished run.
+    Args:
+        results: Runs of the experiment.
+        baseline: Label of the reference algorithm for speedups. Defaults to the slowest algorithm.
+
+    Raises:
+        ValueError: If the runs have no spec, have different horizons or stopped at an easier target, or if `baseline`
+            has no finished run.
     """
-    common = _common_horizon(results)
-    metric, target, horizon = METRICS[common.metric], common.target, common.time
+    settings = _get_common_horizon(results)
+    metric, target, horizon = METRICS[settings.metric], settings.target, settings.time
     reject_harder_targets(results, [target])
     steps = deciding_steps(results)
     limits, sent = time_limits(results, horizon), crossing(results)
-    measured = [
-        replace(_measured(results, str(label), steps, needed, sent, horizon, metric), limit=limits[str(label)])
-        for label, needed in milestones(results, steps=steps).groupby("algorithm", sort=False)
+    unranked = [
+        replace(
+            _summarise_algorithm(results, str(label), steps, per_run, sent, horizon, metric), limit=limits[str(label)]
+        )
+        for label, per_run in milestones(results, steps=steps).groupby("algorithm", sort=False)
     ]
-    ranked = sorted(measured, key=partial(_rank, metric))
-    named = _baseline([result for result in ranked if baseline or not result.control], baseline)
+    ranked = sorted(unranked, key=partial(_rank_key, metric))
+    base = _select_baseline([result for result in ranked if baseline or not result.control], baseline)
     return Summary(
         experiment=results.experiment,
         metric=metric,
         target=target,
         horizon=horizon,
         resolution=max(time_resolution(results, label) for label, _ in results.specs),
-        baseline="" if named is None else named.algorithm,
+        baseline="" if base is None else base.algorithm,
         algorithms=tuple(
-            replace(one, speedup=None if named is None or one.control else faster(one, named)) for one in ranked
+            replace(result, speedup=None if base is None or result.control else faster(result, base))
+            for result in ranked
         ),
         lost=tuple(lost_in_words(results)),
         unfinished=tuple(label for label in unfinished(results) if label not in results.controls),
         degraded=tuple(degraded_in_words(results)),
         runs=len(results.runs),
-        ends=_last_ends(results),
-        finished=_finished(results),
+        ends=_get_end_times(results),
+        finished=_compute_completion_times(results),
         truth=truth_in_words(results),
         unlike=results.unlike,
         scale_errors=collect_scale_errors(results),
@@ -214,13 +238,14 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         degraded_counts=count_degraded(results),
         undelivered=undelivered_in_words(results),
         left_out=omissions(results),
-        score=common.score,
-        sustain=common.sustain,
+        score=settings.score,
+        sustain=settings.sustain,
+        display_names=get_display_names(results),
     )
 
 
-def _last_ends(results: Results) -> dict[str, float]:
-    """Return when the last run of each algorithm ended, in seconds, where runs may end before the horizon."""
+def _get_end_times(results: Results) -> dict[str, float]:
+    """Return the end time in seconds of each algorithm's last run, for runs that can stop early."""
     latest: dict[str, float] = {}
     for (label, _), end in results.ends.items():
         latest[label] = max(end, latest.get(label, 0.0))
@@ -228,8 +253,8 @@ def _last_ends(results: Results) -> dict[str, float]:
 
 
 def time_limits(results: Results, horizon: float) -> dict[str, float]:
-    """Return until when each algorithm had time, in seconds: the horizon, or when its last run ended before that."""
-    ends = _last_ends(results)
+    """Return each algorithm's time limit in seconds: the horizon, or the end of its last run if that is earlier."""
+    ends = _get_end_times(results)
     return {
         label: float(f"{ends[label]:.3g}") if ends.get(label, horizon) < horizon else horizon
         for label in results.algorithms
@@ -249,49 +274,46 @@ def censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> floa
     return max(0.0, min([horizon, *(results.ends.get(run, horizon) for run in missed)]) - unconfirmed)
 
 
-def _finished(results: Results) -> dict[str, float]:
-    """Return when the last program of each run ended, as its notes tell."""
-    ended = results.notes[results.notes["name"] == EXIT_CODE].groupby(RUN)["time"].max()
-    each = {str(label): float(median(times.to_numpy()[None])[0]) for label, times in ended.groupby("algorithm")}
-    return dict(sorted(each.items(), key=lambda item: item[1]))
+def _compute_completion_times(results: Results) -> dict[str, float]:
+    """Return the median exit time of the last program for each label, in ascending order."""
+    exit_times = results.notes[results.notes["name"] == EXIT_CODE].groupby(RUN)["time"].max()
+    medians = {str(label): float(median(times.to_numpy()[None])[0]) for label, times in exit_times.groupby("algorithm")}
+    return dict(sorted(medians.items(), key=lambda item: item[1]))
 
 
-def spread(values: Sequence[float], middle: str = "median") -> Spread:
-    """Return the median or mean with its interval. The median of an even number of values is the mean of the middle
-    two, and infinite where one of them is.
-    """
-    statistic = mean if middle == "mean" else median
+def spread(values: Sequence[float], kind: str = "median") -> Spread:
+    """Compute the median or mean of `values` and its interval."""
+    statistic = mean if kind == "mean" else median
     return Spread(float(statistic(np.array([values], np.float64))[0]), *interval(values, statistic))
 
 
-def _common_horizon(results: Results) -> Horizon:
-    """Return the horizon, target and interval between evaluations that all runs share."""
+def _get_common_horizon(results: Results) -> Horizon:
+    """Return the horizon, which must be the same for all runs."""
     horizons = {run.horizon for run in results.specs.values()}
     if len(horizons) != 1:
-        problem = "no run has a spec.yaml" if not horizons else f"its runs ask for {sorted(horizons, key=repr)}"
+        problem = (
+            "no run has a spec.yaml" if not horizons else f"runs have different horizons: {sorted(horizons, key=repr)}"
+        )
         raise ValueError(f"cannot compare {results.experiment}: {problem}")
     return horizons.pop()
 
 
-def _rank(metric: Metric, one: AlgorithmSummary) -> tuple[bool, float, float, str]:
-    final = one.final.middle if one.final else metric.if_missing
-    return one.control, one.time.middle, -final if metric.rises else final, one.algorithm
+def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, float, str]:
+    final = result.final.middle if result.final else metric.if_missing
+    return result.control, result.time.middle, -final if metric.rises else final, result.algorithm
 
 
-def _measured(
-    results: Results, label: str, steps: pd.DataFrame, needed: pd.DataFrame, sent: pd.DataFrame,
+def _summarise_algorithm(
+    results: Results, label: str, steps: pd.DataFrame, per_run: pd.DataFrame, sent: pd.DataFrame,
     horizon: float, metric: Metric,
 ) -> AlgorithmSummary:  # fmt: skip
-    """One algorithm's own numbers, before any comparison.
-
-    `needed` are its `milestones`, and `sent` all messages that crossed the network.
-    """
-    times = dict(zip(needed["seed"], needed["time"], strict=True))
+    """Summarise one algorithm from its `milestones` rows and the experiment's inter-host messages."""
+    times = dict(zip(per_run["seed"], per_run["time"], strict=True))
     final = steps[steps["algorithm"] == label].groupby("seed")["score"].last()
     evaluated = results.metrics[(results.metrics["algorithm"] == label) & (results.metrics["time"] <= horizon)]
     messages = results.messages[results.messages["algorithm"] == label]
-    total = sent[sent["algorithm"] == label].groupby("seed")["bytes"].sum().reindex(needed["seed"], fill_value=0)
-    epochs = needed.set_index("seed")[EPOCH] if EPOCH in needed else pd.Series(dtype=np.float64)
+    total = sent[sent["algorithm"] == label].groupby("seed")["bytes"].sum().reindex(per_run["seed"], fill_value=0)
+    epochs = per_run.set_index("seed")[EPOCH] if EPOCH in per_run else pd.Series(dtype=np.float64)
     epochs = epochs[np.isfinite(epochs)]
     return AlgorithmSummary(
         algorithm=label,
@@ -300,50 +322,50 @@ def _measured(
         time=spread([*times.values()]),
         times=times,
         speedup=None,
-        payload=None if messages.empty else _middle(total),  # then none was recorded, rather than none sent
-        payload_to_target=_middle(needed["bytes"]),
-        rounds=_middle(needed["rounds"]),
-        samples=_middle(needed["samples"]),
+        payload=None if messages.empty else _finite_median(total),  # None means not recorded
+        payload_to_target=_finite_median(per_run["bytes"]),
+        rounds=_finite_median(per_run["rounds"]),
+        samples=_finite_median(per_run["samples"]),
         final=None if final.empty else spread([float(value) for value in final], "mean"),
         replicas=replicas_at_the_end(evaluated, metric),
         shares=phase_shares(results.spans[results.spans["algorithm"] == label], messages, horizon, results.ends),
-        energy=_energy(results, label, needed, horizon),
+        energy=_summarise_energy(results, label, per_run, horizon),
         epoch=None if epochs.empty else spread(epochs.tolist()),
         epochs=epochs.to_dict(),
         control=label in results.controls,
         scores=compare_scores(evaluated, results.horizon),
-        censored_at=censoring_time(results, needed, horizon),
+        censored_at=censoring_time(results, per_run, horizon),
         resolution=time_resolution(results, label),
     )
 
 
-def _middle(values: pd.Series[float]) -> float | None:
-    """Return the median over seeds; None where half of them or more never got there."""
-    middle = float(median(np.array([values], np.float64))[0])
-    return middle if math.isfinite(middle) else None
+def _finite_median(values: pd.Series[float]) -> float | None:
+    """Return the median over seeds, or None if at least half of the values are censored."""
+    value = float(median(np.array([values], np.float64))[0])
+    return value if math.isfinite(value) else None
 
 
-def _energy(results: Results, label: str, needed: pd.DataFrame, horizon: float) -> EnergyUsed | None:
-    """Return the energy until the target, and that of the whole runs."""
-    if ENERGY not in needed:
+def _summarise_energy(results: Results, label: str, per_run: pd.DataFrame, horizon: float) -> EnergyUsed | None:
+    """Summarise an algorithm's energy usage, or return None without a power model."""
+    if ENERGY not in per_run:
         return None
-    by_seed = dict(zip(needed["seed"], needed[ENERGY], strict=True))
-    whole = [
+    by_seed = dict(zip(per_run["seed"], per_run[ENERGY], strict=True))
+    totals = [
         float(energy_until(results, label, seed, [results.ends.get((label, seed), horizon)])[0]) for seed in by_seed
     ]
-    used = spread([*by_seed.values()])
-    resolution = scale_resolution(time_resolution(results, label), spread([*needed["time"]]).middle, used.middle)
-    return EnergyUsed(used, by_seed, spread(whole).middle, resolution)
+    to_target = spread([*by_seed.values()])
+    resolution = scale_resolution(time_resolution(results, label), spread([*per_run["time"]]).middle, to_target.middle)
+    return EnergyUsed(to_target, by_seed, spread(totals).middle, resolution)
 
 
-def _baseline(ranked: Sequence[AlgorithmSummary], name: str | None) -> AlgorithmSummary | None:
-    """The algorithm of that name, or the slowest; None if there is nothing to compare."""
+def _select_baseline(ranked: Sequence[AlgorithmSummary], name: str | None) -> AlgorithmSummary | None:
+    """Return the named algorithm, or by default the slowest. Return None if `ranked` is empty."""
     if not ranked:
         return None
     if name is None:
-        times = {one.algorithm: one.time.middle for one in reversed(ranked)}  # of equal ones, the last is taken
-        name = slowest(times, {one.algorithm: one.limit for one in ranked})
-    for one in ranked:
-        if one.algorithm == name:
-            return one
-    raise ValueError(f"baseline {name!r} has no finished run; choose one of {[one.algorithm for one in ranked]}")
+        times = {result.algorithm: result.time.middle for result in reversed(ranked)}  # the lowest rank wins ties
+        name = slowest(times, {result.algorithm: result.limit for result in ranked})
+    for result in ranked:
+        if result.algorithm == name:
+            return result
+    raise ValueError(f"baseline {name!r} has no finished run; choose one of {[result.algorithm for result in ranked]}")

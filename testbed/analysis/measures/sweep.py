@@ -1,11 +1,11 @@
-"""A sweep in numbers: time to target of each algorithm, for each combination of the matrix's values."""
+"""Sweep summaries: each algorithm's time to target for every combination of matrix values."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pandas as pd
 
@@ -17,64 +17,76 @@ from testbed.analysis.measures.timing_caveats import format_caveats
 from testbed.record.results import Results
 
 Values = Mapping[str, str]
-"""The value on each axis: {"rate": "5 Mbit/s"}."""
+"""Value of each matrix axis, such as {"bandwidth": "5 Mbit/s"}."""
 
 
 COLUMNS = (
     "algorithm", "runs", "reached", "time", "low", "high", "horizon", "faster", "final", "lr", "left_out", "epoch",
 )  # fmt: skip
-"""of a sweep's frame, beside those of the matrix's axes."""
+"""Columns of the sweep frame that follow the matrix axes."""
 ENERGY = ("joules", "joules_low", "joules_high")
-"""Further columns, where it is known what devices use."""
+"""Additional columns for experiments with a power model."""
 SCORING = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
-"""Further columns. All but the first are empty unless every worker has its own model."""
+"""Scoring columns. All but the first are empty unless the algorithm is decentralised."""
 DEGRADED = "degraded"
 """The column with the number of degraded runs."""
 
 
-def axis_column(axis: str, others: Collection[str] = (*COLUMNS, *ENERGY, *SCORING, DEGRADED)) -> str:
-    """The column for an axis of the matrix, which may be called as one of the `others` is."""
-    return f"{axis}_matrix" if axis in others else axis
+def axis_column(axis: str, reserved: Collection[str] = (*COLUMNS, *ENERGY, *SCORING, DEGRADED)) -> str:
+    """Return the column name of a matrix axis, adding a suffix if it collides with a reserved name."""
+    return f"{axis}_matrix" if axis in reserved else axis
 
 
 MANY = 10
-"""More algorithms than these are told by who is first; lines and columns for all of them would be too many."""
+"""Maximum number of algorithms shown individually. Larger sweeps show only the winners."""
 
 
 @dataclass(frozen=True)
 class Swept:
-    """The comparisons of one sweep, in the order of its matrix."""
+    """Summaries of the combinations of a sweep, in matrix order."""
 
     name: str
     parts: tuple[tuple[Values, Summary], ...]
-    """Only combinations with a finished run."""
+    """Axis values and summary of each combination that has a finished run."""
     rates: tuple[Mapping[str, float], ...] = ()
-    """The algorithms' learning rates in each part."""
+    """Learning rate of each algorithm, per combination."""
     speeds: tuple[SpeedCurve, ...] = ()
-    """How much of the time workers compute on links of several speeds, where this is what the runs are about."""
+    """Compute utilisation curves. Empty unless this is a bandwidth sweep over a fixed number of rounds."""
+
+    @property
+    def display_names(self) -> dict[str, str]:
+        """Display name of each algorithm label."""
+        return {label: name for _, summary in self.parts for label, name in summary.display_names.items()}
+
+    def with_display_names(self) -> Swept:
+        """Return a copy for titles and captions, with labels replaced by display names in `parts` and `speeds`."""
+        names = self.display_names
+        parts = [(values, replace(summary, display_names=names).with_display_names()) for values, summary in self.parts]
+        curves = [replace(curve, algorithm=names.get(curve.algorithm, curve.algorithm)) for curve in self.speeds]
+        return replace(self, parts=tuple(parts), speeds=tuple(curves))
 
     @property
     def axes(self) -> dict[str, list[str]]:
-        """Every axis with its values."""
+        """The values of each matrix axis."""
         return {axis: list(dict.fromkeys(values[axis] for values, _ in self.parts)) for axis in self.parts[0][0]}
 
     @property
     def goal(self) -> str:
-        """What is to be reached: "80 %", or "the target" if combinations have different ones."""
+        """The formatted target, or "the target" if it differs between combinations."""
         goals = {summary.goal for _, summary in self.parts}
         return goals.pop() if len(goals) == 1 else "the target"
 
     @property
     def crowded(self) -> bool:
-        """Whether there are too many algorithms to show each, or others in each combination, as trials chose them."""
-        every = len(self.algorithms)
-        return every > MANY or all(len(summary.algorithms) < every for _, summary in self.parts)
+        """Whether there are too many algorithms to show, or tuning selected a different subset for each combination."""
+        count = len(self.algorithms)
+        return count > MANY or all(len(summary.algorithms) < count for _, summary in self.parts)
 
     @property
     def algorithms(self) -> list[str]:
         """All algorithms, most wins first."""
         wins = Counter(winner(summary) for _, summary in self.parts)
-        labels = dict.fromkeys(sorted({one.algorithm for _, summary in self.parts for one in summary.algorithms}))
+        labels = sorted({result.algorithm for _, summary in self.parts for result in summary.algorithms})
         return sorted(labels, key=lambda label: (label in self.controls, -wins[label]))
 
     @property
@@ -84,7 +96,7 @@ class Swept:
 
     @property
     def truth(self) -> str:
-        """A note on simulated times; empty where none is simulated."""
+        """Note on the limitations of the simulation. Empty if no run was simulated."""
         settings = dict.fromkeys(setting for _, summary in self.parts for setting in summary.left_out)
         simulated = any(summary.truth for _, summary in self.parts)
         return "; ".join(filter(None, ["Simulated times", omissions_in_words(list(settings))])) if simulated else ""
@@ -101,53 +113,55 @@ class Swept:
         return [*format_caveats(degraded, errors), *payload]
 
     def frame(self) -> pd.DataFrame:
-        """Return a row for each combination and algorithm.
+        """Return a frame with one row per combination and algorithm.
 
-        `time` is in seconds, and infinite where the median run never gets there. `faster` is the speed-up over the best
-        other algorithm, `left_out` names network settings that a model ignores, and `epoch` is in seconds. Where it is
-        known what devices use, `joules` are those until the target.
+        `time` is the median time to target in seconds (infinite if censored), `faster` the speedup over the best other
+        algorithm, `left_out` the network settings that the simulator ignored, and `epoch` the seconds per epoch. With a
+        power model, `joules` is the energy to target.
         """
         rows = []
         for (values, summary), rates in zip(self.parts, self.rates or ({},) * len(self.parts), strict=True):
-            times = {one.algorithm: one.time.middle for one in summary.ranked}
+            times = {result.algorithm: result.time.middle for result in summary.ranked}
             axes = {axis_column(axis): value for axis, value in values.items()}
-            for one in summary.algorithms:
-                others = [time for label, time in times.items() if label != one.algorithm and not one.control]
-                numbers = (
-                    one.algorithm, one.seeds, one.reached, one.time.middle, one.time.low, one.time.high,
-                    summary.horizon, _factor(one.time.middle, min(others, default=math.inf)),
-                    None if one.final is None else one.final.middle, rates.get(one.algorithm),
-                    ", ".join(summary.left_out), one.epoch and one.epoch.middle,
+            for result in summary.algorithms:
+                others = [time for label, time in times.items() if label != result.algorithm and not result.control]
+                row = (
+                    result.algorithm, result.seeds, result.reached, result.time.middle, result.time.low, result.time.high,
+                    summary.horizon, _finite_ratio(result.time.middle, min(others, default=math.inf)),
+                    None if result.final is None else result.final.middle, rates.get(result.algorithm),
+                    ", ".join(summary.left_out), result.epoch and result.epoch.middle,
                 )  # fmt: skip
-                used = one.energy and one.energy.to_target
-                joules = dict(zip(ENERGY, (used.middle, used.low, used.high), strict=True)) if used else {}
-                rows.append(axes | dict(zip(COLUMNS, numbers, strict=True)) | joules | _score_columns(one, summary))
-                rows[-1][DEGRADED] = summary.degraded_counts.get(one.algorithm, 0)
+                energy = result.energy and result.energy.to_target
+                joules = dict(zip(ENERGY, (energy.middle, energy.low, energy.high), strict=True)) if energy else {}
+                rows.append(
+                    axes | dict(zip(COLUMNS, row, strict=True)) | joules | _build_score_columns(result, summary)
+                )
+                rows[-1][DEGRADED] = summary.degraded_counts.get(result.algorithm, 0)
         return pd.DataFrame(rows)
 
 
-def _score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str, object]:
+def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str, object]:
     columns: dict[str, object] = dict.fromkeys(SCORING, math.nan)
     for score, outcome in result.scores.items():
         columns |= {f"time_{score}": outcome.time, f"final_{score}": outcome.final}
     return columns | {"is_control": result.control, "deciding_score": summary.score if result.scores else ""}
 
 
-def clearly_faster(one: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
-    """Return whether the 95 % confidence interval of the speed-up of `one` over `other` lies above 1.
+def clearly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
+    """Return whether the 95% confidence interval of the speedup of `result` over `other` is entirely above 1.
 
-    The medians must also differ by more than `resolution` seconds. A single seed gives no interval: then the observed
-    times decide, and the caller has to state that the spread is unknown.
+    The medians must also differ by more than `resolution` seconds. With a single seed there is no interval, so the
+    observed times are compared and the caller must report that the variance is unknown.
     """
-    if math.isinf(other.time.middle) and other.limit < one.time.middle:
+    if math.isinf(other.time.middle) and other.limit < result.time.middle:
         return False
-    interval = speedup_interval(one, other)
-    apart = interval[0] > 1 if interval else one.time.high < other.time.low
-    return apart and other.time.middle - one.time.middle > resolution
+    interval = speedup_interval(result, other)
+    significant = interval[0] > 1 if interval else result.time.high < other.time.low
+    return significant and other.time.middle - result.time.middle > resolution
 
 
 def leaders(summary: Summary) -> list[AlgorithmSummary]:
-    """Return the first algorithm at the target, and all that may be as fast; none if nobody gets there."""
+    """Return the fastest algorithm and those not significantly slower, or an empty list if all miss the target."""
     if not summary.ranked:
         return []
     first, *others = summary.ranked
@@ -156,24 +170,24 @@ def leaders(summary: Summary) -> list[AlgorithmSummary]:
     return [first, *(other for other in others if not clearly_faster(first, other, summary.resolution))]
 
 
-def ahead_in(swept: Swept) -> dict[str, list[Values]]:
-    """Return the combinations in which each algorithm is first or may be as fast; whoever has most comes first."""
-    found: dict[str, list[Values]] = {}
-    for values, summary in swept.parts:
-        for one in leaders(summary):
-            found.setdefault(one.algorithm, []).append(values)
-    return dict(sorted(found.items(), key=lambda item: -len(item[1])))
+def ahead_in(sweep: Swept) -> dict[str, list[Values]]:
+    """Map each algorithm to the combinations in which it is a leader, sorted by descending count."""
+    leads: dict[str, list[Values]] = {}
+    for values, summary in sweep.parts:
+        for result in leaders(summary):
+            leads.setdefault(result.algorithm, []).append(values)
+    return dict(sorted(leads.items(), key=lambda item: -len(item[1])))
 
 
 def winner(summary: Summary) -> str:
-    """Return the algorithm that clearly reaches the target first; empty where none does or the order is uncertain."""
-    found = leaders(summary)
-    return found[0].algorithm if len(found) == 1 and not summary.unfinished else ""
+    """Return the algorithm that is significantly faster than all others, or an empty string."""
+    best = leaders(summary)
+    return best[0].algorithm if len(best) == 1 and not summary.unfinished else ""
 
 
-def _factor(mine: float, other: float) -> float:
-    """Return how many times faster `mine` is than `other`; NaN where either is infinite."""
-    return times_less(mine, other) if math.isfinite(mine) and math.isfinite(other) else math.nan
+def _finite_ratio(time: float, other: float) -> float:
+    """Return `other / time`, or NaN if either is infinite."""
+    return times_less(time, other) if math.isfinite(time) and math.isfinite(other) else math.nan
 
 
 def summarise_sweep(name: str, parts: Iterable[tuple[Values, Results]]) -> Swept:
@@ -182,7 +196,7 @@ def summarise_sweep(name: str, parts: Iterable[tuple[Values, Results]]) -> Swept
 
 
 def swept_of(name: str, parts: Sequence[tuple[Values, Results, Summary]]) -> Swept:
-    """Put summaries side by side; a single experiment is a sweep of one part."""
+    """Combine existing summaries into a sweep. A single experiment is a sweep with one combination."""
     rates = [{label: run.workload.lr for (label, _), run in results.specs.items()} for _, results, _ in parts]
     speeds = speed_curves([(values, results) for values, results, _ in parts])
     return Swept(name, tuple((values, summary) for values, _, summary in parts), tuple(rates), speeds)

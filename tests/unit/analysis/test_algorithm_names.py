@@ -1,0 +1,55 @@
+"""Tests for the display names of algorithms."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import algorithms
+from testbed.analysis.algorithm_names import PUBLISHED_NAMES, get_display_names
+from testbed.analysis.exports import comparison_frame
+from testbed.analysis.measures.summary import summarise
+from testbed.analysis.measures.sweep import summarise_sweep
+from testbed.record.results import Results, load_results
+from testbed.spec.run import AlgorithmChoice
+from tests.support.result_factory import MadeUp
+
+
+def make_results(path: Path, *choices: AlgorithmChoice) -> Results:
+    for choice in choices:
+        MadeUp(choice.label, 1, [(10.0, 0.9)]).write(path)
+    results = load_results(path, "demo")
+    specs = {(choice.label, 1): replace(results.specs[choice.label, 1], algorithm=choice) for choice in choices}
+    return replace(results, specs=specs)
+
+
+def test_every_builtin_has_published_name() -> None:
+    assert set(PUBLISHED_NAMES) == {path.stem for path in Path(algorithms.__file__).parent.glob("[!_]*.py")}
+
+
+@pytest.mark.parametrize(
+    ("choice", "expected"),
+    [
+        (AlgorithmChoice("adpsgd", "adpsgd"), "AD-PSGD"),
+        (AlgorithmChoice("lb_bsp", "lb_bsp"), "LB-BSP"),
+        (AlgorithmChoice("fedavg", "fedavg-10"), "fedavg-10"),
+        (AlgorithmChoice("fedavg", "ssgd"), "ssgd"),
+        (AlgorithmChoice("fedavg", "fedavg", file="/custom/fedavg.py"), "fedavg"),
+    ],
+)
+def test_respells_only_default_labels_of_builtins(tmp_path: Path, choice: AlgorithmChoice, expected: str) -> None:
+    results = make_results(tmp_path, choice)
+    assert get_display_names(results) == {choice.label: expected}
+    assert summarise(results).with_display_names().algorithms[0].algorithm == expected
+    assert set(comparison_frame(results)["algorithm"]) == {choice.label}
+
+
+def test_display_names_are_unique(tmp_path: Path) -> None:
+    results = make_results(tmp_path, AlgorithmChoice("dpsgd", "dpsgd"), AlgorithmChoice("dpsgd", "D-PSGD"))
+    assert get_display_names(results) == {"dpsgd": "dpsgd", "D-PSGD": "D-PSGD"}
+
+
+def test_sweep_frame_keeps_labels(tmp_path: Path) -> None:
+    sweep = summarise_sweep("demo", [({"size": "1"}, make_results(tmp_path, AlgorithmChoice("nbsync", "nbsync")))])
+    assert sweep.with_display_names().algorithms == ["NBSync"]
+    assert list(sweep.frame()["algorithm"]) == ["nbsync"]
