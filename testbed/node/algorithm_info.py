@@ -1,4 +1,4 @@
-"""Descriptions of algorithms, read from their own files: purpose, roles, hyper-parameters with limits and meaning."""
+"""Algorithm metadata extracted from source files: summary, roles and hyperparameters."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from testbed.spec.run import AlgorithmChoice
 from testbed.spec.sections.algorithms import suggestion
 from testbed.spec.serialisation import to_plain
 
-_LIMITS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
+_CONSTRAINT_OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
            "max_length": "length <="}  # fmt: skip
 
 
 @dataclass(frozen=True)
 class Setting:
-    """One hyper-parameter."""
+    """Description of a hyperparameter."""
 
     name: str
     type: str
     default: Any
-    """As written in an experiment file; None if `required`."""
+    """Default value in experiment-file notation, or None if `required`."""
     required: bool
     limits: tuple[str, ...]
     explanation: str
@@ -41,10 +41,10 @@ class Setting:
 
 @dataclass(frozen=True)
 class AlgorithmDescription:
-    """An algorithm as described by its file."""
+    """Description of an algorithm. Field names are keys of the JSON output."""
 
     name: str
-    """Its name in an experiment's list of algorithms."""
+    """Name used in experiment files."""
     purpose: str
     roles: tuple[str, ...]
     """All roles, `worker` last."""
@@ -53,51 +53,56 @@ class AlgorithmDescription:
     status: str
     settings: tuple[Setting, ...]
     text: str
-    """The docstring of the file."""
+    """Module docstring."""
 
 
-def describe_algorithms(wanted: Sequence[str]) -> list[AlgorithmDescription]:
-    """Describe the algorithms and files named; if no algorithm is named, all of the project's and the files.
+def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
+    """Describe the given algorithms and algorithm files.
 
-    NoSuchAlgorithm suggests the name that was probably meant, or says what is wrong with a file.
+    All built-in algorithms are included unless `requested` names at least one.
+
+    Raises:
+        AlgorithmLoadError: If a name is unknown or a file is invalid.
     """
-    names = [name for name in wanted if not is_path(name)]
-    known = algorithm_names()
+    names = [name for name in requested if not is_path(name)]
+    builtin_names = algorithm_names()
     for name in names:
-        if name not in known:
-            raise NoSuchAlgorithm(unknown(name, "an algorithm", known) + suggestion(name, Path(), known))
-    own = [_describe(name, AlgorithmChoice(name, name)) for name in names or known]
-    return own + [_describe_file(name, known) for name in wanted if is_path(name)]
+        if name not in builtin_names:
+            raise NoSuchAlgorithm(
+                unknown(name, "an algorithm", builtin_names) + suggestion(name, Path(), builtin_names)
+            )
+    builtin = [_describe(name, AlgorithmChoice(name, name)) for name in names or builtin_names]
+    return builtin + [_describe_file(name, builtin_names) for name in requested if is_path(name)]
 
 
-def _describe_file(name: str, known: Sequence[str]) -> AlgorithmDescription:
+def _describe_file(name: str, builtin_names: Sequence[str]) -> AlgorithmDescription:
     path = Path(name)
     try:
         return _describe(name, AlgorithmChoice(path.stem, path.stem, file=str(path.resolve())))
     except NoSuchAlgorithm as error:
-        if meant := suggestion(name, Path(), known):
-            raise NoSuchAlgorithm(f"{error}.{meant}") from None
+        if hint := suggestion(name, Path(), builtin_names):
+            raise NoSuchAlgorithm(f"{error}.{hint}") from None
         raise
 
 
 def _describe(name: str, choice: AlgorithmChoice) -> AlgorithmDescription:
-    kind = find_algorithm(choice)
-    text = inspect.cleandoc(sys.modules[kind.__module__].__doc__ or "")
+    cls = find_algorithm(choice)
+    text = inspect.cleandoc(sys.modules[cls.__module__].__doc__ or "")
     return AlgorithmDescription(
         name,
-        (inspect.cleandoc(kind.__doc__ or text).splitlines() or [""])[0],
-        (*kind.roles, "worker"),
-        kind.reference,
-        kind.family,
-        kind.status,
-        _settings(kind),
+        (inspect.cleandoc(cls.__doc__ or text).splitlines() or [""])[0],
+        (*cls.roles, "worker"),
+        cls.reference,
+        cls.family,
+        cls.status,
+        _describe_hyperparameters(cls),
         text,
     )
 
 
-def _settings(kind: type[Algorithm[Any]]) -> tuple[Setting, ...]:
-    hyper: Any = kind.Hyper
-    hints, explained = typing.get_type_hints(hyper, include_extras=True), _explanations(hyper)
+def _describe_hyperparameters(cls: type[Algorithm[Any]]) -> tuple[Setting, ...]:
+    hyper: Any = cls.Hyper
+    hints, field_docs = typing.get_type_hints(hyper, include_extras=True), _read_field_docs(hyper)
     settings = []
     for field in dataclasses.fields(hyper):
         if not field.init:
@@ -105,45 +110,46 @@ def _settings(kind: type[Algorithm[Any]]) -> tuple[Setting, ...]:
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         required = default is dataclasses.MISSING
         hint = hints[field.name]
-        settings.append(
-            Setting(
-                field.name, _type(hint), None if required else to_plain(default), required,
-                tuple(_limits(hint)), explained.get(field.name, ""),
-            )
-        )  # fmt: skip
+        default = None if required else to_plain(default)
+        doc = field_docs.get(field.name, "")
+        settings.append(Setting(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc))
     return tuple(settings)
 
 
-def _explanations(hyper: type) -> dict[str, str]:
-    """Return the string below each field of a dataclass and of its base classes."""
-    explanations: dict[str, str] = {}
-    for kind in reversed(hyper.__mro__):
-        file = getattr(sys.modules.get(kind.__module__), "__file__", None)
-        if not dataclasses.is_dataclass(kind) or file is None:
+def _read_field_docs(hyper: type) -> dict[str, str]:
+    """Return the field docstrings of a dataclass, including inherited fields."""
+    docs: dict[str, str] = {}
+    for cls in reversed(hyper.__mro__):
+        file = getattr(sys.modules.get(cls.__module__), "__file__", None)
+        if not dataclasses.is_dataclass(cls) or file is None:
             continue
         for node in ast.walk(ast.parse(Path(file).read_bytes())):
-            if isinstance(node, ast.ClassDef) and node.name == kind.__name__:
-                explanations |= _below_fields(node)
-    return explanations
+            if isinstance(node, ast.ClassDef) and node.name == cls.__name__:
+                docs |= _parse_field_docs(node)
+    return docs
 
 
-def _below_fields(body: ast.ClassDef) -> dict[str, str]:
-    explanations: dict[str, str] = {}
-    for field, below in zip(body.body, body.body[1:], strict=False):
+def _parse_field_docs(class_def: ast.ClassDef) -> dict[str, str]:
+    docs: dict[str, str] = {}
+    for field, statement in zip(class_def.body, class_def.body[1:], strict=False):
         if not isinstance(field, ast.AnnAssign) or not isinstance(field.target, ast.Name):
             continue
-        if isinstance(below, ast.Expr) and isinstance(below.value, ast.Constant) and isinstance(below.value.value, str):
-            explanations[field.target.id] = " ".join(below.value.value.split())
-    return explanations
+        if (
+            isinstance(statement, ast.Expr)
+            and isinstance(statement.value, ast.Constant)
+            and isinstance(statement.value.value, str)
+        ):
+            docs[field.target.id] = " ".join(statement.value.value.split())
+    return docs
 
 
-def _type(hint: Any) -> str:
-    """Format a type hint as a person would write it, without its limits."""
+def _format_type(hint: Any) -> str:
+    """Format a type hint for display, omitting its constraints."""
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if origin is Annotated:
-        return _type(arguments[0])
+        return _format_type(arguments[0])
     if origin in (typing.Union, UnionType):
-        return " | ".join(_type(kind) for kind in arguments)
+        return " | ".join(_format_type(arg) for arg in arguments)
     if origin is Literal:
         return " | ".join(json.dumps(value) for value in arguments)
     if hint is type(None):
@@ -151,16 +157,16 @@ def _type(hint: Any) -> str:
     if hint is Ellipsis:
         return "..."
     name = getattr(origin or hint, "__name__", str(origin or hint))
-    return f"{name}[{', '.join(_type(kind) for kind in arguments)}]" if arguments else name
+    return f"{name}[{', '.join(_format_type(arg) for arg in arguments)}]" if arguments else name
 
 
-def _limits(hint: Any) -> Iterable[str]:
-    """Yield the limits in a type hint, however deep they are nested."""
+def _iter_constraints(hint: Any) -> Iterable[str]:
+    """Yield the constraints of a type hint, recursively."""
     if typing.get_origin(hint) is Literal:
         return
     for inner in typing.get_args(hint)[:1] if typing.get_origin(hint) is Annotated else typing.get_args(hint):
-        yield from _limits(inner)
-    for limit in getattr(hint, "__metadata__", ()):
-        for key, sign in _LIMITS.items():
-            if (value := getattr(limit, key, None)) not in (None, 0 if key == "min_length" else None):
-                yield f"{sign} {value}"
+        yield from _iter_constraints(inner)
+    for constraint in getattr(hint, "__metadata__", ()):
+        for key, operator in _CONSTRAINT_OPERATORS.items():
+            if (value := getattr(constraint, key, None)) not in (None, 0 if key == "min_length" else None):
+                yield f"{operator} {value}"

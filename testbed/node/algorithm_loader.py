@@ -1,6 +1,6 @@
-"""Find algorithms by name or by file, and create them with their hyper-parameters.
+"""Loading, validation and instantiation of algorithms.
 
-Guests import this module too, so it imports little.
+Guests import this module, so it must avoid heavy imports.
 """
 
 from __future__ import annotations
@@ -24,50 +24,54 @@ from testbed.spec.run import AlgorithmChoice
 from testbed.spec.serialisation import from_plain
 from testbed.spec.user_code import CannotUse, import_failed, module_of_file
 
-_RESERVED = ("label", "use")
-"""Keys that experiment files use beside hyper-parameters."""
+_RESERVED_KEYS = ("label", "use")
+"""Experiment-file keys that cannot be hyperparameter names."""
 
 
 class NoSuchAlgorithm(UserError, ValueError):
-    """There is no usable algorithm; the message says where, why, and what to do."""
+    """Raised when an algorithm is unknown, invalid or fails to import."""
 
 
 def algorithm_names() -> list[str]:
-    """Return the names of all files in `algorithms/`, sorted."""
+    """Return the sorted names of the built-in algorithms."""
     return sorted(file.stem for file in ALGORITHMS.glob("*.py") if "." not in file.stem and file.stem != "__init__")
 
 
 def find_algorithm(choice: AlgorithmChoice) -> type[Algorithm[Any]]:
-    """Return the one `Algorithm` that the chosen file defines. NoSuchAlgorithm if there is not exactly one to use."""
-    return algorithm_of_file(Path(choice.file)) if choice.file else _algorithm_named(choice.name)
+    """Load the selected algorithm class.
+
+    Raises:
+        AlgorithmLoadError: If its file does not define exactly one valid algorithm.
+    """
+    return algorithm_of_file(Path(choice.file)) if choice.file else _load_builtin(choice.name)
 
 
 def make_algorithm(choice: AlgorithmChoice) -> Algorithm[Any]:
-    """Create an algorithm with its hyper-parameters, which were validated when the experiment file was read."""
-    kind = find_algorithm(choice)
-    return kind(from_plain(kind.Hyper, choice.hyper))
+    """Instantiate an algorithm. Its hyperparameters must already be validated."""
+    cls = find_algorithm(choice)
+    return cls(from_plain(cls.Hyper, choice.hyper))
 
 
 def catalogue() -> Catalogue:
-    """Return every name that an experiment file may use."""
+    """Build the catalogue of algorithms, datasets and models available to experiment files."""
     from testbed.workload.datasets.registry import DATASETS, data_fault
     from testbed.workload.layout import list_shapes, model_bytes, model_fault
     from testbed.workload.models.registry import MODELS
     from testbed.workload.partition.class_counts import metric_fault, partition_fault
 
     return Catalogue(
-        _ProjectAlgorithms(), DATASETS, MODELS, partition_fault, data_fault, model_fault, metric_fault, model_bytes,
-        load=lambda path: _known(algorithm_of_file(path)), model_shapes=list_shapes,
+        _BuiltinAlgorithms(), DATASETS, MODELS, partition_fault, data_fault, model_fault, metric_fault, model_bytes,
+        load=lambda path: _make_entry(algorithm_of_file(path)), model_shapes=list_shapes,
     )  # fmt: skip
 
 
-class _ProjectAlgorithms(Mapping[str, KnownAlgorithm]):
-    """The algorithms of `algorithms/`. Each is imported when it is looked up, as some need large libraries."""
+class _BuiltinAlgorithms(Mapping[str, KnownAlgorithm]):
+    """Built-in algorithms, imported lazily because some depend on large libraries."""
 
     def __getitem__(self, name: str) -> KnownAlgorithm:
         if name not in self:
             raise KeyError(name)
-        return _known(_algorithm_named(name))
+        return _make_entry(_load_builtin(name))
 
     def __contains__(self, name: object) -> bool:
         return name in algorithm_names()
@@ -79,24 +83,24 @@ class _ProjectAlgorithms(Mapping[str, KnownAlgorithm]):
         return len(algorithm_names())
 
 
-def _known(kind: type[Algorithm[Any]]) -> KnownAlgorithm:
-    return KnownAlgorithm(kind.Hyper, kind.roles)
+def _make_entry(cls: type[Algorithm[Any]]) -> KnownAlgorithm:
+    return KnownAlgorithm(cls.Hyper, cls.roles)
 
 
 @cache
-def _algorithm_named(name: str) -> type[Algorithm[Any]]:
-    where = f"algorithms/{name}.py"
+def _load_builtin(name: str) -> type[Algorithm[Any]]:
+    location = f"algorithms/{name}.py"
     if name not in algorithm_names():
-        raise NoSuchAlgorithm(f"there is no {where}")
+        raise NoSuchAlgorithm(f"{location} does not exist")
     try:
-        module = _module(ALGORITHMS / f"{name}.py")
+        module = _import_builtin(ALGORITHMS / f"{name}.py")
     except (Exception, SystemExit) as error:
         raise NoSuchAlgorithm(import_failed(ALGORITHMS / f"{name}.py", error)) from error
-    return _only_algorithm(module, where)
+    return _extract_algorithm(module, location)
 
 
-def _module(file: Path) -> ModuleType:
-    """Import a file of the project's algorithms, even if the user has a package `algorithms` of their own."""
+def _import_builtin(file: Path) -> ModuleType:
+    """Import a built-in algorithm, even if a user package named `algorithms` shadows it."""
     name = f"{file.parent.name}.{file.stem}"
     if (loaded := sys.modules.get(name)) is not None:
         if loaded.__file__ and Path(loaded.__file__).resolve() == file:
@@ -105,7 +109,7 @@ def _module(file: Path) -> ModuleType:
     spec = importlib.util.spec_from_file_location(name, file)
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules[name] = module  # where dataclasses look up the names they need
+    sys.modules[name] = module  # dataclasses resolve annotations through sys.modules
     try:
         spec.loader.exec_module(module)
     except BaseException:
@@ -116,76 +120,82 @@ def _module(file: Path) -> ModuleType:
 
 @cache
 def algorithm_of_file(path: Path) -> type[Algorithm[Any]]:
-    """Return the one `Algorithm` in a file, which is run once per process. NoSuchAlgorithm if it cannot be used."""
+    """Load the algorithm class defined in a file.
+
+    Args:
+        path: Python source file. It is executed once per process.
+
+    Returns:
+        The file's `Algorithm` subclass.
+
+    Raises:
+        AlgorithmLoadError: If the import fails or the file does not define exactly one valid algorithm.
+    """
     try:
-        return _only_algorithm(module_of_file(path), str(path))
+        return _extract_algorithm(module_of_file(path), str(path))
     except CannotUse as error:
         raise NoSuchAlgorithm(str(error)) from error
 
 
-def _only_algorithm(module: ModuleType, where: str) -> type[Algorithm[Any]]:
-    own = [v for v in vars(module).values() if isinstance(v, type) and v.__module__ == module.__name__]
-    kinds = list(dict.fromkeys(kind for kind in own if issubclass(kind, Algorithm)))
-    if len(kinds) != 1:
-        names = f": {', '.join(kind.__name__ for kind in kinds)}" if kinds else ""
+def _extract_algorithm(module: ModuleType, location: str) -> type[Algorithm[Any]]:
+    classes = [v for v in vars(module).values() if isinstance(v, type) and v.__module__ == module.__name__]
+    algorithms = list(dict.fromkeys(cls for cls in classes if issubclass(cls, Algorithm)))
+    if len(algorithms) != 1:
+        names = f": {', '.join(cls.__name__ for cls in algorithms)}" if algorithms else ""
         raise NoSuchAlgorithm(
-            f"{where}: defines {len(kinds) or 'no'} subclasses of testbed.api.Algorithm{names}; it should define one"
+            f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}; expected exactly one"
         )
-    fault = _role_fault(kinds[0]) or _hyper_fault(kinds[0])
-    if fault:
-        raise NoSuchAlgorithm(f"{where}: {kinds[0].__name__}{fault}")
-    return kinds[0]
+    if error := _check_roles(algorithms[0]) or _check_hyper(algorithms[0]):
+        raise NoSuchAlgorithm(f"{location}: {algorithms[0].__name__}{error}")
+    return algorithms[0]
 
 
-def _role_fault(kind: type[Algorithm[Any]]) -> str:
-    """Return what is wrong with the roles of a class, and the remedy; empty if nothing is."""
+def _check_roles(cls: type[Algorithm[Any]]) -> str:
+    """Return an error message if the constructor or roles are invalid, otherwise an empty string."""
     try:
-        inspect.signature(kind).bind(None)
+        inspect.signature(cls).bind(None)
     except TypeError:
-        return '.__init__ does not take the hyper-parameters alone; write "def __init__(self, hyper)"'
-    roles: Any = kind.roles
+        return '.__init__ must take only the hyperparameters; use "def __init__(self, hyper)"'
+    roles: Any = cls.roles
     if not isinstance(roles, tuple) or not all(isinstance(role, str) for role in roles):
-        return f'.roles is {roles!r}; write a tuple of names, like roles = ("server",)'
+        return f'.roles is {roles!r}; expected a tuple of names, such as roles = ("server",)'
     if "worker" in roles:
-        return '.roles names "worker", which every algorithm has; leave it out'
+        return '.roles includes the implicit role "worker"; remove it'
     if len(set(roles)) < len(roles):
-        return f".roles is {roles!r}; name each role once"
-    if stray := [role for role in kind.site_roles if role not in roles]:
-        return f".site_roles names {stray[0]!r}, which .roles does not; add it there"
+        return f".roles is {roles!r}; remove the duplicates"
+    if undeclared := [role for role in cls.site_roles if role not in roles]:
+        return f".site_roles includes the undeclared role {undeclared[0]!r}; add it to .roles"
     for role in ("worker", *roles):
-        method = getattr(kind, role, None)
-        remedy = f'write "async def {role}(self, node: Node) -> None"'
+        method = getattr(cls, role, None)
+        hint = f'define "async def {role}(self, node: Node) -> None"'
         if method is None or getattr(method, "__isabstractmethod__", False):
-            return f' has no method for the role "{role}"; {remedy}'
+            return f' has no method for the role "{role}"; {hint}'
         if not inspect.iscoroutinefunction(method):
-            return f".{role} is not a coroutine; {remedy}"
+            return f".{role} is not a coroutine; {hint}"
         try:
             inspect.signature(method).bind(None, None)
         except TypeError:
-            return f".{role} does not take the node alone; {remedy}"
+            return f".{role} must take only the node; {hint}"
     return ""
 
 
-def _hyper_fault(kind: type[Algorithm[Any]]) -> str:
-    """Return what is wrong with the hyper-parameters of a class, and the remedy; empty if nothing is."""
-    hyper: Any = kind.Hyper
-    made = vars(hyper).get("__dataclass_params__") if isinstance(hyper, type) else None
-    if made is None:  # a subclass that is not decorated itself would lose its own fields
-        return '.Hyper is not a dataclass; write "@dataclass(frozen=True)" above it'
-    if not made.frozen:
-        return '.Hyper is not frozen; write "@dataclass(frozen=True)" above it'
-    promised = [typing.get_args(base)[0] for base in _original_bases(kind) if typing.get_origin(base) is Algorithm]
-    if any(isinstance(other, type) and other is not hyper for other in promised):
-        return f' is an Algorithm[{promised[0].__name__}]; write "Hyper = {promised[0].__name__}" in it too'
+def _check_hyper(cls: type[Algorithm[Any]]) -> str:
+    """Return an error message if the `Hyper` class is invalid, otherwise an empty string."""
+    hyper: Any = cls.Hyper
+    params = vars(hyper).get("__dataclass_params__") if isinstance(hyper, type) else None
+    if params is None:  # an undecorated subclass would silently lose its new fields
+        return '.Hyper is not a dataclass; decorate it with "@dataclass(frozen=True)"'
+    if not params.frozen:
+        return '.Hyper is not frozen; decorate it with "@dataclass(frozen=True)"'
+    bases = vars(cls).get("__orig_bases__", ())
+    type_args = [typing.get_args(base)[0] for base in bases if typing.get_origin(base) is Algorithm]
+    if any(isinstance(arg, type) and arg is not hyper for arg in type_args):
+        return f' is an Algorithm[{type_args[0].__name__}]; add "Hyper = {type_args[0].__name__}" to the class'
     for field in dataclasses.fields(hyper):
-        if field.name in _RESERVED:
-            return f'.Hyper.{field.name}: experiment files use the key "{field.name}" for something else; rename it'
+        if field.name in _RESERVED_KEYS:
+            return f'.Hyper.{field.name}: "{field.name}" is a reserved key in experiment files; rename it'
     try:
         typing.get_type_hints(hyper)
     except Exception as error:
-        return f".Hyper has a type that cannot be read: {error}; import or correct it"
+        return f".Hyper has an unresolvable type annotation: {error}; import or correct it"
     return ""
-
-
-def _original_bases(kind: type) -> tuple[Any, ...]:
-    return tuple(vars(kind).get("__orig_bases__", ()))

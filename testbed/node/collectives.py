@@ -1,4 +1,4 @@
-"""Operations of neighbours and groups, made of messages between its members. The same on every carrier."""
+"""Transport-independent collective operations, built on point-to-point messages."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ T = TypeVar("T")
 
 
 class Groups:
-    """The part of a node that takes part in groups."""
+    """Mixin that adds collective operations to a node."""
 
     name: str
     _payload: Payload
     _processing: MessageProcessor
 
-    if TYPE_CHECKING:  # defined by the node itself
+    if TYPE_CHECKING:  # implemented by the node
 
         def send(
             self, peer: str, tag: str, vector: Vector | None = None, *, version: int = 0,
@@ -39,71 +39,73 @@ class Groups:
             self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
         ) -> Message: ...
 
-        async def waiting(self, awaitable: Coroutine[Any, Any, T], what: str, deadline: float | None) -> T: ...
+        async def waiting(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T: ...
 
-    def _place(self, group: Sequence[str]) -> int:
+    def _get_index(self, group: Sequence[str]) -> int:
         """Return this node's index in a group."""
         if len(set(group)) != len(group) or self.name not in group:
-            raise ValueError(f"a group must consist of different nodes and include {self.name}, unlike {list(group)}")
+            raise ValueError(f"invalid group {list(group)}: members must be unique and include {self.name}")
         return list(group).index(self.name)
 
-    async def _in_time(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, deadline: float | None) -> T:
-        return await self.waiting(operation(), f"the group's {tag!r}", deadline)
+    async def _run_collective(
+        self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, deadline: float | None
+    ) -> T:
+        return await self.waiting(operation(), f"collective {tag!r}", deadline)
 
     async def _send_and_receive(
-        self, sending: Sequence[Coroutine[Any, Any, None]], receiving: Sequence[Coroutine[Any, Any, Message]]
+        self, sends: Sequence[Coroutine[Any, Any, None]], recvs: Sequence[Coroutine[Any, Any, Message]]
     ) -> list[Vector]:
-        """Send and receive at the same time; return the vectors received, in the order of `receiving`."""
-        going = [asyncio.ensure_future(one) for one in sending]
-        coming = [asyncio.ensure_future(one) for one in receiving]
+        """Send and receive concurrently, and return the received vectors in the order of `recvs`."""
+        send_tasks = [asyncio.ensure_future(task) for task in sends]
+        recv_tasks = [asyncio.ensure_future(task) for task in recvs]
         try:
-            await asyncio.gather(*going, *coming)
-            return [one.result().vector for one in coming]
+            await asyncio.gather(*send_tasks, *recv_tasks)
+            return [task.result().vector for task in recv_tasks]
         finally:
-            for one in (*going, *coming):
-                one.cancel()  # in case another one has failed
+            for task in (*send_tasks, *recv_tasks):
+                task.cancel()  # still pending if another task failed
 
-    # With neighbours
+    # Neighbour averaging
 
     def mix(
         self, weights: Mapping[str, float], tag: str, vector: Vector, *, version: int = 0, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
-        return self._in_time(partial(self._mix, dict(weights), tag, vector.copy(), version), tag, deadline)
+        return self._run_collective(partial(self._mix, dict(weights), tag, vector.copy(), version), tag, deadline)
 
     async def _mix(self, weights: dict[str, float], tag: str, vector: Vector, version: int) -> Vector:
         tag, mixed = f"{tag}\0mix", vector.copy()
-        sending = [self.broadcast(list(weights), tag, vector, version=version)] if weights else []
-        received = await self._send_and_receive(sending, [self.recv(tag, peer, version=version) for peer in weights])
+        sends = [self.broadcast(list(weights), tag, vector, version=version)] if weights else []
+        received = await self._send_and_receive(sends, [self.recv(tag, peer, version=version) for peer in weights])
         for weight, other in zip(weights.values(), received, strict=True):
-            mixed += np.float32(weight) * (other - vector)  # not of the vectors themselves: 3 x 1/3 is not 1 in float32
+            mixed += np.float32(weight) * (other - vector)  # weight differences: 3 * (1/3) != 1 in float32
         return mixed
 
-    # Around the ring
+    # Ring collectives
 
-    async def _pass_on(
-        self, group: Sequence[str], place: int, tag: str, step: int, part: Vector, part_bytes: int | None
+    async def _ring_step(
+        self, group: Sequence[str], index: int, tag: str, step: int, part: Vector, part_bytes: int | None
     ) -> Vector:
-        """Send a part to the right while receiving the left neighbour's."""
-        left, right = group[place - 1], group[(place + 1) % len(group)]
-        sending = self.send(right, tag, part, version=step, payload_bytes=part_bytes)
-        receiving = self.recv(tag, left, version=step)
-        (received,) = await self._send_and_receive([sending], [receiving])
+        """Send a chunk to the right neighbour while receiving one from the left."""
+        left, right = group[index - 1], group[(index + 1) % len(group)]
+        send = self.send(right, tag, part, version=step, payload_bytes=part_bytes)
+        recv = self.recv(tag, left, version=step)
+        (received,) = await self._send_and_receive([send], [recv])
         return received
 
     def reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, *, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
-        return self._in_time(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
+        return self._run_collective(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
 
     async def _reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, part_bytes: int | None = None
     ) -> Vector:
-        place, size = self._place(group), len(group)
-        cuts = parts(len(vector), size)
-        part = vector[cuts[(place - 1) % size]]
+        index, size = self._get_index(group), len(group)
+        chunks = parts(len(vector), size)
+        part = vector[chunks[(index - 1) % size]]
         for step in range(1, size):
-            passed = await self._pass_on(group, place, f"{tag}\0scatter", step, part, part_bytes)
-            part = passed + vector[cuts[(place - 1 - step) % size]]
+            received = await self._ring_step(group, index, f"{tag}\0scatter", step, part, part_bytes)
+            part = received + vector[chunks[(index - 1 - step) % size]]
         return part
 
     def all_gather(
@@ -115,20 +117,20 @@ class Groups:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
-        return self._in_time(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
+        return self._run_collective(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
 
     async def _all_gather(self, group: Sequence[str], tag: str, part: Vector, part_bytes: int | None) -> Vector:
-        return np.concatenate(await self._gathered(group, tag, part, part_bytes))
+        return np.concatenate(await self._gather_parts(group, tag, part, part_bytes))
 
-    async def _gathered(self, group: Sequence[str], tag: str, part: Vector, part_bytes: int | None) -> list[Vector]:
-        place, size = self._place(group), len(group)
-        gathered = {place: part}
+    async def _gather_parts(self, group: Sequence[str], tag: str, part: Vector, part_bytes: int | None) -> list[Vector]:
+        index, size = self._get_index(group), len(group)
+        gathered = {index: part}
         for step in range(1, size):
-            part = await self._pass_on(group, place, f"{tag}\0gather", step, part, part_bytes)
-            gathered[(place - step) % size] = part
+            part = await self._ring_step(group, index, f"{tag}\0gather", step, part, part_bytes)
+            gathered[(index - step) % size] = part
         return [gathered[i] for i in range(size)]
 
-    # Everybody with everybody
+    # All-to-all
 
     def all_to_all(
         self,
@@ -139,23 +141,24 @@ class Groups:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, list[Vector]]:
-        own = [part.copy() for part in parts]
-        return self._in_time(partial(self._all_to_all, group, tag, own, payload_bytes), tag, deadline)
+        copies = [part.copy() for part in parts]
+        return self._run_collective(partial(self._all_to_all, group, tag, copies, payload_bytes), tag, deadline)
 
     async def _all_to_all(
         self, group: Sequence[str], tag: str, parts: Sequence[Vector], part_bytes: int | None
     ) -> list[Vector]:
-        place, size = self._place(group), len(group)
+        index, size = self._get_index(group), len(group)
         if len(parts) != size:
-            raise ValueError(f"{len(parts)} parts for a group of {size}")
+            raise ValueError(f"expected {size} parts, one per group member, got {len(parts)}")
         tag = f"{tag}\0all"
-        others = [(place + step) % size for step in range(1, size)]  # each begins with another one
-        sending = [self.send(group[other], tag, parts[other], payload_bytes=part_bytes) for other in others]
-        received = await self._send_and_receive(sending, [self.recv(tag, group[other]) for other in others])
-        by_place = dict(zip(others, received, strict=True)) | {place: parts[place]}
-        return [by_place[i] for i in range(size)]
+        # staggered, so each node starts with a different peer
+        peers = [(index + step) % size for step in range(1, size)]
+        sends = [self.send(group[peer], tag, parts[peer], payload_bytes=part_bytes) for peer in peers]
+        received = await self._send_and_receive(sends, [self.recv(tag, group[peer]) for peer in peers])
+        by_index = dict(zip(peers, received, strict=True)) | {index: parts[index]}
+        return [by_index[i] for i in range(size)]
 
-    # Sums
+    # All-reduce
 
     def all_reduce(
         self,
@@ -167,29 +170,33 @@ class Groups:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
-        own = vector.copy()
+        vector = vector.copy()
         payload_bytes = payload_bytes if self._payload.has_shapes else None
         if bits is None:
-            return self._in_time(partial(self._all_reduce, group, tag, own, payload_bytes), tag, deadline)
-        return self._in_time(partial(self._rounded_all_reduce, group, tag, own, bits, payload_bytes), tag, deadline)
+            return self._run_collective(partial(self._all_reduce, group, tag, vector, payload_bytes), tag, deadline)
+        return self._run_collective(
+            partial(self._quantised_all_reduce, group, tag, vector, bits, payload_bytes), tag, deadline
+        )
 
     async def _all_reduce(self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None) -> Vector:
         part_bytes = round(payload_bytes / len(group)) if payload_bytes is not None and group else None
         part = await self._reduce_scatter(group, tag, vector, part_bytes)
         return await self._all_gather(group, tag, part, part_bytes)
 
-    async def _rounded_all_reduce(
+    async def _quantised_all_reduce(
         self, group: Sequence[str], tag: str, vector: Vector, bits: int, payload_bytes: int | None
     ) -> Vector:
-        place, cuts = self._place(group), parts(len(vector), len(group))
-        sizes = [cut.stop - cut.start for cut in cuts]
-        total = np.zeros(sizes[place], np.float32)
+        index, chunks = self._get_index(group), parts(len(vector), len(group))
+        sizes = [chunk.stop - chunk.start for chunk in chunks]
+        total = np.zeros(sizes[index], np.float32)
         length = self._payload.scale_length(len(vector)) if payload_bytes is None else payload_bytes // 4
         part_length = -(-length // len(group))
         part_bytes = count_packed_bytes(part_length, bits)
         await self._processing.compress("quantisation", 4 * length)
-        for message in await self._all_to_all(group, tag, [packed(vector[cut], bits) for cut in cuts], part_bytes):
+        for message in await self._all_to_all(
+            group, tag, [packed(vector[chunk], bits) for chunk in chunks], part_bytes
+        ):
             total += unpacked(message, len(total), bits)
         await self._processing.compress("quantisation", 4 * part_length)
-        sums = await self._gathered(group, tag, packed(total, bits), part_bytes)
+        sums = await self._gather_parts(group, tag, packed(total, bits), part_bytes)
         return np.concatenate([unpacked(message, size, bits) for message, size in zip(sums, sizes, strict=True)])

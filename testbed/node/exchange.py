@@ -1,16 +1,16 @@
-"""Atomic pairwise exchange: a node that has sent a request keeps its vector unchanged until it is answered.
+"""Atomic pairwise exchange of vectors.
 
-A node whose partner has itself asked a third may have to wait. Only the lower number waits for the higher one, so no
-cycle of waiting nodes can form; the higher number is told that the other is busy, and asks again when it is told that
-the other is free. The busy node serves those that it refused before it asks again itself, so nobody starves. Two
-requests that cross are one exchange. A node that gives up withdraws its request; only an answer that is already on its
-way can no longer be stopped.
+A node's vector is locked from the time it sends a request until the reply arrives. To prevent deadlock, a locked node
+queues only requests from nodes with a lower index. Other requesters receive BUSY and retry on FREE. To prevent
+starvation, a node serves the peers it rejected before issuing its next request. Two crossing requests form a single
+exchange. A cancelled request is withdrawn, but a reply that is already in flight cannot be recalled.
 
-A request carries its sender's vector, and the answer leaves at the moment that vector has arrived. With `at_once` both
-travel at the same time: a notice goes ahead of the request, and a node that can answer immediately sends its vector
-early. What was sent early stays valid unless an exchange with a third came in between; then it is sent anew. So only
-those who use a slow link wait for it. Public code has either order: AD-PSGD in facebookresearch's
-stochastic_gradient_push sends one model, then the other, and BlueFog's pair_gossip both at once.
+By default, the request carries the sender's vector and the reply is sent when it has arrived. In full-duplex mode
+(`at_once`), an announcement precedes the request and an unlocked receiver sends its vector speculatively. If another
+exchange intervenes, the receiver resends the vector, so a slow link delays only the nodes that use it.
+
+Both modes occur in published code: AD-PSGD in facebookresearch/stochastic_gradient_push sends the two models
+sequentially, and BlueFog's pair_gossip sends them concurrently.
 """
 
 from __future__ import annotations
@@ -25,108 +25,111 @@ from testbed.api import Message, PeerLost, Vector
 
 ASK, ANSWER, BUSY, FREE, WITHDRAWN = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
 COMING, EARLY, HOLDS = "\0coming", "\0early", "\0holds"
-"""A request is on its way; our vector, sent ahead; the request has arrived, and the vector sent ahead is the answer."""
+"""Full-duplex tags: request announcement, speculative reply, and confirmation that this reply is still valid."""
 Post = Callable[[str, str, Vector | None, int, dict[str, Any]], None]
 
 
 class Exchanges:
-    """One node's side of all its exchanges. `post` sends a message without waiting."""
+    """Per-node state machine of the exchange protocol. `post` is a non-blocking send."""
 
-    def __init__(self, name: str, numbers: dict[str, int], post: Post) -> None:
-        self._name, self._numbers, self._post = name, numbers, post
-        self._give: Callable[[], Vector] | None = None
-        self._take: Callable[[Message], None] | None = None
-        self._turn = asyncio.Lock()
-        self._count = 0
+    def __init__(self, name: str, indices: dict[str, int], post: Post) -> None:
+        self._name, self._indices, self._post = name, indices, post
+        self._get_vector: Callable[[], Vector] | None = None
+        self._on_receive: Callable[[Message], None] | None = None
+        self._lock = asyncio.Lock()
+        self._seq = 0
         self._partner = ""
-        """The peer that we have asked; empty while our vector may change."""
-        self._answer: asyncio.Future[Message | None] | None = None
+        """Target of the outstanding request, or empty if the local vector is unlocked."""
+        self._response: asyncio.Future[Message | None] | None = None
         self._busy_peer = ""
-        """The peer that will tell us when it is free."""
+        """Peer from which FREE is expected."""
         self._freed: asyncio.Future[None] | None = None
         self._queue: list[Message] = []
-        """Requests that wait for our answer."""
-        self._refused: dict[str, None] = {}
-        """Peers that were told that we are busy, and have not asked again."""
-        self._closed: dict[str, int] = {}
-        """Number of each peer's last request that was answered, refused or withdrawn. Notices about it may arrive
-        before or after it."""
-        self._at_once = False
-        self._early = "", 0
-        """The peer and number of the request that our vector was sent ahead for. Nobody has exchanged with us since."""
-        self._early_answer: Message | None = None
-        """The vector that our partner sent ahead."""
+        """Incoming requests awaiting a reply."""
+        self._rejected: dict[str, None] = {}
+        """Peers that were sent BUSY and have not retried yet."""
+        self._last_seq: dict[str, int] = {}
+        """Sequence number of each peer's last answered, rejected or withdrawn request. Needed because control messages
+        can overtake the request.
+        """
+        self._full_duplex = False
+        self._speculated = "", 0
+        """Peer and sequence number of the speculative reply sent. Cleared by any other exchange."""
+        self._speculative_reply: Message | None = None
+        """Speculative reply received from the partner."""
         self._served = asyncio.Event()
         self._lost: dict[str, str] = {}
 
-    def register(self, give: Callable[[], Vector], take: Callable[[Message], None], at_once: bool) -> None:
-        """Set what this node gives and how it takes; peers that asked earlier are answered now."""
-        self._give, self._take, self._at_once = give, take, at_once
-        self._early = "", 0
-        self._serve()
+    def register(
+        self, get_vector: Callable[[], Vector], on_receive: Callable[[Message], None], full_duplex: bool
+    ) -> None:
+        """Register the exchange callbacks and serve any queued requests."""
+        self._get_vector, self._on_receive, self._full_duplex = get_vector, on_receive, full_duplex
+        self._speculated = "", 0
+        self._drain_queue()
 
     async def exchange(self, peer: str) -> Message:
-        """Swap vectors with a peer, asking again whenever it was busy."""
-        if self._give is None:
-            raise ValueError(f"{self._name} must call on_exchange before it exchanges")
+        """Exchange vectors with a peer, retrying while it is busy."""
+        if self._get_vector is None:
+            raise ValueError(f"{self._name} must call on_exchange before exchange")
         if peer == self._name:
             raise ValueError(f"{self._name} cannot exchange with itself")
-        async with self._turn:
+        async with self._lock:
             while True:
-                while self._refused:
+                while self._rejected:
                     self._served.clear()
                     await self._served.wait()
-                message = await self._ask(peer, self._give())
+                message = await self._request(peer, self._get_vector())
                 if message is not None:
                     return message
 
-    async def _ask(self, peer: str, mine: Vector) -> Message | None:
-        """Make one attempt; return None once a peer that was busy is free."""
+    async def _request(self, peer: str, vector: Vector) -> Message | None:
+        """Send one request and return the reply. If the peer is busy, wait for FREE and return None."""
         if peer in self._lost:
             raise PeerLost(peer, self._lost[peer])
         loop = asyncio.get_running_loop()
-        self._count += 1
-        self._partner, self._answer = peer, loop.create_future()
+        self._seq += 1
+        self._partner, self._response = peer, loop.create_future()
         self._busy_peer, self._freed = peer, loop.create_future()
-        self._early, self._early_answer = ("", 0), None
-        if self._at_once:
-            self._post(peer, COMING, None, self._count, {})
-        self._post(peer, ASK, mine, self._count, {})
+        self._speculated, self._speculative_reply = ("", 0), None
+        if self._full_duplex:
+            self._post(peer, COMING, None, self._seq, {})
+        self._post(peer, ASK, vector, self._seq, {})
         try:
-            message = await self._answer
+            message = await self._response
             self._release()
             if message is None:
                 await self._freed
             return message
         except asyncio.CancelledError:
-            self._post(peer, WITHDRAWN, None, self._count, {})
+            self._post(peer, WITHDRAWN, None, self._seq, {})
             raise
         finally:
             self._release()
             self._busy_peer, self._freed = "", None
 
     def _release(self) -> None:
-        """Let our vector change again: answer those who wait, and notify those who were refused."""
-        if self._answer is not None:
-            self._partner, self._answer = "", None
-            self._serve()
-            for name in self._refused:
+        """Unlock the local vector, serve queued requests and notify rejected peers."""
+        if self._response is not None:
+            self._partner, self._response = "", None
+            self._drain_queue()
+            for name in self._rejected:
                 self._post(name, FREE, None, 0, {})
 
     def handle_control(self, message: Message) -> bool:
-        """Handle a message that belongs to an exchange; return False for any other."""
+        """Handle an exchange protocol message. Return False if the tag is not part of the protocol."""
         if message.tag == ASK:
             self._handle_request(message)
         elif message.tag == COMING:
-            self._send_early(message)
+            self._reply_speculatively(message)
         elif message.tag in (ANSWER, EARLY, HOLDS, BUSY):
-            if message.sender == self._partner and message.version == self._count:
+            if message.sender == self._partner and message.version == self._seq:
                 self._handle_reply(message)
         elif message.tag == FREE:
             if message.sender == self._busy_peer and self._freed is not None:
                 if not self._freed.done():
                     self._freed.set_result(None)
-            else:  # we have given up, so the peer must not hold our place
+            else:  # the request was cancelled, so the peer must not wait for a retry
                 self._post(message.sender, WITHDRAWN, None, 0, {})
         elif message.tag == WITHDRAWN:
             self._withdraw(message)
@@ -134,94 +137,94 @@ class Exchanges:
             return False
         return True
 
-    def lose(self, peer: str, why: str) -> None:
+    def lose(self, peer: str, reason: str) -> None:
         """Handle the loss of a peer."""
-        self._lost[peer] = why
-        self._queue = [asked for asked in self._queue if asked.sender != peer]
-        self._forget(peer)
-        self._early = ("", 0) if self._early[0] == peer else self._early
-        if peer == self._partner and self._answer is not None and not self._answer.done():
-            self._answer.set_exception(PeerLost(peer, why))
+        self._lost[peer] = reason
+        self._queue = [request for request in self._queue if request.sender != peer]
+        self._clear_rejection(peer)
+        self._speculated = ("", 0) if self._speculated[0] == peer else self._speculated
+        if peer == self._partner and self._response is not None and not self._response.done():
+            self._response.set_exception(PeerLost(peer, reason))
         if peer == self._busy_peer and self._freed is not None and not self._freed.done():
             self._freed.set_result(None)
 
-    def _forget(self, peer: str) -> None:
-        self._refused.pop(peer, None)
-        if not self._refused:
+    def _clear_rejection(self, peer: str) -> None:
+        self._rejected.pop(peer, None)
+        if not self._rejected:
             self._served.set()
 
     def _withdraw(self, message: Message) -> None:
-        """Void the sender's requests up to that number, since it no longer waits for us."""
-        sender, number = message.sender, message.version
-        self._closed[sender] = max(number, self._closed.get(sender, 0))
-        self._queue = [asked for asked in self._queue if asked.sender != sender or asked.version > number]
-        self._early = ("", 0) if self._early[0] == sender and self._early[1] <= number else self._early
-        self._forget(sender)
+        """Discard the sender's requests up to the sequence number in `message`."""
+        sender, seq = message.sender, message.version
+        self._last_seq[sender] = max(seq, self._last_seq.get(sender, 0))
+        self._queue = [request for request in self._queue if request.sender != sender or request.version > seq]
+        self._speculated = ("", 0) if self._speculated[0] == sender and self._speculated[1] <= seq else self._speculated
+        self._clear_rejection(sender)
 
     def _handle_request(self, message: Message) -> None:
-        if message.version <= self._closed.get(message.sender, 0):
+        if message.version <= self._last_seq.get(message.sender, 0):
             return
-        self._forget(message.sender)
-        waiting = self._answer is not None and not self._answer.done()
+        self._clear_rejection(message.sender)
+        waiting = self._response is not None and not self._response.done()
         if message.sender == self._partner and waiting:
-            self._closed[message.sender] = message.version
-            self._conclude(message)  # our requests have crossed: each is the other's answer
-        elif self._give is None or (self._partner and self._may_wait(message.sender)):
+            self._last_seq[message.sender] = message.version
+            self._complete(message)  # crossing requests serve as each other's reply
+        elif self._get_vector is None or (self._partner and self._can_queue(message.sender)):
             self._queue.append(message)
         elif self._partner:
-            self._closed[message.sender] = message.version
-            self._refused[message.sender] = None
+            self._last_seq[message.sender] = message.version
+            self._rejected[message.sender] = None
             self._post(message.sender, BUSY, None, message.version, {})
         else:
             self._reply(message)
 
-    def _send_early(self, message: Message) -> None:
-        """Send our vector to a peer whose request is on its way, unless another one has it early."""
-        sender, number = message.sender, message.version
-        free = self._give is not None and not self._partner and not self._early[0]
-        if self._at_once and free and number > self._closed.get(sender, 0):
-            assert self._give is not None
-            self._early = sender, number
-            self._post(sender, EARLY, self._give(), number, {})
+    def _reply_speculatively(self, message: Message) -> None:
+        """Reply speculatively to an announced request, unless another speculative reply is outstanding."""
+        sender, seq = message.sender, message.version
+        free = self._get_vector is not None and not self._partner and not self._speculated[0]
+        if self._full_duplex and free and seq > self._last_seq.get(sender, 0):
+            assert self._get_vector is not None
+            self._speculated = sender, seq
+            self._post(sender, EARLY, self._get_vector(), seq, {})
 
-    def _may_wait(self, peer: str) -> bool:
-        return self._numbers[peer] < self._numbers[self._name]
+    def _can_queue(self, peer: str) -> bool:
+        return self._indices[peer] < self._indices[self._name]
 
     def _handle_reply(self, message: Message) -> None:
-        """Handle our partner's reply to our request."""
+        """Handle the reply to the outstanding request."""
         if message.tag == EARLY:
-            self._early_answer = message
+            self._speculative_reply = message
         elif message.tag == HOLDS:
-            assert self._early_answer is not None  # messages arrive in order
-            self._conclude(self._early_answer)
+            assert self._speculative_reply is not None  # messages arrive in order
+            self._complete(self._speculative_reply)
         else:
-            self._conclude(message if message.tag == ANSWER else None)
+            self._complete(message if message.tag == ANSWER else None)
 
-    def _conclude(self, message: Message | None) -> None:
-        """Complete our request with the peer's vector, or None if it is busy."""
-        if self._answer is None or self._answer.done():
+    def _complete(self, message: Message | None) -> None:
+        """Complete the outstanding request. `message` is None if the peer is busy."""
+        if self._response is None or self._response.done():
             return
         if message is not None:
-            assert self._take is not None
-            self._take(message)
-        self._answer.set_result(message)
+            assert self._on_receive is not None
+            self._on_receive(message)
+        self._response.set_result(message)
 
     def _reply(self, message: Message) -> None:
-        assert self._give is not None and self._take is not None
-        sender, number = message.sender, message.version
-        given, self._early, self._closed[sender] = self._early, ("", 0), number
-        if given == (sender, number):
-            self._take(message)
-            # Sent as a vector, since small messages may overtake vectors, and this one must arrive between what we gave
-            # and what we give next.
-            self._post(sender, HOLDS, np.empty(0, np.float32), number, {})
+        assert self._get_vector is not None and self._on_receive is not None
+        sender, seq = message.sender, message.version
+        speculated, self._speculated, self._last_seq[sender] = self._speculated, ("", 0), seq
+        if speculated == (sender, seq):
+            self._on_receive(message)
+            # Attach an empty vector to use the bulk connection. The confirmation must arrive between the speculative
+            # reply and the next vector, and control messages can overtake vectors.
+            self._post(sender, HOLDS, np.empty(0, np.float32), seq, {})
         else:
-            mine = self._give().copy()
-            self._take(message)
-            self._post(sender, ANSWER, mine, number, {})
+            vector = self._get_vector().copy()
+            self._on_receive(message)
+            self._post(sender, ANSWER, vector, seq, {})
 
-    def _serve(self) -> None:
-        """Answer the requests that had to wait."""
-        waiting, self._queue = self._queue, []
-        for message in waiting:
+    def _drain_queue(self) -> None:
+        """Reply to all queued requests."""
+        requests, self._queue = self._queue, []
+        for message in requests:
             self._reply(message)

@@ -1,12 +1,11 @@
-"""The wire format: a fixed header, a tag, JSON metadata if there is any, and the raw vector.
+"""Wire format: a fixed header, a tag, optional JSON metadata and the raw vector.
 
     magic 4 | tag length 2 | meta length 2 | version 8 | sent 8 | payload length 8 | padding length 8
     | tag | meta | gap | payload | padding
 
-All little-endian. The gap of 0 to 15 zero bytes aligns the payload to 16 bytes, so that a frame that was received in
-one piece need not be copied. Padding makes a small model as large as the one that it stands in for; its content is
-ignored. The sender is known from the connection, which opens with a frame of its own. Vectors travel as float32, never
-pickled.
+All fields are little-endian. A gap of 0 to 15 zero bytes aligns the payload to 16 bytes, so a frame received in a
+single read need not be copied. Padding emulates the message size of a larger model and is discarded on receipt. The
+HELLO frame at the start of each connection identifies the sender. Vectors are sent as raw float32, never pickled.
 """
 
 from __future__ import annotations
@@ -25,16 +24,16 @@ HEADER = struct.Struct("<4sHHqdqq")
 MAGIC = b"wan2"
 ALIGNMENT = 16
 LARGEST_HEAD = 32_768
-"""maximum bytes of tag and meta together."""
+"""Maximum combined size of the tag and metadata, in bytes."""
 HELLO = "\0hello"
-"""Tag of a connection's first frame: the sender's name, and the connection's number among those for vectors, or 0."""
-_AS_JSON = json.JSONEncoder(separators=(",", ":")).encode
+"""Tag of the first frame on a connection. Its metadata holds the sender's name and the connection ID."""
+_encode_json = json.JSONEncoder(separators=(",", ":")).encode
 SHORT = "\0short"
-"""Tag of the announcement that frame number `version` is short, on the connection for vectors that `meta` numbers."""
+"""Tag announcing that frame number `version` on connection `meta["bulk"]` is shorter than predicted."""
 
 
 class BadFrame(Exception):
-    """The bytes are not a valid frame."""
+    """Raised when received bytes do not form a valid frame."""
 
 
 @dataclass
@@ -42,14 +41,14 @@ class Frame:
     """An outgoing message."""
 
     head: bytes
-    """Everything before the vector's own bytes."""
+    """Encoded header, tag, metadata and alignment gap."""
     vector: Vector | None
     padding: int
-    """Negative only on the simulated network, which can charge fewer bytes than the vector has."""
+    """Padding in bytes. May be negative in simulation, which can charge less than the actual vector size."""
     has_meta: bool = True
-    """Whether it carries metadata, which each receiver may change."""
+    """Whether the frame has metadata, which is mutable and cannot be shared between receivers."""
     receivers: int = 1
-    """how many have yet to read it with `received`."""
+    """Number of receivers that have not yet called `consume`."""
 
     @property
     def size(self) -> int:
@@ -57,91 +56,93 @@ class Frame:
         return len(self.head) + (0 if self.vector is None else self.vector.nbytes) + self.padding
 
     def received(self) -> tuple[Head, Vector]:
-        """Return what the receiver would read, for where nothing is really sent.
+        """Decode the frame for in-process delivery.
 
-        Each gets a vector of its own, which for the last is the frame's.
+        The last receiver takes ownership of the vector; the others get copies.
         """
-        head = self._read() if self.has_meta else self._shared
+        head = self._decode() if self.has_meta else self._shared_head
         self.receivers -= 1
         if self.vector is None:
             return head, np.empty(0, np.float32)
         return head, self.vector.copy() if self.receivers else self.vector
 
-    def _read(self) -> Head:
+    def _decode(self) -> Head:
         unpacked = unpack(memoryview(self.head))
         assert unpacked is not None
         return unpacked[0] if self.padding >= 0 else unpacked[0]._replace(padding=self.padding, size=self.size)
 
     @cached_property
-    def _shared(self) -> Head:
-        """The head for all receivers: without metadata there is nothing that one of them could change."""
-        return self._read()
+    def _shared_head(self) -> Head:
+        """Decoded header, shared by all receivers of a frame without metadata."""
+        return self._decode()
 
 
 class Head(NamedTuple):
-    """A frame's header, tag and meta."""
+    """Decoded header, tag and metadata of a frame."""
 
     tag: str
     version: int
     sent: float
-    """when it was sent by the sender's clock, seconds since training began."""
+    """Send time on the sender's clock, in seconds since the start of training."""
     meta: dict[str, Any]
     payload: int
-    """bytes of the vector that follows."""
+    """Vector size in bytes."""
     padding: int
-    """bytes after it that are ignored."""
+    """Padding size in bytes."""
     size: int
-    """bytes of the whole frame."""
+    """Total frame size in bytes."""
 
 
 def pack(
     tag: str, version: int, sent: float, meta: dict[str, Any] | None = None, vector: Vector | None = None,
     padding: int = 0,
 ) -> Frame:  # fmt: skip
-    """Build a frame, which refers to the vector and does not copy it.
+    """Build a frame without copying the vector.
 
-    ValueError for a vector that is not flat little-endian float32, and if tag and meta are too long.
+    Raises:
+        ValueError: If the vector is not flat little-endian float32, or the tag and metadata are too large.
     """
     if vector is not None and (vector.dtype != np.dtype("<f4") or vector.ndim != 1):
-        raise ValueError(f"a message carries a flat float32 vector, not {vector.dtype} with {vector.ndim} dimensions")
-    name = tag.encode()
-    extra = _AS_JSON(meta).encode() if meta else b""
-    if len(name) + len(extra) > LARGEST_HEAD:
-        raise ValueError(
-            f"tag and meta take {len(name) + len(extra)} bytes, at most {LARGEST_HEAD} fit; send a vector instead"
-        )
+        raise ValueError(f"expected a flat float32 vector, got {vector.dtype} with {vector.ndim} dimensions")
+    raw_tag = tag.encode()
+    raw_meta = _encode_json(meta).encode() if meta else b""
+    if (length := len(raw_tag) + len(raw_meta)) > LARGEST_HEAD:
+        raise ValueError(f"tag and meta are too large ({length} > {LARGEST_HEAD} bytes); send a vector instead")
     size = 0 if vector is None else vector.nbytes
-    head = HEADER.pack(MAGIC, len(name), len(extra), version, sent, size, max(padding, 0)) + name + extra
-    return Frame(head.ljust(_aligned(len(head)), b"\0"), vector, padding, bool(extra))
+    head = HEADER.pack(MAGIC, len(raw_tag), len(raw_meta), version, sent, size, max(padding, 0)) + raw_tag + raw_meta
+    return Frame(head.ljust(_align(len(head)), b"\0"), vector, padding, bool(raw_meta))
 
 
 def with_body(frame: Frame, vector: Vector, padding: int) -> Frame:
-    """Return a frame with the same tag, version, time and metadata, but another vector and padding."""
-    *same, _, _ = HEADER.unpack_from(frame.head)
-    return Frame(
-        HEADER.pack(*same, vector.nbytes, padding) + frame.head[HEADER.size :], vector, padding, frame.has_meta
-    )
+    """Return a copy of the frame with its vector and padding replaced."""
+    *fields, _, _ = HEADER.unpack_from(frame.head)
+    head = HEADER.pack(*fields, vector.nbytes, padding) + frame.head[HEADER.size :]
+    return Frame(head, vector, padding, frame.has_meta)
 
 
-def _aligned(length: int) -> int:
+def _align(length: int) -> int:
     return -(-length // ALIGNMENT) * ALIGNMENT
 
 
 def unpack(buffer: memoryview) -> tuple[Head, int] | None:
-    """Return the head at the start of `buffer` and its length, or None if more bytes are needed.
+    """Decode the header at the start of `buffer`.
 
-    BadFrame if the bytes cannot be a frame.
+    Returns:
+        The header and its encoded length, or None if it is incomplete.
+
+    Raises:
+        FrameError: If the header is invalid.
     """
     if len(buffer) < HEADER.size:
         return None
-    magic, tag, meta, version, sent, payload, padding = HEADER.unpack_from(buffer)
-    if magic != MAGIC or min(payload, padding) < 0 or payload % 4 or tag + meta > LARGEST_HEAD:
-        raise BadFrame(f"not a frame: {bytes(buffer[: HEADER.size]).hex()}")
-    end = HEADER.size + tag + meta
-    length = _aligned(end)
+    magic, tag_len, meta_len, version, sent, payload, padding = HEADER.unpack_from(buffer)
+    if magic != MAGIC or min(payload, padding) < 0 or payload % 4 or tag_len + meta_len > LARGEST_HEAD:
+        raise BadFrame(f"invalid frame header: {bytes(buffer[: HEADER.size]).hex()}")
+    end = HEADER.size + tag_len + meta_len
+    length = _align(end)
     if len(buffer) < length:
         return None
-    name = bytes(buffer[HEADER.size : HEADER.size + tag]).decode()
-    extra = bytes(buffer[HEADER.size + tag : end])
+    tag = bytes(buffer[HEADER.size : HEADER.size + tag_len]).decode()
+    raw_meta = bytes(buffer[HEADER.size + tag_len : end])
     size = length + payload + padding
-    return Head(name, version, sent, json.loads(extra) if extra else {}, payload, padding, size), length
+    return Head(tag, version, sent, json.loads(raw_meta) if raw_meta else {}, payload, padding, size), length

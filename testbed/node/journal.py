@@ -1,7 +1,6 @@
-"""Records that a node writes while it runs, spans and messages, as lines of JSON.
+"""Per-node JSON Lines logs of spans and messages.
 
-Lines are buffered and appended in batches, because a write costs more than a line. What has been written stays readable
-whatever happens to the run.
+Rows are appended in batches to amortise the cost of a write. Flushed rows remain readable if the run crashes.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ BATCH = 2000
 
 
 class Journal:
-    """One node's tables, each in a file `<node>-<table>.jsonl` in `folder`."""
+    """Buffered writer that stores each table in `<folder>/<node>-<table>.jsonl`."""
 
     def __init__(self, folder: Path, node: str) -> None:
         self._folder, self._node = folder, node
@@ -25,14 +24,14 @@ class Journal:
         lines = self._lines.setdefault(table, [])
         lines.append(json.dumps(row, separators=(",", ":")))
         if len(lines) >= BATCH:
-            self._append(table, lines)
+            self._flush(table, lines)
 
     def close(self) -> None:
-        """Write the remaining lines."""
+        """Flush all buffered rows."""
         for table, lines in self._lines.items():
-            self._append(table, lines)
+            self._flush(table, lines)
 
-    def _append(self, table: str, lines: list[str]) -> None:
+    def _flush(self, table: str, lines: list[str]) -> None:
         with (self._folder / f"{self._node}-{table}.jsonl").open("a") as file:
             file.write("\n".join([*lines, ""]))
         lines.clear()

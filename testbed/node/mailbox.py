@@ -1,4 +1,4 @@
-"""Messages that have arrived but are not read yet, and the calls that wait for one."""
+"""Matching of incoming messages to pending receives."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from itertools import count
 from testbed.api import Message, PeerLost
 
 Others = Callable[[], Iterable[str]]
-"""Tells whose messages are needed next."""
+"""Callback returning the peers that the caller still needs messages from."""
 
 
 @dataclass(eq=False)
-class _Wait:
-    """A call waiting for a message from `sender`, or from any of `among`; it fails once one of `others` is lost."""
+class _Waiter:
+    """Pending receive from `sender` or any of `candidates`. It fails if a peer in `required` is lost."""
 
     sender: str | None
     version: int | None
-    others: Others
-    among: Container[str] | None
+    required: Others
+    candidates: Container[str] | None
     future: asyncio.Future[Message]
 
-    def takes(self, message: Message) -> bool:
-        return not self.future.done() and _fits(message, self.sender, self.version, self.among)
+    def accepts(self, message: Message) -> bool:
+        return not self.future.done() and _matches(message, self.sender, self.version, self.candidates)
 
 
 class Mailbox:
@@ -33,117 +33,122 @@ class Mailbox:
 
     def __init__(self) -> None:
         self._unread: dict[tuple[str, str | None], dict[int, Message]] = defaultdict(dict)
-        """By tag and sender, and once more by tag alone; a server may have thousands from as many senders."""
-        self._numbers = count()
-        self._waiting: dict[str, list[_Wait]] = defaultdict(list)
+        """Messages indexed by (tag, sender) and by (tag, None), since a server may have thousands of senders."""
+        self._seq = count()
+        self._waiters: dict[str, list[_Waiter]] = defaultdict(list)
         self.lost: dict[str, str] = {}
-        """Why, by peer."""
+        """Disconnect reason for each lost peer."""
         self._closed: dict[tuple[str, str], int] = {}
-        """The last version that nobody wants any more, by tag and sender."""
+        """Highest version to discard, by tag and sender."""
 
     def put(self, message: Message) -> None:
-        """Hand a message to the first call that waits for it, or keep it, unless it comes too late."""
-        if not self._too_late(message) and not self._hand_over(message):
-            number = next(self._numbers)
-            for box in self._boxes(message):
-                self._unread[box][number] = message
+        """Deliver a message to the first matching waiter, or queue it. Stale messages are dropped."""
+        if not self._is_stale(message) and not self._wake_waiter(message):
+            seq = next(self._seq)
+            for key in self._get_keys(message):
+                self._unread[key][seq] = message
 
     @staticmethod
-    def _boxes(message: Message) -> tuple[tuple[str, str | None], ...]:
+    def _get_keys(message: Message) -> tuple[tuple[str, str | None], ...]:
         return (message.tag, message.sender), (message.tag, None)
 
     def put_back(self, messages: Sequence[Message]) -> None:
-        """Return messages that were taken but not used; they come first again, in this order."""
-        first: dict[tuple[str, str | None], dict[int, Message]] = defaultdict(dict)
+        """Return unused messages to the front of the queue, preserving their order."""
+        requeued: dict[tuple[str, str | None], dict[int, Message]] = defaultdict(dict)
         for message in messages:
-            if not self._too_late(message) and not self._hand_over(message):
-                number = next(self._numbers)
-                for box in self._boxes(message):
-                    first[box][number] = message
-        for box, kept in first.items():
-            self._unread[box] = kept | self._unread[box]
+            if not self._is_stale(message) and not self._wake_waiter(message):
+                seq = next(self._seq)
+                for key in self._get_keys(message):
+                    requeued[key][seq] = message
+        for key, front in requeued.items():
+            self._unread[key] = front | self._unread[key]
 
     def close(self, tag: str, senders: Sequence[str], version: int) -> None:
-        """Drop messages of that version and older, those here and those still to come."""
+        """Discard queued and future messages up to and including `version`."""
         for sender in senders:
             self._closed[tag, sender] = max(version, self._closed.get((tag, sender), version))
-            for number, message in list(self._unread[tag, sender].items()):
-                if self._too_late(message):
-                    self._remove(number, message)
+            for seq, message in list(self._unread[tag, sender].items()):
+                if self._is_stale(message):
+                    self._remove(seq, message)
 
-    def _too_late(self, message: Message) -> bool:
+    def _is_stale(self, message: Message) -> bool:
         closed = self._closed.get((message.tag, message.sender))
         return closed is not None and message.version <= closed
 
-    def _remove(self, number: int, message: Message) -> None:
-        for box in self._boxes(message):
-            del self._unread[box][number]
+    def _remove(self, seq: int, message: Message) -> None:
+        for key in self._get_keys(message):
+            del self._unread[key][seq]
 
-    def _hand_over(self, message: Message) -> bool:
-        waiting = self._waiting[message.tag]
-        for place, wait in enumerate(waiting):
-            if wait.takes(message):
-                del waiting[place]
-                wait.future.set_result(message)
+    def _wake_waiter(self, message: Message) -> bool:
+        waiters = self._waiters[message.tag]
+        for index, waiter in enumerate(waiters):
+            if waiter.accepts(message):
+                del waiters[index]
+                waiter.future.set_result(message)
                 return True
         return False
 
-    def lose(self, peer: str, why: str) -> None:
-        """Fail the calls that wait for `peer`, from which nothing more will come. Messages already here stay."""
-        self.lost.setdefault(peer, why)
-        for tag, waiting in self._waiting.items():
-            for wait in waiting:
-                if not wait.future.done() and self._cannot_arrive(tag, wait, peer):
-                    wait.future.set_exception(PeerLost(peer, why))
+    def lose(self, peer: str, reason: str) -> None:
+        """Fail pending receives that depend on `peer`. Its queued messages remain readable."""
+        self.lost.setdefault(peer, reason)
+        for tag, waiters in self._waiters.items():
+            for waiter in waiters:
+                if not waiter.future.done() and self._is_unsatisfiable(tag, waiter, peer):
+                    waiter.future.set_exception(PeerLost(peer, reason))
 
-    def _cannot_arrive(self, tag: str, wait: _Wait, peer: str) -> bool:
-        if peer == wait.sender:
+    def _is_unsatisfiable(self, tag: str, waiter: _Waiter, peer: str) -> bool:
+        if peer == waiter.sender:
             return True
-        here = self._unread[tag, peer].values()
-        return peer in wait.others() and not any(_fits(message, peer, wait.version) for message in here)
+        queued = self._unread[tag, peer].values()
+        return peer in waiter.required() and not any(_matches(message, peer, waiter.version) for message in queued)
 
     def take(
-        self, tag: str, sender: str | None, version: int | None = None, among: Container[str] | None = None
+        self, tag: str, sender: str | None, version: int | None = None, candidates: Container[str] | None = None
     ) -> Message | None:
-        """Return the oldest unread message that fits, or None. PeerLost if none can come any more."""
-        for number, message in self._unread[tag, sender].items():
-            if _fits(message, sender, version, among):
-                self._remove(number, message)
+        """Pop the oldest matching message, or return None.
+
+        Raises:
+            PeerLost: If no message matches and `sender` is lost.
+        """
+        for seq, message in self._unread[tag, sender].items():
+            if _matches(message, sender, version, candidates):
+                self._remove(seq, message)
                 return message
         if sender is not None and sender in self.lost:
             raise PeerLost(sender, self.lost[sender])
         return None
 
     async def wait(
-        self, tag: str, sender: str | None, version: int | None = None, others: Others = tuple,
-        among: Container[str] | None = None,
+        self, tag: str, sender: str | None, version: int | None = None, required: Others = tuple,
+        candidates: Container[str] | None = None,
     ) -> Message:  # fmt: skip
-        """Return the next message that fits; to be called after `take` found none.
+        """Wait for the next matching message. Call this only after `take` has returned None.
 
-        Also raises PeerLost if nothing more can come from one of `others`, whose messages are needed next.
+        Raises:
+            PeerLost: If `sender` or a peer in `required` is lost before its message arrives.
         """
         future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
-        entry = _Wait(sender, version, others, among, future)
-        for peer in others() if self.lost else ():
-            if peer in self.lost and self._cannot_arrive(tag, entry, peer):
+        waiter = _Waiter(sender, version, required, candidates, future)
+        for peer in required() if self.lost else ():
+            if peer in self.lost and self._is_unsatisfiable(tag, waiter, peer):
                 raise PeerLost(peer, self.lost[peer])
-        self._waiting[tag].append(entry)
+        self._waiters[tag].append(waiter)
         try:
             return await future
         except asyncio.CancelledError:
             if future.done() and not future.cancelled() and future.exception() is None:
-                self.put_back([future.result()])  # it arrived just as the call was cancelled
+                self.put_back([future.result()])  # delivery raced with cancellation
             raise
         finally:
-            if entry in self._waiting[tag]:
-                self._waiting[tag].remove(entry)
+            if waiter in self._waiters[tag]:
+                self._waiters[tag].remove(waiter)
 
 
-def _fits(
-    message: Message, sender: str | None, version: int | None, among: Container[str] | None = None
-) -> bool:  # fmt: skip
+def _matches(
+    message: Message, sender: str | None, version: int | None, candidates: Container[str] | None = None
+) -> bool:
     return (
         sender in (None, message.sender)
         and version in (None, message.version)
-        and (among is None or message.sender in among)
+        and (candidates is None or message.sender in candidates)
     )

@@ -1,7 +1,7 @@
-"""The node that an algorithm talks to, built on a carrier of frames and a computer.
+"""Implementation of the node API on top of a transport and a compute backend.
 
-The carrier is TCP or the simulated network; nothing here depends on which. `testbed.node.point_to_point` has the operations
-that are made of messages: publish and pull, exchange, group operations.
+The transport may be TCP or the simulated network. Higher-level operations are in `testbed.node.point_to_point` and
+`testbed.node.collectives`.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from testbed.node.processing import MessageProcessor
 from testbed.node.protocols import Carrier, Records
 from testbed.node.quorum import Quorum
 from testbed.node.tasks import Running
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition.iid import node_stream
@@ -35,44 +36,44 @@ T = TypeVar("T")
 
 
 class RunningNode(Sharing):
-    """`testbed.api.Node`. Times are seconds since training began."""
+    """Implementation of `testbed.api.Node`. Times are in seconds since the start of training."""
 
     def __init__(
-        self, run: RunSpec, place: Place, participants: Participants, computer: Computer, records: Records
+        self, run: RunSpec, placement: Place, participants: Participants, backend: Computer, records: Records
     ) -> None:
-        self.name, self.role, self.rank, self.number = place.name, place.role, place.rank, place.number
+        self.name, self.role, self.rank, self.number = placement.name, placement.role, placement.rank, placement.number
         self._participants, self.numbers = participants, participants.numbers
         self.workers: Sequence[str] = run.network.workers
         self.sites: Sequence[Sequence[str]] = participants.sites
         self.server = next(iter(self.members("server")), "")
-        self.batch, self.tensors = run.workload.batch, computer.tensors
-        self.rng = node_stream(run.seed, place.number)
+        self.batch, self.tensors = run.workload.batch, backend.tensors
+        self.rng = node_stream(run.seed, placement.number)
         self.mailbox = Mailbox()
         self.carrier: Carrier
         self.start = 0.0
         self.waits: dict[int, str] = {}
-        """What is being waited for, oldest first; for the message about a deadlock."""
+        """Descriptions of pending operations, oldest first, for deadlock reports."""
         self.on_end: Callable[[], None] = lambda: None
-        """Called when this node finds that the run has had its last round, or its last sample."""
-        self._waiting = 0
-        self._run, self._records, self._computer = run, records, computer
+        """Callback invoked when the run reaches its round or sample limit."""
+        self._wait_id = 0
+        self._run, self._records, self._backend = run, records, backend
         self._clock: Callable[[], float] = asyncio.get_running_loop().time
-        self._processor = asyncio.Lock()
-        self._times = StepTimes(run.compute, self.batch, place.rank, run.seed)
-        self._taken = 0  # samples
-        self._last_batch: tuple[int, int] | None = None  # its first sample and its size
+        self._compute_lock = asyncio.Lock()
+        self._step_times = StepTimes(run.compute, self.batch, placement.rank, run.seed)
+        self._offset = 0  # position in the sample stream
+        self._last_batch: tuple[int, int] | None = None  # offset and size
         self._next_snapshot = 0.0
-        self._unevaluated: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
-        self.samples = computer.samples
-        self._set_up_sharing()
-        self._payload = Payload(run.workload, self.tensors, len(computer.initial))
+        self._pending_snapshot: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
+        self.samples = backend.samples
+        self._init_point_to_point()
+        self._payload = Payload(run.workload, self.tensors, len(backend.initial))
         self.payload_tensors = self._payload.tensors
         slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
-        self._processing = MessageProcessor(run.compute, slowdown, self.activities, self._span)
+        self._processing = MessageProcessor(run.compute, slowdown, self.activities, self._record_span)
 
     @property
     def lr(self) -> float:
-        return self._run.workload.lr_at(self._computer.processed, self.batch * len(self.workers))
+        return self._run.workload.lr_at(self._backend.processed, self.batch * len(self.workers))
 
     def optimiser(self) -> Optimiser:
         return Optimiser(self._run.workload)
@@ -98,19 +99,18 @@ class RunningNode(Sharing):
     def spawn(self, activity: Coroutine[Any, Any, T]) -> Running[T]:
         return self.activities.spawn(activity)
 
-    # Computing
+    # Computation
 
     def initial_model(self) -> Vector:
-        return self._computer.initial.copy()
+        return self._backend.initial.copy()
 
     async def gradient(
         self, model: Vector, *, batch: int | None = None, again: bool = False, raw: bool = False, distinct: bool = False
     ) -> Gradient:
         if again and batch is not None:
-            raise ValueError("a mini-batch has the same size again; leave out batch")
+            raise ValueError("again=True reuses the previous mini-batch and its size; omit batch")
         kind = Job.RAW_GRADIENT if raw and self.optimiser().modifies_gradients else Job.GRADIENT
-        vector, loss = await self._compute(kind, model, 1, batch, True, again, distinct)
-        return Gradient(vector, loss)
+        return Gradient(*await self._compute(kind, model, 1, batch, True, again, distinct))
 
     async def train(self, model: Vector, steps: int, *, batch: int | None = None, reset: bool = True) -> Vector:
         if steps == 0:
@@ -122,82 +122,80 @@ class RunningNode(Sharing):
         self, kind: Job, model: Vector, steps: int, batch: int | None, reset: bool, again: bool = False,
         distinct: bool = False,
     ) -> tuple[Vector, float]:  # fmt: skip
-        """Start the job, let the modelled time pass, then collect the result, which is ready by then.
+        """Submit a job, sleep for its modelled duration and collect the result.
 
-        If a step takes the time that it really took, that is only known afterwards.
+        With measured step times, the job must finish first because its CPU time determines the duration.
         """
         if self.role != "worker":
             raise ComputeFailed(f"{self.name} is a {self.role}, which has no training data; only workers can compute")
-        self._check(model)
+        self._check_model(model)
         size = self.batch if batch is None else batch
         if size < 1 or steps < 0:
-            fault = f"{self.name} cannot compute {steps} steps of {size} samples"
-            raise ComputeFailed(f"{fault}; steps must be at least 0, samples at least 1")
-        model = model.copy() if self._processor.locked() else model
-        async with self._processor:
-            made = None
+            error = f"{self.name} cannot compute {steps} steps of {size} samples"
+            raise ComputeFailed(f"{error}; expected steps >= 0 and batch >= 1")
+        model = model.copy() if self._compute_lock.locked() else model
+        async with self._compute_lock:
+            result = None
             if again:
                 if self._last_batch is None:
-                    raise ValueError(f"{self.name} has computed on no mini-batch yet, so there is none to take again")
-                first, size = self._last_batch
+                    raise ValueError(f"{self.name}: again=True requires a previous mini-batch")
+                offset, size = self._last_batch
             else:
-                if distinct and (rest_of_epoch := -self._taken % self.samples) < size:
-                    self._taken += rest_of_epoch
-                first, self._taken = self._taken, self._taken + steps * size
-                self._last_batch = self._taken - size, size
-            self._computer.begin(kind, model, first, size, steps, reset, self.lr)
+                if distinct and (rest_of_epoch := -self._offset % self.samples) < size:
+                    self._offset += rest_of_epoch
+                offset, self._offset = self._offset, self._offset + steps * size
+                self._last_batch = self._offset - size, size
+            self._backend.begin(kind, model, offset, size, steps, reset, self.lr)
             try:
-                with self._span("compute") as begun:
-                    real = None
+                with self._record_span("compute") as start:
+                    cpu_time = None
                     if self._run.compute.measured:
-                        await self._computer.done()
-                        made, real = self._computer.collect(), self._computer.cost
-                    modelled = self._times.following(steps, size, begun, real)
-                    await asyncio.sleep(modelled - (self.now() - begun))  # in real time, some of it has passed
-                    if made is None:
-                        await self._computer.done(self.start + begun + modelled)
+                        await self._backend.done()
+                        result, cpu_time = self._backend.collect(), self._backend.cost
+                    modelled = self._step_times.following(steps, size, start, cpu_time)
+                    await asyncio.sleep(modelled - (self.now() - start))  # in real time, part has already elapsed
+                    if result is None:
+                        await self._backend.done(self.start + start + modelled)
             finally:
-                made = made or self._computer.collect()  # also when cancelled: the slot must be free for the next job
-            self._computer.count(0 if again else steps * size)
-            if self._run.last_sample is not None and self._computer.processed >= self._run.last_sample:
+                result = result or self._backend.collect()  # free the slot even on cancellation
+            self._backend.count(0 if again else steps * size)
+            if self._run.last_sample is not None and self._backend.processed >= self._run.last_sample:
                 self.on_end()
-            return made
+            return result
 
     async def charge_compression(self, method: str, fraction: float = 1.0) -> None:
         if not 0 <= fraction < math.inf:
-            raise ValueError(f"the compressed fraction of the model must be finite and 0 or more, not {fraction}")
+            raise ValueError(f"the compressed fraction of the model must be finite and non-negative, got {fraction}")
         await self._processing.compress(method, round(fraction * self._payload.model_bytes))
 
-    def _check(self, model: Vector) -> None:
-        expected = self._computer.initial
+    def _check_model(self, model: Vector) -> None:
+        expected = self._backend.initial
         if model.shape != expected.shape or model.dtype != expected.dtype:
-            raise ComputeFailed(
-                f"{self.name} was given a model of type {model.dtype}{list(model.shape)}; "
-                f"this workload needs float32[{len(expected)}]"
-            )
+            actual = f"{model.dtype}{list(model.shape)}"
+            raise ComputeFailed(f"{self.name}: invalid model: expected float32[{len(expected)}], got {actual}")
 
     def snapshot(self, model: Vector, version: int) -> None:
-        self._check(model)
+        self._check_model(model)
         if self._run.last_round is not None and version >= self._run.last_round:
             self.on_end()
         now = self.now()
         if self.role == "worker" and version:
-            self._computer.set_replica(self.name, now, version, model)
+            self._backend.set_replica(self.name, now, version, model)
             return
         if now < self._next_snapshot:
             if version:
-                self._unevaluated = now, version, model.copy(), self._computer.processed
+                self._pending_snapshot = now, version, model.copy(), self._backend.processed
             return
-        self._unevaluated = None
-        every = self._run.horizon.evaluate_every
-        self._next_snapshot = (now // every + 1) * every
-        self._computer.submit_snapshot(self.name, now, version, model)
+        self._pending_snapshot = None
+        interval = self._run.horizon.evaluate_every
+        self._next_snapshot = (now // interval + 1) * interval
+        self._backend.submit_snapshot(self.name, now, version, model)
 
     def submit_final_snapshot(self) -> None:
         """Submit the latest model for evaluation if it fell between two evaluations. Called when the run ends."""
-        if self._unevaluated is not None:
-            self._computer.submit_snapshot(self.name, *self._unevaluated)
-            self._unevaluated = None
+        if self._pending_snapshot is not None:
+            self._backend.submit_snapshot(self.name, *self._pending_snapshot)
+            self._pending_snapshot = None
 
     def note(self, name: str, value: float, peer: str = "") -> None:
         self._records.write("notes", time=self.now(), node=self.name, name=name, peer=peer, value=float(value))
@@ -230,17 +228,17 @@ class RunningNode(Sharing):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
-        # Copied because the caller may modify its own while this is in progress.
-        own = None if vector is None else vector.copy()
-        padding = 0 if own is None else self._pad(own.nbytes, payload_bytes)
-        frame = pack(tag, version, self.now(), meta, own, padding)
+        # The caller may modify the vector while the send is in progress.
+        vector = None if vector is None else vector.copy()
+        padding = 0 if vector is None else self._compute_padding(vector.nbytes, payload_bytes)
+        frame = pack(tag, version, self.now(), meta, vector, padding)
         frame.receivers = len(peers)
         return self._send(list(peers), tag, frame, deadline)
 
-    def _pad(self, size: int, payload_bytes: int | None) -> int:
-        """Return the padding for a vector. Real sockets must carry all its bytes, so any excess is recorded."""
+    def _compute_padding(self, size: int, payload_bytes: int | None) -> int:
+        """Return the padding for a vector. Sockets cannot apply negative padding, so the excess is recorded."""
         padding = self._payload.compute_padding(size, payload_bytes)
-        if self._run.engine == "sim":
+        if ENGINES[self._run.engine].simulated:
             return padding
         if (excess := self._payload.track_excess(size, padding)) is not None:
             self.note("payload_excess", excess)
@@ -248,32 +246,32 @@ class RunningNode(Sharing):
 
     async def _send(self, peers: list[str], tag: str, frame: Frame, deadline: float | None) -> None:
         if self.name in peers:
-            self._take_own(frame)
+            self._loop_back(frame)
             peers = [peer for peer in peers if peer != self.name]
         if peers:
             size = frame.size - len(frame.head)
-            with self._span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
-                # Concurrently, as a peer whose connection is full must not hold up the others.
-                sending = self._hand_over(peers[0], frame) if len(peers) == 1 else self._side_by_side(peers, frame)
-                await self.waiting(sending, f"{tag!r} to be sent to {_listed(peers)}", deadline)
+            with self._record_span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
+                # Send concurrently so that backpressure from one peer does not block the others.
+                send = self._send_frame(peers[0], frame) if len(peers) == 1 else self._send_to_all(peers, frame)
+                await self.waiting(send, f"{tag!r} to be sent to {_format_peers(peers)}", deadline)
 
-    def _take_own(self, frame: Frame) -> None:
-        """Deliver a message to oneself, as any receiver would read it. It crosses no link, so it is not recorded."""
+    def _loop_back(self, frame: Frame) -> None:
+        """Deliver a frame to this node. It crosses no link and is not recorded."""
         head, vector = frame.received()
-        self._put(Message(self.name, head.tag, head.version, vector, head.meta))
+        self._dispatch(Message(self.name, head.tag, head.version, vector, head.meta))
 
-    async def _side_by_side(self, peers: list[str], frame: Frame) -> None:
-        sending = (self._hand_over(peer, frame) for peer in peers)
-        for outcome in await asyncio.gather(*sending, return_exceptions=True):
-            if outcome is not None:
-                raise outcome
+    async def _send_to_all(self, peers: list[str], frame: Frame) -> None:
+        sends = (self._send_frame(peer, frame) for peer in peers)
+        for error in await asyncio.gather(*sends, return_exceptions=True):
+            if error is not None:
+                raise error
 
-    async def _hand_over(self, peer: str, frame: Frame) -> None:
-        """Send a frame. A peer that cannot be reached, say as it ended before the first contact, counts as lost."""
+    async def _send_frame(self, peer: str, frame: Frame) -> None:
+        """Send a frame, marking the peer as lost if it is unreachable (e.g. it exited before connecting)."""
         try:
             await self.carrier.send(peer, frame)
-        except PeerLost as lost:
-            self.lose(peer, lost.why)
+        except PeerLost as error:
+            self.lose(peer, error.why)
             raise
 
     def recv(
@@ -282,16 +280,16 @@ class RunningNode(Sharing):
         return self._recv(tag, sender, version, deadline)
 
     async def _recv(
-        self, tag: str, sender: str | None, version: int | None, deadline: float | None, others: Others = tuple
+        self, tag: str, sender: str | None, version: int | None, deadline: float | None, required: Others = tuple
     ) -> Message:
         if sender is not None:
-            self._know(sender)
+            self._check_peers(sender)
         message = self.mailbox.take(tag, sender, version)
         if message is not None:
             return message
-        with self._span("recv", sender or ""):
-            what = f"{tag!r} from {sender or 'anyone'}" + ("" if version is None else f" of version {version}")
-            return await self.waiting(self.mailbox.wait(tag, sender, version, others), what, deadline)
+        with self._record_span("recv", sender or ""):
+            description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
+            return await self.waiting(self.mailbox.wait(tag, sender, version, required), description, deadline)
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
         return self.mailbox.take(tag, sender, version)
@@ -299,107 +297,111 @@ class RunningNode(Sharing):
     async def gather(
         self, tag: str, senders: Sequence[str], *, version: int | None = None, deadline: float | None = None
     ) -> list[Message]:
-        async def all_messages() -> list[Message]:
+        async def recv_all() -> list[Message]:
             messages: list[Message] = []
             try:
-                for place, sender in enumerate(senders):
-                    others = partial(islice, senders, place + 1, None)
-                    messages.append(await self._recv(tag, sender, version, None, others))
+                for index, sender in enumerate(senders):
+                    required = partial(islice, senders, index + 1, None)
+                    messages.append(await self._recv(tag, sender, version, None, required))
             except BaseException:
                 self.mailbox.put_back(messages)
                 raise
             return messages
 
         if deadline is None:
-            return await all_messages()
-        return await self.waiting(all_messages(), f"{tag!r} from all", deadline)
+            return await recv_all()
+        return await self.waiting(recv_all(), f"{tag!r} from all senders", deadline)
 
     async def gather_some(
         self, tag: str, senders: Sequence[str], *, quorum: int, version: int,
         grace: float | Callable[[], float] = 0.0, deadline: float | None = None,
     ) -> list[Message]:  # fmt: skip
         if not 0 < quorum <= len(set(senders)):
-            raise ValueError(f"{len(set(senders))} senders cannot make a quorum of {quorum}")
-        self._know(*senders)
-        due = math.inf if deadline is None else self.now() + deadline
-        some = Quorum(self.mailbox, tag, senders, version)
+            raise ValueError(f"invalid quorum: expected 1 to {len(set(senders))} (the number of senders), got {quorum}")
+        self._check_peers(*senders)
+        expiry = math.inf if deadline is None else self.now() + deadline
+        collector = Quorum(self.mailbox, tag, senders, version)
         try:
-            with self._span("recv"):
-                what = f"{tag!r} of version {version} from {quorum} of {len(senders)}"
-                await self.waiting(some.wait_for(quorum), what, deadline)
-                left = min(grace() if callable(grace) else grace, due - self.now())
+            with self._record_span("recv"):
+                description = f"{tag!r} of version {version} from {quorum} of {len(senders)}"
+                await self.waiting(collector.wait_for(quorum), description, deadline)
+                timeout = min(grace() if callable(grace) else grace, expiry - self.now())
                 with suppress(DeadlinePassed):
-                    await self.waiting(some.wait_for_rest(), what, None if left == math.inf else left)
+                    await self.waiting(collector.wait_for_rest(), description, None if timeout == math.inf else timeout)
         except BaseException:
-            some.give_back()
+            collector.give_back()
             raise
-        return some.close(senders)
+        return collector.close(senders)
 
-    def _know(self, *peers: str) -> None:
-        """PeerLost for a name that nobody has."""
+    def _check_peers(self, *peers: str) -> None:
+        """Raise `PeerLost` if a node name is unknown."""
         for peer in peers:
             if peer not in self.numbers:
-                raise PeerLost(peer, f"no such node; there are {', '.join(self.numbers)}")
+                raise PeerLost(peer, f"no such node; expected one of {', '.join(self.numbers)}")
 
-    async def waiting(self, awaitable: Coroutine[Any, Any, T], what: str, deadline: float | None) -> T:
-        """Await something under a name, until the deadline. DeadlinePassed when that passes."""
-        self._waiting += 1
-        number = self._waiting
-        self.waits[number] = what
+    async def waiting(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T:
+        """Await an operation, listing it in `waits` while it is pending.
+
+        Raises:
+            DeadlinePassed: If it does not complete within `deadline` seconds.
+        """
+        self._wait_id += 1
+        wait_id = self._wait_id
+        self.waits[wait_id] = description
         try:
             if deadline is None:
                 return await awaitable
             async with asyncio.timeout(deadline):
                 return await awaitable
         except TimeoutError:
-            raise DeadlinePassed(f"{self.name} waited {deadline:g} s for {what}") from None
+            raise DeadlinePassed(f"{self.name} waited {deadline:g} s for {description}") from None
         finally:
-            del self.waits[number]
+            del self.waits[wait_id]
 
     # Records
 
     def deliver(self, sender: str, head: Head, vector: Vector) -> None:
-        """Record a frame that has arrived and pass it on to whoever it is for."""
+        """Record an incoming frame and dispatch its message."""
         self._records.write(
             "messages", source=sender, target=self.name, tag=head.tag, version=head.version,
             bytes=head.size, sent=head.sent, arrived=self.now(),
         )  # fmt: skip
         message = Message(sender, head.tag, head.version, vector, head.meta)
         unscaled = round((head.payload + head.padding) / self._run.workload.scale)
-        self._processing.aggregate(sender, unscaled, partial(self._put, message))
+        self._processing.aggregate(sender, unscaled, partial(self._dispatch, message))
 
-    def lose(self, peer: str, why: str) -> None:
+    def lose(self, peer: str, reason: str) -> None:
         """Handle the loss of a peer once the messages that have already arrived from it are processed."""
-        self._processing.aggregate(peer, 0, partial(super().lose, peer, why))
+        self._processing.aggregate(peer, 0, partial(super().lose, peer, reason))
 
-    def _put(self, message: Message) -> None:
+    def _dispatch(self, message: Message) -> None:
         if not (message.tag.startswith(CONTROL) and self.handle_control(message)):
             self.mailbox.put(message)
 
-    def _span(self, phase: str, peer: str = "", size: int = 0) -> _Span:
+    def _record_span(self, phase: str, peer: str = "", size: int = 0) -> _Span:
         return _Span(self, self._records, phase, peer, size)
 
 
 class _Span:
-    """Records how long its body took, even if the horizon cuts it short; nothing if it took no time.
+    """Context manager that records a span of non-zero duration, even on cancellation, and returns its start time.
 
-    Entering returns the time at which it began. Not a generator, as there are millions of these.
+    A run creates millions of spans, so this avoids the overhead of `contextlib.contextmanager`.
     """
 
     __slots__ = ("_begun", "_node", "_records", "_what")
 
     def __init__(self, node: RunningNode, records: Records, phase: str, peer: str, size: int) -> None:
-        self._node, self._records, self._what = node, records, (phase, peer, size)
+        self._node, self._records, self._fields = node, records, (phase, peer, size)
 
     def __enter__(self) -> float:
-        self._begun = self._node.now()
-        return self._begun
+        self._start = self._node.now()
+        return self._start
 
     def __exit__(self, *_: object) -> None:
-        if (end := self._node.now()) > self._begun:
-            name, (phase, peer, size) = self._node.name, self._what
-            self._records.write("spans", node=name, phase=phase, peer=peer, start=self._begun, end=end, bytes=size)
+        if (end := self._node.now()) > self._start:
+            name, (phase, peer, size) = self._node.name, self._fields
+            self._records.write("spans", node=name, phase=phase, peer=peer, start=self._start, end=end, bytes=size)
 
 
-def _listed(peers: Sequence[str]) -> str:
+def _format_peers(peers: Sequence[str]) -> str:
     return ", ".join(peers[:4]) + (f" and {len(peers) - 4} more" if len(peers) > 4 else "")

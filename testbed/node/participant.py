@@ -1,7 +1,7 @@
-"""The process of one node: set up, connect, start with the others, run to the horizon, write records.
+"""Node process: connects to its peers, runs the algorithm until the horizon and writes records.
 
-It talks to the process that forked it over two pipes: lines of JSON go up (`listening`, `ready`, `enough`, `ended`,
-`failed`), single lines come down (`connect`, then the start time, then an earlier end if there is one).
+The process communicates with its parent over two pipes. It reports its state as JSON lines (`listening`, `ready`,
+`enough`, `ended`, `failed`). The parent sends `connect`, the start time and, optionally, an early stop time.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from testbed.node.tcp_transport import Transport
 from testbed.spec.run import RunSpec
 
 ENOUGH = "enough"
-"""What a participant reports when the run has had its last round, or its last sample."""
+"""State reported when the run reaches its round or sample limit."""
 LAST_MOMENT = 1e-3
-"""seconds before the horizon in which losing a peer is no failure: all end there, one by one."""
+"""Seconds before the horizon during which a lost peer is not an error, because nodes exit one after another."""
 
 
 @dataclass(frozen=True)
 class Pipes:
-    """Descriptors to and from the forking process."""
+    """File descriptors of the pipes to and from the parent process."""
 
     up: int
     down: int
@@ -47,7 +47,7 @@ class Pipes:
 
 @dataclass(frozen=True)
 class RunContext:
-    """What all participants of a run share."""
+    """State shared by all nodes of a run."""
 
     run: RunSpec
     participants: Sequence[Place]
@@ -55,15 +55,15 @@ class RunContext:
     """IPv4 address and port by node."""
     slots: list[Slot]
     computer: Callable[[Place], Computer]
-    """Creates what a participant computes with, in the participant's own process."""
+    """Factory for a node's compute backend, called in the node's process."""
     loop: type[ExactLoop]
     records: Path
 
 
-def live(context: RunContext, place: Place, pipes: Pipes, enter: Callable[[], None]) -> None:
-    """Run one participant and end this process; `enter` moves it into its host's network.
+def live(context: RunContext, placement: Place, pipes: Pipes, enter: Callable[[], None]) -> None:
+    """Run a node in a forked process. `enter` switches to its host's network namespace.
 
-    Never returns, since nothing of the forked parent may run twice.
+    Exits with `os._exit` so that the parent's cleanup code does not run in the child.
     """
     code = 1
     try:
@@ -71,48 +71,48 @@ def live(context: RunContext, place: Place, pipes: Pipes, enter: Callable[[], No
         gc.freeze()
         loop = context.loop()
         asyncio.set_event_loop(loop)
-        loop.run_until_complete(_live(context, place, pipes))
+        loop.run_until_complete(_run_node(context, placement, pipes))
         code = 0
-    except BaseException as error:  # this process ends here, so any error must be reported
-        _report(pipes, place, "failed", reason=reason(error), trace=traceback.format_exc()[-3000:])
+    except BaseException as error:  # report every error before exiting
+        _report(pipes, placement, "failed", reason=reason(error), trace=traceback.format_exc()[-3000:])
     finally:
         os._exit(code)
 
 
-async def _live(context: RunContext, place: Place, pipes: Pipes) -> None:
+async def _run_node(context: RunContext, placement: Place, pipes: Pipes) -> None:
     loop = asyncio.get_running_loop()
-    journal = Journal(context.records, place.name)
+    journal = Journal(context.records, placement.name)
     try:
-        everybody = Participants(context.run, context.participants)
-        node = RunningNode(context.run, place, everybody, context.computer(place), journal)
-        transport = Transport(place.name, context.addresses, context.run.tcp, node.deliver, node.lose)
+        participants = Participants(context.run, context.participants)
+        node = RunningNode(context.run, placement, participants, context.computer(placement), journal)
+        transport = Transport(placement.name, context.addresses, context.run.tcp, node.deliver, node.lose)
         node.carrier = transport
         await transport.listen()
-        _report(pipes, place, "listening")
+        _report(pipes, placement, "listening")
         await _read_line(pipes.down)
-        for peer in everybody.first_peers(place):
+        for peer in participants.first_peers(placement):
             await transport.connect(peer)
-        _report(pipes, place, "ready")
+        _report(pipes, placement, "ready")
         node.start = float(await _read_line(pipes.down))
-        node.on_end = lambda: _report(pipes, place, ENOUGH)
-        before = transport.sent()
+        node.on_end = lambda: _report(pipes, placement, ENOUGH)
+        baseline = transport.sent()
         await asyncio.sleep(node.start - loop.time())
-        await _run_to_horizon(context.run, place, node, pipes.down)
-        for peer, sent in transport.sent().items():
-            journal.write("connections", node=place.name, peer=peer, **asdict(sent - before.get(peer, Sent())))
+        await _run_to_horizon(context.run, placement, node, pipes.down)
+        for peer, stats in transport.sent().items():
+            journal.write("connections", node=placement.name, peer=peer, **asdict(stats - baseline.get(peer, Sent())))
         node.submit_final_snapshot()
-        _report(pipes, place, "ended", time=node.now())
+        _report(pipes, placement, "ended", time=node.now())
     finally:
         journal.close()
 
 
-async def _run_to_horizon(run: RunSpec, place: Place, node: RunningNode, control: int) -> None:
-    """Run the algorithm until it returns, its time is over, or its process is to die.
+async def _run_to_horizon(run: RunSpec, placement: Place, node: RunningNode, control_fd: int) -> None:
+    """Run the algorithm until the horizon, an error or a scheduled host failure.
 
-    An end before the horizon arrives on the descriptor `control`, if the run may have one.
+    If the run can stop early, the stop time is read from `control_fd`.
     """
     algorithm = make_algorithm(run.algorithm)
-    if place.number == 0:
+    if placement.number == 0:
         node.snapshot(node.initial_model(), 0)
     loop = asyncio.get_running_loop()
     failed: asyncio.Future[None] = loop.create_future()
@@ -122,38 +122,38 @@ async def _run_to_horizon(run: RunSpec, place: Place, node: RunningNode, control
             failed.set_exception(error)
 
     loop.set_exception_handler(on_error)
-    death = min((failure.time for failure in run.failures if failure.host == place.host), default=math.inf)
-    end = RunEnd(node.start, run.horizon.time, death, control if run.ends_early else None)
-    main = loop.create_task(getattr(algorithm, place.role)(node))
+    crash_time = min((failure.time for failure in run.failures if failure.host == placement.host), default=math.inf)
+    end = RunEnd(node.start, run.horizon.time, crash_time, control_fd if run.ends_early else None)
+    main = loop.create_task(getattr(algorithm, placement.role)(node))
     await asyncio.wait({main, failed, end.reached}, return_when=asyncio.FIRST_COMPLETED)
     if main.done():
-        _raise_unless_late(final_error(main), end.remaining)
-    # An algorithm that has returned stays connected, or its last messages would be lost with its connections.
+        _check_error(final_error(main), end.remaining)
+    # Stay connected after the algorithm returns, or messages still in flight would be lost.
     await asyncio.wait({failed, end.reached}, return_when=asyncio.FIRST_COMPLETED)
     if not failed.done() and not end.dies:
         on_error(loop, {"exception": node.activities.unawaited_error()})
     if failed.done():
-        _raise_unless_late(failed.exception(), end.remaining)
+        _check_error(failed.exception(), end.remaining)
     if end.dies:
         node.carrier.die()
-    main.cancel()  # so that the wait that is cut short is recorded
+    main.cancel()  # records the interrupted span
     await asyncio.wait({main, *node.activities.cancel()}, timeout=LAST_MOMENT)
 
 
-def _raise_unless_late(error: BaseException | None, left: float) -> None:
-    if error is not None and not (isinstance(error, PeerLost) and left < LAST_MOMENT):
+def _check_error(error: BaseException | None, remaining: float) -> None:
+    if error is not None and not (isinstance(error, PeerLost) and remaining < LAST_MOMENT):
         raise error
 
 
-def _report(pipes: Pipes, place: Place, state: str, **more: object) -> None:
-    os.write(pipes.up, json.dumps({"node": place.name, "state": state, **more}).encode() + b"\n")
+def _report(pipes: Pipes, placement: Place, state: str, **fields: object) -> None:
+    os.write(pipes.up, json.dumps({"node": placement.name, "state": state, **fields}).encode() + b"\n")
 
 
-async def _read_line(descriptor: int) -> str:
-    """Read a line from the forking process, without blocking the loop that accepts connections."""
+async def _read_line(fd: int) -> str:
+    """Read a line from the parent without blocking the event loop."""
     loop = asyncio.get_running_loop()
     readable: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(descriptor, readable.set_result, None)
+    loop.add_reader(fd, readable.set_result, None)
     await readable
-    loop.remove_reader(descriptor)
-    return os.read(descriptor, 4096).decode().strip()
+    loop.remove_reader(fd)
+    return os.read(fd, 4096).decode().strip()

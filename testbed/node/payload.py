@@ -1,4 +1,4 @@
-"""The model whose messages a run emulates, which may be larger than the model that it trains."""
+"""Message sizes of the payload model, which may be larger than the trained model."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from testbed.spec.run import Workload
 
 
 class Payload:
-    """Converts sizes from the trained model to the payload model.
+    """Size conversion from the trained model to the payload model.
 
     Attributes:
         has_shapes: Whether the workload names a payload model. Otherwise all messages grow by the same factor.
@@ -18,43 +18,43 @@ class Payload:
         model_bytes: The size of the whole payload model, before `scale` is applied.
     """
 
-    def __init__(self, workload: Workload, trained: Sequence[Tensor], parameters: int) -> None:
-        self._workload, self._parameters = workload, parameters
+    def __init__(self, workload: Workload, tensors: Sequence[Tensor], num_params: int) -> None:
+        self._workload, self._num_params = workload, num_params
         self.has_shapes = bool(workload.payload_shapes)
-        self.tensors = _lay_out(workload.payload_shapes or ()) or trained
-        self.model_bytes = workload.payload or 4 * parameters
-        self._intended = self._excess = 0
-        self._reported = 0.0
+        self.tensors = _build_layout(workload.payload_shapes or ()) or tensors
+        self.model_bytes = workload.payload or 4 * num_params
+        self._intended_bytes = self._excess_bytes = 0
+        self._reported_excess = 0.0
 
     def scale_length(self, length: int) -> int:
         """Return the length of the payload vector that corresponds to `length` entries of the trained model."""
-        return round(length * self.model_bytes / 4 / self._parameters)
+        return round(length * self.model_bytes / 4 / self._num_params)
 
     def compute_padding(self, size: int, payload_bytes: int | None) -> int:
         """Return the bytes to add to a vector of `size` bytes; negative if it exceeds the scaled `payload_bytes`."""
         if payload_bytes is not None and payload_bytes < 0:
-            raise ValueError(f"payload_bytes must be 0 or more, not {payload_bytes}")
+            raise ValueError(f"payload_bytes must be non-negative, got {payload_bytes}")
         if payload_bytes is None or not self.has_shapes:
-            return self._workload.padding(size, 4 * self._parameters)
+            return self._workload.padding(size, 4 * self._num_params)
         return round(payload_bytes * self._workload.scale) - size
 
     def track_excess(self, size: int, padding: int) -> float | None:
-        """Account for a vector that is sent whole even if its padding is negative.
+        """Account for a vector that is sent in full even if its padding is negative.
 
         Returns:
-            The fraction by which all vectors so far exceed their intended size, or None if it has hardly changed since
-            it was last returned.
+            The cumulative excess as a fraction of the intended size, or None if the ratio of sent to intended bytes has
+                changed by at most 1% since the last report.
         """
-        self._intended += size + padding
-        self._excess += max(0, -padding)
-        excess = self._excess / max(1, self._intended)
-        if math.isclose(1 + excess, 1 + self._reported, rel_tol=0.01):
+        self._intended_bytes += size + padding
+        self._excess_bytes += max(0, -padding)
+        excess = self._excess_bytes / max(1, self._intended_bytes)
+        if math.isclose(1 + excess, 1 + self._reported_excess, rel_tol=0.01):
             return None
-        self._reported = excess
+        self._reported_excess = excess
         return excess
 
 
-def _lay_out(shapes: Sequence[tuple[int, ...]]) -> list[Tensor]:
+def _build_layout(shapes: Sequence[tuple[int, ...]]) -> list[Tensor]:
     tensors, start = [], 0
     for index, shape in enumerate(shapes):
         tensors.append(Tensor(f"payload.{index}", shape, start, start + math.prod(shape)))

@@ -1,4 +1,4 @@
-"""The nodes of a run, and the hosts that they are on."""
+"""Placement of nodes on hosts."""
 
 from __future__ import annotations
 
@@ -13,66 +13,66 @@ from testbed.spec.run import RunSpec
 
 @dataclass(frozen=True)
 class Place:
-    """A node's role, numbers and host in a run."""
+    """Role, rank and host of a node."""
 
     name: str
     role: str
     rank: int
     number: int
-    """index among all nodes."""
+    """Index among all nodes of the run."""
     host: str
 
 
 class Participants:
-    """What a node knows of all others. Found once for all nodes of a process, as a run may have thousands."""
+    """Lookup tables for the nodes of a run. Shared within a process, since there may be thousands of nodes."""
 
-    def __init__(self, run: RunSpec, places: Sequence[Place]) -> None:
-        self.numbers = {place.name: place.number for place in places}
-        """by name, in the order of numbers."""
-        self._network, self._hosts = run.network, {place.name: place.host for place in places}
+    def __init__(self, run: RunSpec, nodes: Sequence[Place]) -> None:
+        self.numbers = {node.name: node.number for node in nodes}
+        """Node indices by name, in ascending order."""
+        self._network, self._hosts = run.network, {node.name: node.host for node in nodes}
         self._by_role: dict[str, list[str]] = {}
-        self._in_site: dict[tuple[str, str], str] = {}
-        """The first node of a role in a site."""
-        for place in places:
-            self._by_role.setdefault(place.role, []).append(place.name)
-            self._in_site.setdefault((place.role, run.network.site_of(place.host).name), place.name)
+        self._by_site: dict[tuple[str, str], str] = {}
+        """First node for each (role, site) pair."""
+        for node in nodes:
+            self._by_role.setdefault(node.role, []).append(node.name)
+            self._by_site.setdefault((node.role, run.network.site_of(node.host).name), node.name)
         ranks = {worker: rank for rank, worker in enumerate(run.network.workers)}
         sites = [
             sorted((host for host in site.hosts if host in ranks), key=ranks.__getitem__) for site in run.network.sites
         ]
         self.sites = [site for site in sites if site]
-        """The workers of each site that has any, in rank order."""
+        """Workers of each non-empty site, in rank order."""
 
     def members(self, role: str) -> list[str]:
-        """Names of the nodes with that role."""
+        """Return the names of the nodes with the given role."""
         return list(self._by_role.get(role, []))
 
     def nearest(self, name: str, role: str) -> str:
-        """Name of the node with that role in the same site, else of the one with the least delay."""
+        """Return a node with the given role at the same site as `name`, or else the one with the lowest RTT."""
         network, host = self._network, self._hosts[name]
-        if neighbour := self._in_site.get((role, network.site_of(host).name)):
+        if neighbour := self._by_site.get((role, network.site_of(host).name)):
             return neighbour
-        return min(self.members(role), key=lambda one: round_trip(network, host, self._hosts[one]), default="")
+        return min(self.members(role), key=lambda peer: round_trip(network, host, self._hosts[peer]), default="")
 
-    def first_peers(self, place: Place) -> list[str]:
-        """Return the peers to connect to before the clock starts: workers and other roles, but no worker to another."""
-        if place.role != "worker":
+    def first_peers(self, node: Place) -> list[str]:
+        """Return the peers to connect to before training. Only worker/non-worker pairs connect in advance."""
+        if node.role != "worker":
             return self.members("worker")
         return [name for role, names in self._by_role.items() if role != "worker" for name in names]
 
 
 def places(run: RunSpec, algorithm: type[Algorithm[Any]]) -> list[Place]:
-    """Return the nodes of the algorithm's further roles in their order, then the workers in rank order.
+    """Place the nodes of a run: non-worker roles in declaration order, then workers in rank order.
 
-    A node has the name of its host, or is `role@host` if that host already has another node.
+    A node is named after its host, or `role@host` if that name is taken.
     """
     nodes: list[Place] = []
-    taken = set(run.network.workers)
+    used_names = set(run.network.workers)
     for role in algorithm.roles:
         hosts = run.network.hosts_in_sites(role) if role in algorithm.site_roles else run.network.hosts_of(role)
         for rank, host in enumerate(hosts):
-            name = host if host not in taken else f"{role}@{host}"
-            taken.add(name)
+            name = host if host not in used_names else f"{role}@{host}"
+            used_names.add(name)
             nodes.append(Place(name, role, rank, len(nodes), host))
-    first = len(nodes)
-    return nodes + [Place(w, "worker", rank, first + rank, w) for rank, w in enumerate(run.network.workers)]
+    offset = len(nodes)
+    return nodes + [Place(w, "worker", rank, offset + rank, w) for rank, w in enumerate(run.network.workers)]

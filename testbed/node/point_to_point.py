@@ -1,6 +1,6 @@
-"""Operations made of messages between two nodes: publish and pull, exchange. The same on every carrier.
+"""Transport-independent publish, pull and exchange operations.
 
-Requests and replies have tags of their own, which no algorithm can use, and never reach the mailbox.
+Requests and replies use reserved tags and bypass the mailbox.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from testbed.node.mailbox import Mailbox
 from testbed.node.tasks import Activities
 
 CONTROL = "\0"
-"""What the tag of every request and reply begins with."""
+"""Prefix of reserved tags."""
 PULL, PULLED = "\0pull", "\0pulled"
 
 
 class Sharing(Groups):
-    """The part of a node that shares vectors with others."""
+    """Mixin that adds publish, pull and exchange operations to a node."""
 
     mailbox: Mailbox
     numbers: dict[str, int]
 
-    def _set_up_sharing(self) -> None:
+    def _init_point_to_point(self) -> None:
         self.activities = Activities()
         self._published: dict[str, tuple[int, Vector, int | None]] = {}
         self._pull_requests: list[Message] = []
         self._pulls: dict[int, tuple[str, asyncio.Future[Message]]] = {}
-        self._pull_number = 0
+        self._pull_id = 0
         self._exchanges = Exchanges(self.name, self.numbers, self._post)
 
     def _post(
@@ -46,19 +46,19 @@ class Sharing(Groups):
         meta: dict[str, Any],
         payload_bytes: int | None = None,
     ) -> None:
-        """Send without waiting; a lost peer is no error here."""
-        sending = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=payload_bytes)
-        self.activities.spawn(self._attempt(sending))
+        """Send a message in the background, ignoring `PeerLost`."""
+        send = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=payload_bytes)
+        self.activities.spawn(self._try_send(send))
 
     @staticmethod
-    async def _attempt(sending: Coroutine[Any, Any, None]) -> None:
-        with suppress(PeerLost):  # raised for whoever waits for that peer
-            await sending
+    async def _try_send(send: Coroutine[Any, Any, None]) -> None:
+        with suppress(PeerLost):  # reported to the operations waiting on this peer
+            await send
 
     def handle_control(self, message: Message) -> bool:
-        """Handle a request or reply; return False for a message that is the algorithm's."""
+        """Handle a request or reply. Return False for an application message."""
         if message.tag == PULL:
-            if not self._answer_pull(message):
+            if not self._serve_pull(message):
                 self._pull_requests.append(message)
         elif message.tag == PULLED:
             _, future = self._pulls.get(int(message.meta["pull"]), ("", None))
@@ -68,29 +68,29 @@ class Sharing(Groups):
             return self._exchanges.handle_control(message)
         return True
 
-    def lose(self, peer: str, why: str) -> None:
-        """Handle the loss of a peer: fail whatever waits for it."""
-        self.mailbox.lose(peer, why)
-        self._exchanges.lose(peer, why)
-        self._pull_requests = [asked for asked in self._pull_requests if asked.sender != peer]
-        for asked_of, future in self._pulls.values():
-            if asked_of == peer and not future.done():
-                future.set_exception(PeerLost(peer, why))
+    def lose(self, peer: str, reason: str) -> None:
+        """Fail all operations that are waiting on a lost peer."""
+        self.mailbox.lose(peer, reason)
+        self._exchanges.lose(peer, reason)
+        self._pull_requests = [request for request in self._pull_requests if request.sender != peer]
+        for target, future in self._pulls.values():
+            if target == peer and not future.done():
+                future.set_exception(PeerLost(peer, reason))
 
     # Publish and pull
 
     def publish(self, vector: Vector, version: int, *, name: str = "model", payload_bytes: int | None = None) -> None:
         self._published[name] = version, vector.copy(), payload_bytes
-        self._pull_requests = [asked for asked in self._pull_requests if not self._answer_pull(asked)]
+        self._pull_requests = [request for request in self._pull_requests if not self._serve_pull(request)]
 
-    def _answer_pull(self, asked: Message) -> bool:
-        held = self._published.get(asked.meta["name"])
-        after = asked.meta["after"]
-        if held is None or (after is not None and held[0] <= after):
+    def _serve_pull(self, request: Message) -> bool:
+        entry = self._published.get(request.meta["name"])
+        after = request.meta["after"]
+        if entry is None or (after is not None and entry[0] <= after):
             return False
-        version, vector, payload_bytes = held
-        meta = {"pull": asked.meta["pull"], "name": asked.meta["name"]}
-        self._post(asked.sender, PULLED, vector, version, meta, payload_bytes)
+        version, vector, payload_bytes = entry
+        meta = {"pull": request.meta["pull"], "name": request.meta["name"]}
+        self._post(request.sender, PULLED, vector, version, meta, payload_bytes)
         return True
 
     async def pull(
@@ -99,11 +99,11 @@ class Sharing(Groups):
         return await self.waiting(self._pull(peer, name, after), f"{name!r} of {peer}", deadline)
 
     async def _pull(self, peer: str, name: str, after: int | None) -> Message:
-        self._pull_number += 1
-        number = self._pull_number
+        self._pull_id += 1
+        pull_id = self._pull_id
         future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
-        self._pulls[number] = peer, future
-        meta = {"pull": number, "name": name, "after": after}
+        self._pulls[pull_id] = peer, future
+        meta = {"pull": pull_id, "name": name, "after": after}
         try:
             if peer == self.name:
                 self.handle_control(Message(peer, PULL, 0, np.empty(0, np.float32), meta))
@@ -111,7 +111,7 @@ class Sharing(Groups):
                 await self.send(peer, PULL, meta=meta)
             return await future
         finally:
-            del self._pulls[number]
+            del self._pulls[pull_id]
 
     # Pairwise exchange
 

@@ -1,4 +1,4 @@
-"""The modelled time that a node spends compressing updates and aggregating the vectors that it receives."""
+"""Time model for compressing outgoing updates and aggregating incoming vectors."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from testbed.spec.run import Compute
 from testbed.spec.throughput import COMPRESSION_METHODS
 
 RecordSpan = Callable[[str, str, int], AbstractContextManager[object]]
-"""Records the duration of its body, given a phase, a peer and a size in bytes."""
+"""Factory for a context manager that records a span, given the phase, peer and size in bytes."""
 
 
 class MessageProcessor:
-    """Models a node's communication thread, which runs one job at a time, concurrently with training steps.
+    """Model of a node's communication thread, which runs one job at a time, concurrently with training steps.
 
     A job without a configured throughput takes no time and does not yield to the event loop.
     """
 
     def __init__(self, compute: Compute, slowdown: float, activities: Activities, record: RecordSpan) -> None:
         self._compute, self._slowdown, self._activities, self._record = compute, slowdown, activities, record
-        self._busy = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._pending: dict[str, deque[tuple[int, Callable[[], None]]]] = {}
 
     async def compress(self, method: str, size: int) -> None:
@@ -51,6 +51,6 @@ class MessageProcessor:
 
     async def _process(self, phase: str, peer: str, size: int, throughput: float | None) -> None:
         if size and throughput:
-            async with self._busy:
+            async with self._lock:
                 with self._record(phase, peer, size):
                     await asyncio.sleep(8 * size / throughput * self._slowdown)

@@ -1,4 +1,4 @@
-"""What a node depends on: a carrier that delivers frames to peers, and a place to write records."""
+"""Transport and record-writer interfaces used by a node."""
 
 from __future__ import annotations
 
@@ -8,20 +8,21 @@ from testbed.node.frames import Frame
 
 
 class Carrier(Protocol):
-    """Delivers frames to peers."""
+    """Interface for sending frames to peers."""
 
     async def send(self, peer: str, frame: Frame) -> None:
-        """Send a frame. PeerLost if the peer cannot be reached."""
-        ...
+        """Send a frame.
+
+        Raises:
+            PeerLost: If the peer is unreachable.
+        """
 
     def die(self) -> None:
         """Reset every connection, as if the process had been killed."""
-        ...
 
 
 class Records(Protocol):
-    """Where a node records what happens."""
+    """Interface for recording a node's events."""
 
     def write(self, table: str, **row: Any) -> None:
         """Add a row to a table."""
-        ...

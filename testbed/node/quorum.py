@@ -1,4 +1,4 @@
-"""One message from each of several senders, as far as they come in time."""
+"""Quorum-based gather."""
 
 from __future__ import annotations
 
@@ -10,46 +10,50 @@ from testbed.node.mailbox import Mailbox
 
 
 class Quorum:
-    """Takes messages with a tag and a version from a mailbox: first as many as are needed, then what else comes."""
+    """Collector of one message per sender for a given tag and version."""
 
     def __init__(self, mailbox: Mailbox, tag: str, senders: Sequence[str], version: int) -> None:
         self._mailbox, self._tag, self._version = mailbox, tag, version
         self._missing = dict.fromkeys(senders)
-        self._came: dict[str, Message] = {}
+        self._received: dict[str, Message] = {}
 
-    async def wait_for(self, number: int) -> None:
-        """Wait until that many are here. PeerLost once they cannot come any more."""
+    async def wait_for(self, count: int) -> None:
+        """Wait until `count` messages have been received.
 
-        def needed() -> Iterable[str]:
-            """All who are missing, if too few of them are left."""
-            alive = sum(sender not in self._mailbox.lost for sender in self._missing)
-            return self._missing if len(self._came) + alive < number else ()
+        Raises:
+            PeerLost: If too few senders remain to reach `count`.
+        """
 
-        self._take()
-        while len(self._came) < number:
-            self._keep(await self._mailbox.wait(self._tag, None, self._version, needed, self._missing))
-            self._take()
+        def get_required() -> Iterable[str]:
+            """Return the missing senders if the quorum has become unreachable, so that the wait fails."""
+            num_alive = sum(sender not in self._mailbox.lost for sender in self._missing)
+            return self._missing if len(self._received) + num_alive < count else ()
+
+        self._drain()
+        while len(self._received) < count:
+            self._add(await self._mailbox.wait(self._tag, None, self._version, get_required, self._missing))
+            self._drain()
 
     async def wait_for_rest(self) -> None:
-        """Wait until everybody's is here who can still send one."""
+        """Wait for the remaining live senders."""
         with suppress(PeerLost):
             while self._missing:
-                await self.wait_for(len(self._came) + 1)
+                await self.wait_for(len(self._received) + 1)
 
-    def _take(self) -> None:
+    def _drain(self) -> None:
         while (message := self._mailbox.take(self._tag, None, self._version, self._missing)) is not None:
-            self._keep(message)
+            self._add(message)
 
-    def _keep(self, message: Message) -> None:
-        self._came[message.sender] = message
+    def _add(self, message: Message) -> None:
+        self._received[message.sender] = message
         del self._missing[message.sender]
 
     def close(self, senders: Sequence[str]) -> list[Message]:
-        """Return what has come, in the order of `senders`; what comes later is dropped."""
-        self._take()  # what came at the very moment that the wait ended
+        """Return the received messages in the order of `senders`, and discard late arrivals."""
+        self._drain()  # messages may have arrived exactly at the timeout
         self._mailbox.close(self._tag, senders, self._version)
-        return [self._came[sender] for sender in senders if sender in self._came]
+        return [self._received[sender] for sender in senders if sender in self._received]
 
     def give_back(self) -> None:
-        """Leave what has come to others."""
-        self._mailbox.put_back(list(self._came.values()))
+        """Return the received messages to the mailbox."""
+        self._mailbox.put_back(list(self._received.values()))

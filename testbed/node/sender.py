@@ -1,4 +1,4 @@
-"""The sending end of a connection: frames go out one after the other, complete or not at all."""
+"""Sending end of a connection. Frames are delivered in order and atomically."""
 
 from __future__ import annotations
 
@@ -14,155 +14,162 @@ from testbed.node.tcp_info import Sent, sent_on
 
 TCP_NOTSENT_LOWAT = 25
 MAX_PIECES = 1000
-"""buffers in one system call; Linux takes 1024."""
+"""Maximum number of buffers per sendmsg() call. The Linux limit is 1024."""
 MAX_UNSENT = 2**31 - 1
-"""bytes, as the setting is an int. No socket may buffer that much anyway."""
+"""Maximum TCP_NOTSENT_LOWAT in bytes (INT_MAX), which exceeds any socket buffer."""
 _ZEROS = memoryview(bytes(1 << 20))
 
 
 class Outgoing:
-    """One connection to a peer. Frames of concurrent senders go out in the order in which `send` was called."""
+    """Outgoing connection to a peer. Concurrent sends are serialised in call order."""
 
-    def __init__(self, sock: socket.socket, peer: str, number: int) -> None:
+    def __init__(self, sock: socket.socket, peer: str, conn_id: int) -> None:
         self._socket, self.peer = sock, peer
-        self.number = number
-        """0 for small messages; from 1 on for the successive connections for vectors to this peer."""
-        self._turn = asyncio.Lock()
-        self._expectation = Expectation()
-        self._unsent = 0
+        self.number = conn_id
+        """Connection ID: 0 for the control connection, 1 and up for successive bulk connections."""
+        self._lock = asyncio.Lock()
+        self._predictor = Expectation()
+        self._unsent_limit = 0
         self._full = False
-        """Whether the kernel holds more than the limit, so that the next frame waits before its first byte."""
-        self._counted = Sent()
-        """what the kernel had sent when the connection was closed."""
-        self._room: asyncio.Future[None] | None = None
-        """Done once the kernel's buffer has room; None if nobody has waited for that."""
+        """Whether unsent data exceeds the limit, in which case the next frame must wait before writing."""
+        self._final_stats = Sent()
+        """Transmit counters at the time of closing."""
+        self._write_waiter: asyncio.Future[None] | None = None
+        """Future resolved when the socket becomes writable, or None if no send has blocked yet."""
 
-    async def send(self, frame: Frame, small: Outgoing | None = None) -> None:
-        """Pass a frame to the kernel; returns when its last byte is in the kernel's buffer.
+    async def send(self, frame: Frame, control: Outgoing | None = None) -> None:
+        """Write a frame, returning when its last byte is in the socket buffer.
 
-        `small` is the connection for small messages, which announces a frame that is shorter than the receiver expects.
-        PeerLost if the connection is gone. Cancelling before the first byte has no effect on the connection; after it,
-        half a frame is left and the connection is closed.
+        Cancellation closes the connection if the frame has been partially written.
+
+        Args:
+            frame: Frame to send.
+            control: Control connection, used to announce a frame that is shorter than predicted.
+
+        Raises:
+            PeerLost: If the connection is closed.
         """
         vector = frame.vector
         body = vector.data.cast("B") if vector is not None and vector.size else memoryview(b"")
         length = frame.size
-        async with self._turn:
+        async with self._lock:
             try:
                 self._limit_unsent(length)
-                if small is not None and length < self._expectation.length:
-                    meta = {"bulk": self.number}
-                    await small.send(pack(SHORT, self._expectation.count, 0.0, meta))
-                await self._hand_over([memoryview(frame.head), body, *_zeros(frame.padding)])
+                if control is not None and length < self._predictor.length:
+                    await control.send(pack(SHORT, self._predictor.count, 0.0, {"bulk": self.number}))
+                await self._write_all([memoryview(frame.head), body, *_make_padding(frame.padding)])
             except OSError as error:
                 self.close()
                 raise PeerLost(self.peer, error.strerror or str(error)) from error
-            self._expectation.record(length)
+            self._predictor.record(length)
 
     def _limit_unsent(self, length: int) -> None:
-        """Let the kernel hold about one unsent frame and no more, so that senders notice a slow link at once."""
+        """Limit unsent data to about one frame, so that a slow link applies backpressure immediately."""
         length = min(length, MAX_UNSENT)
-        if length > self._unsent:
-            self._unsent = length
+        if length > self._unsent_limit:
+            self._unsent_limit = length
             self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, length)
 
     def counts(self) -> Sent:
-        """Return what the kernel has sent."""
-        return self._counted if self.closed else sent_on(self._socket)
+        """Return the transmit counters."""
+        return self._final_stats if self.closed else sent_on(self._socket)
 
     @property
     def closed(self) -> bool:
         return self._socket.fileno() < 0
 
     def close(self, reset: bool = False) -> None:
-        """Close the connection. What is in the kernel's buffer is still sent, unless the connection is reset."""
+        """Close the connection. Buffered data is still sent unless `reset` is true."""
         if self.closed:
             return
-        self._counted = sent_on(self._socket)
+        self._final_stats = sent_on(self._socket)
         loop = asyncio.get_running_loop()
         loop.remove_reader(self._socket)
         loop.remove_writer(self._socket)
         if reset:
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER)
         self._socket.close()
-        if self._room is not None and not self._room.done():
-            self._room.set_exception(ConnectionResetError(errno.ECONNRESET, "it closed the connection"))
+        if self._write_waiter is not None and not self._write_waiter.done():
+            self._write_waiter.set_exception(ConnectionResetError(errno.ECONNRESET, "connection closed by peer"))
 
-    def on_end(self, report: Callable[[str], None]) -> None:
-        """Call `report` with the reason when the connection ends, which is all that ever comes from the other side."""
+    def on_end(self, callback: Callable[[str], None]) -> None:
+        """Invoke `callback` with the reason when the connection closes.
 
-        def ended() -> None:
+        The peer never sends data on this socket, so it becomes readable only on EOF or error.
+        """
+
+        def on_readable() -> None:
             try:
-                why = "" if self._socket.recv(1) else "it closed the connection"
+                reason = "" if self._socket.recv(1) else "connection closed by peer"
             except BlockingIOError:
                 return
             except OSError as error:
-                why = error.strerror or str(error)
+                reason = error.strerror or str(error)
             self.close()
-            report(why)
+            callback(reason)
 
-        asyncio.get_running_loop().add_reader(self._socket, ended)
+        asyncio.get_running_loop().add_reader(self._socket, on_readable)
 
     def forget_hello(self) -> None:
-        """Start counting frames anew, as the hello is not one of them."""
-        self._expectation = Expectation()
+        """Reset the size predictor, which must not count the HELLO frame."""
+        self._predictor = Expectation()
 
-    async def _hand_over(self, pieces: list[memoryview]) -> None:
-        """Pass a whole frame to the kernel: in one system call, if its buffer has room."""
-        whole = sum(len(piece) for piece in pieces)
+    async def _write_all(self, buffers: list[memoryview]) -> None:
+        """Write all buffers, in a single system call if the socket buffer has enough space."""
+        total = sum(len(buffer) for buffer in buffers)
         if self._full:
-            await self._writable()
+            await self._wait_writable()
             self._full = False
-        left = self._give_kernel(pieces)
-        while left:
-            begun = sum(len(piece) for piece in left) < whole
-            if begun and not self.number:
-                # Half of a small message would cost the connection, and with it the peer. The kernel takes
-                # the rest as well when it may hold more than one frame for the moment.
+        remaining = self._try_write(buffers)
+        while remaining:
+            is_partial = sum(len(buffer) for buffer in remaining) < total
+            if is_partial and not self.number:
+                # Cancelling a partial write would close the control connection and disconnect the peer. Lift the limit
+                # temporarily so that the kernel accepts the remainder.
                 self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0)
-                left = self._give_kernel(left)
-                self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, self._unsent)
+                remaining = self._try_write(remaining)
+                self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, self._unsent_limit)
                 self._full = True
-                if not left:
+                if not remaining:
                     return
             try:
-                await self._writable()
+                await self._wait_writable()
             except asyncio.CancelledError:
-                if begun:
+                if is_partial:
                     self.close()
                 raise
-            left = self._give_kernel(left)
+            remaining = self._try_write(remaining)
 
-    def _give_kernel(self, pieces: list[memoryview]) -> list[memoryview]:
-        """Pass pieces to the kernel and return those that it has no room for."""
+    def _try_write(self, buffers: list[memoryview]) -> list[memoryview]:
+        """Write without blocking and return the unwritten buffers."""
         try:
-            sent = self._socket.sendmsg(pieces[:MAX_PIECES])
+            sent = self._socket.sendmsg(buffers[:MAX_PIECES])
         except BlockingIOError:
-            return pieces
-        left = []
-        for piece in pieces:
-            if sent < len(piece):
-                left.append(piece[sent:])
-            sent = max(0, sent - len(piece))
-        return left
+            return buffers
+        remaining = []
+        for buffer in buffers:
+            if sent < len(buffer):
+                remaining.append(buffer[sent:])
+            sent = max(0, sent - len(buffer))
+        return remaining
 
-    async def _writable(self) -> None:
+    async def _wait_writable(self) -> None:
         loop = asyncio.get_running_loop()
-        room = self._room = loop.create_future()
+        writable = self._write_waiter = loop.create_future()
 
         def wake() -> None:
-            if not room.done():
-                room.set_result(None)
+            if not writable.done():
+                writable.set_result(None)
 
         loop.add_writer(self._socket, wake)
         try:
-            await room
+            await writable
         finally:
             if not self.closed:
                 loop.remove_writer(self._socket)
 
 
-def _zeros(size: int) -> list[memoryview]:
+def _make_padding(size: int) -> list[memoryview]:
     """Return `size` zero bytes as views of one small buffer."""
-    whole, rest = divmod(size, len(_ZEROS))
-    return [_ZEROS] * whole + [_ZEROS[:rest]] * (rest > 0)
+    num_blocks, remainder = divmod(size, len(_ZEROS))
+    return [_ZEROS] * num_blocks + [_ZEROS[:remainder]] * (remainder > 0)

@@ -1,4 +1,4 @@
-"""When a participant stops: at the horizon, when its host dies, or earlier if it is told to."""
+"""Timer that stops a node at the horizon, on a scheduled host failure or on request."""
 
 from __future__ import annotations
 
@@ -8,38 +8,40 @@ import os
 
 
 class RunEnd:
-    """A participant's end. All times are seconds since `start`, a moment on the loop's clock."""
+    """Shutdown timer of a node. Times are in seconds relative to `start` on the event loop's clock."""
 
-    def __init__(self, start: float, horizon: float, death: float = math.inf, control: int | None = None) -> None:
-        """An end earlier than the horizon may arrive on the descriptor `control`, once."""
+    def __init__(
+        self, start: float, horizon: float, crash_time: float = math.inf, control_fd: int | None = None
+    ) -> None:
+        """Start the timer. A single earlier stop time may be sent on `control_fd`."""
         self._loop = asyncio.get_running_loop()
-        self._start, self._horizon, self._death = start, horizon, death
+        self._start, self._horizon, self._crash_time = start, horizon, crash_time
         self.reached: asyncio.Future[None] = self._loop.create_future()
-        """Done when the time is over."""
-        self._timer = self._set()
-        if control is not None:
-            self._loop.add_reader(control, self._read_earlier_end, control)
+        """Future resolved when the timer expires."""
+        self._timer = self._schedule()
+        if control_fd is not None:
+            self._loop.add_reader(control_fd, self._read_stop_time, control_fd)
 
     @property
     def remaining(self) -> float:
-        """Seconds until the end."""
-        return min(self._horizon, self._death) - (self._loop.time() - self._start)
+        """Seconds until the timer expires."""
+        return min(self._horizon, self._crash_time) - (self._loop.time() - self._start)
 
     @property
     def dies(self) -> bool:
-        """Whether the host's death comes before the horizon."""
-        return self._death < self._horizon
+        """Whether the host fails before the horizon."""
+        return self._crash_time < self._horizon
 
-    def _set(self) -> asyncio.TimerHandle:
-        return self._loop.call_at(self._start + min(self._horizon, self._death), self._finish)
+    def _schedule(self) -> asyncio.TimerHandle:
+        return self._loop.call_at(self._start + min(self._horizon, self._crash_time), self._expire)
 
-    def _finish(self) -> None:
+    def _expire(self) -> None:
         if not self.reached.done():
             self.reached.set_result(None)
 
-    def _read_earlier_end(self, control: int) -> None:
-        self._loop.remove_reader(control)
-        if line := os.read(control, 4096):  # empty if the other end is closed
+    def _read_stop_time(self, control_fd: int) -> None:
+        self._loop.remove_reader(control_fd)
+        if line := os.read(control_fd, 4096):  # empty on EOF
             self._horizon = float(line)
             self._timer.cancel()
-            self._timer = self._set()
+            self._timer = self._schedule()

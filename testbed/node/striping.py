@@ -1,27 +1,38 @@
-"""Vectors over several connections side by side: cut into ranges by the sender, put together by the receiver.
+"""Striping of vectors across parallel connections, and their in-order reassembly.
 
-Each range is a frame with the whole message's tag, version and metadata. Every message has one on every connection, so
-the receiver needs no numbers to find those that belong together.
+Each stripe is a frame with the message's tag, version and metadata. Every message has exactly one stripe on each
+connection, so reassembly needs no sequence numbers.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
-from testbed.api import Vector
-from testbed.node.frames import Frame, Head
-from testbed.node.ranges import cut, joined
+import numpy as np
+
+from testbed.api import Vector, parts
+from testbed.node.frames import Frame, Head, with_body
 from testbed.node.sender import Outgoing
 
-if TYPE_CHECKING:
-    from testbed.node.tcp_transport import OrderedVectors
+
+def cut(frame: Frame, count: int) -> list[Frame]:
+    """Split a frame's vector and padding into `count` equal stripes."""
+    assert frame.vector is not None
+    chunks = zip(parts(len(frame.vector), count), parts(frame.padding, count), strict=True)
+    return [with_body(frame, frame.vector[chunk], padding.stop - padding.start) for chunk, padding in chunks]
+
+
+def joined(stripes: Sequence[tuple[Head, Vector]]) -> tuple[Head, Vector]:
+    """Reassemble a message from its stripes."""
+    heads = [head for head, _ in stripes]
+    payload, padding, size = (sum(getattr(head, name) for head in heads) for name in ("payload", "padding", "size"))
+    return heads[0]._replace(payload=payload, padding=padding, size=size), np.concatenate([part for _, part in stripes])
 
 
 class Streams:
-    """Several connections to a peer that share every vector. They are used, closed and replaced together."""
+    """Parallel connections to a peer that are used, closed and replaced as a unit."""
 
     def __init__(self, connections: Sequence[Outgoing]) -> None:
         self._connections = connections
@@ -31,54 +42,83 @@ class Streams:
         return any(connection.closed for connection in self._connections)
 
     def close(self, reset: bool = False) -> None:
-        """Close all connections, as `Outgoing.close` does."""
+        """Close all connections. See `FrameSender.close`."""
         for connection in self._connections:
             connection.close(reset)
 
-    async def send(self, frame: Frame, small: Outgoing | None = None) -> None:
-        """Pass a frame to the kernel, as `Outgoing.send` does.
+    async def send(self, frame: Frame, control: Outgoing | None = None) -> None:
+        """Stripe a frame across the connections. See `FrameSender.send`.
 
-        If only some of its bytes are on their way when this is cancelled, the connections are closed.
+        Cancellation closes all connections if the frame has been partially written.
         """
-        pieces = zip(self._connections, cut(frame, len(self._connections)), strict=True)
-        sending = [asyncio.ensure_future(connection.send(piece, small)) for connection, piece in pieces]
+        stripes = zip(self._connections, cut(frame, len(self._connections)), strict=True)
+        tasks = [asyncio.ensure_future(connection.send(stripe, control)) for connection, stripe in stripes]
         try:
-            await asyncio.gather(*sending)
+            await asyncio.gather(*tasks)
         except BaseException:
-            for one in sending:
-                one.cancel()
-            outcomes = await asyncio.gather(*sending, return_exceptions=True)
-            if self.closed or None in outcomes:
+            for task in tasks:
+                task.cancel()
+            results = await asyncio.gather(*tasks, return_exceptions=True)
+            if self.closed or None in results:
                 self.close()
             raise
 
 
-class Ranges:
-    """Puts the ranges of one peer's vectors together.
+class OrderedVectors:
+    """Buffer that preserves message order across a peer's successive bulk connections.
 
-    Its connections are numbered on and on, and each generation of `streams` of them looks like a single one to
-    `vectors`, which gets the whole messages.
+    A replaced connection may still have complete messages in flight, so later messages are buffered until it closes.
     """
 
-    def __init__(self, vectors: OrderedVectors, streams: int) -> None:
-        self._vectors, self._streams = vectors, streams
-        self._waiting: dict[int, list[deque[tuple[Head, Vector]]]] = {}
-        """By generation and connection, ranges of messages that are not there as a whole."""
-        self._ended: dict[int, int] = {}
-        """how many connections of a generation have."""
+    def __init__(self, deliver: Callable[[Head, Vector], None]) -> None:
+        self._deliver = deliver
+        self._current = 1
+        """ID of the oldest open connection."""
+        self._closed: set[int] = set()
+        self._pending: dict[int, list[tuple[Head, Vector]]] = {}
 
-    def receive(self, number: int, head: Head, vector: Vector) -> None:
-        """Take a range from connection `number`."""
-        before, stream = divmod(number - 1, self._streams)
-        waiting = self._waiting.setdefault(before + 1, [deque() for _ in range(self._streams)])
-        waiting[stream].append((head, vector))
-        if all(waiting):
-            self._vectors.receive(before + 1, *joined([ranges.popleft() for ranges in waiting]))
+    def receive(self, conn_id: int, head: Head, vector: Vector) -> None:
+        """Deliver a message, or buffer it if an older connection is still open."""
+        if conn_id == self._current:
+            self._deliver(head, vector)
+        else:
+            self._pending.setdefault(conn_id, []).append((head, vector))
 
-    def ended(self, number: int) -> None:
-        """Note that connection `number` brings no more."""
-        generation = (number - 1) // self._streams + 1
-        self._ended[generation] = self._ended.get(generation, 0) + 1
-        if self._ended[generation] == self._streams:
-            self._waiting.pop(generation, None)
-            self._vectors.ended(generation)
+    def ended(self, conn_id: int) -> None:
+        """Mark a connection as closed and deliver the messages it was blocking."""
+        self._closed.add(conn_id)
+        while self._current in self._closed:
+            self._closed.discard(self._current)
+            self._current += 1
+            for head, vector in self._pending.pop(self._current, []):
+                self._deliver(head, vector)
+
+
+class Ranges:
+    """Reassembler for one peer's striped vectors.
+
+    Connection IDs are consecutive. Each generation of `streams` connections appears to `output` as a single connection.
+    """
+
+    def __init__(self, output: OrderedVectors, streams: int) -> None:
+        self._output, self._streams = output, streams
+        self._queues: dict[int, list[deque[tuple[Head, Vector]]]] = {}
+        """Stripes of incomplete messages, by generation and stream."""
+        self._num_closed: dict[int, int] = {}
+        """Number of closed connections per generation."""
+
+    def receive(self, conn_id: int, head: Head, vector: Vector) -> None:
+        """Buffer a stripe and forward the message once it is complete."""
+        previous, stream = divmod(conn_id - 1, self._streams)
+        queues = self._queues.setdefault(previous + 1, [deque() for _ in range(self._streams)])
+        queues[stream].append((head, vector))
+        if all(queues):
+            self._output.receive(previous + 1, *joined([queue.popleft() for queue in queues]))
+
+    def ended(self, conn_id: int) -> None:
+        """Mark a connection as closed."""
+        generation = (conn_id - 1) // self._streams + 1
+        self._num_closed[generation] = self._num_closed.get(generation, 0) + 1
+        if self._num_closed[generation] == self._streams:
+            self._queues.pop(generation, None)
+            self._output.ended(generation)

@@ -1,4 +1,4 @@
-"""Tasks that run concurrently on a node, kept alive until they finish."""
+"""Lifetime management and error reporting for a node's background tasks."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from typing import Any, Generic, TypeVar
 from weakref import WeakValueDictionary
 
 T = TypeVar("T")
-_NOT_THE_USERS = (Path(__file__).parents[1], Path(asyncio.__file__).parents[1])
-"""Folders of the project's package and of Python's own library."""
+_LIBRARY_DIRS = (Path(__file__).parents[1], Path(asyncio.__file__).parents[1])
+"""Directories of this package and the standard library."""
 
 
 class Running(Generic[T]):
-    """`testbed.api.Activity`: a task whose internals an algorithm cannot reach.
+    """Opaque task handle that implements `testbed.api.Activity`.
 
-    An error that nobody has awaited is reported once nothing refers to the activity any more. asyncio would report it
-    when the task itself is garbage-collected, which a reference cycle through the error delays, possibly for ever.
+    An unretrieved exception is reported when the handle is released. asyncio reports it only when the task is
+    garbage-collected, which a reference cycle through the exception can delay indefinitely.
     """
 
     def __init__(self, task: asyncio.Task[T]) -> None:
         self._task = task
         self._awaited = False
-        task.add_done_callback(self._ended)  # which also keeps this alive until then
+        task.add_done_callback(self._on_done)  # also keeps this handle alive until the task finishes
 
     @property
     def done(self) -> bool:
@@ -40,13 +40,13 @@ class Running(Generic[T]):
         finally:
             self._awaited = self._awaited or self._task.done()
 
-    def _ended(self, task: asyncio.Task[T]) -> None:
+    def _on_done(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
             task.exception()  # marks it as retrieved, so that asyncio does not log it
 
     @property
     def unawaited_error(self) -> BaseException | None:
-        """The error that it ended with, if nobody has awaited it."""
+        """Exception raised by the task, unless the task was awaited."""
         if self._awaited or not self._task.done() or self._task.cancelled():
             return None
         return self._task.exception()
@@ -54,35 +54,36 @@ class Running(Generic[T]):
     def __del__(self) -> None:
         if (error := self.unawaited_error) is not None:
             loop = self._task.get_loop()
-            loop.call_exception_handler({"message": "error in an activity that nobody awaited", "exception": error})
+            loop.call_exception_handler({"message": "activity exception was never retrieved", "exception": error})
 
 
 class Activities:
-    """All tasks of a node, in the order in which they began. asyncio itself keeps none of them alive."""
+    """Strong references to a node's tasks, in creation order. asyncio holds only weak references."""
 
     def __init__(self) -> None:
         self._tasks: dict[asyncio.Task[Any], None] = {}
-        self._running: WeakValueDictionary[int, Running[Any]] = WeakValueDictionary()
-        self._numbers = count()
+        self._handles: WeakValueDictionary[int, Running[Any]] = WeakValueDictionary()
+        self._ids = count()
 
     def start(self, activity: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Start a task when the caller next waits."""
+        """Schedule a coroutine as a task."""
         task = asyncio.get_running_loop().create_task(activity)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
         return task
 
     def spawn(self, activity: Coroutine[Any, Any, T]) -> Running[T]:
-        """Start an activity when the caller next waits; an error that nobody awaits is reported."""
-        running = self._running[next(self._numbers)] = Running(self.start(activity))
-        return running
+        """Schedule a coroutine and return a handle that reports unretrieved exceptions."""
+        handle = self._handles[next(self._ids)] = Running(self.start(activity))
+        return handle
 
     def unawaited_error(self) -> BaseException | None:
-        """Return the first error that somebody could still await but nobody has."""
-        return next((error for one in list(self._running.values()) if (error := one.unawaited_error) is not None), None)
+        """Return the first unretrieved exception among the live handles."""
+        errors = (handle.unawaited_error for handle in list(self._handles.values()))
+        return next((error for error in errors if error is not None), None)
 
     def cancel(self) -> list[asyncio.Task[Any]]:
-        """Cancel all tasks and return them; they have yet to react."""
+        """Request cancellation of all tasks and return them."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -90,26 +91,26 @@ class Activities:
 
 
 def reason(error: BaseException) -> str:
-    """Return an error in one line, with the algorithm's line that led to it, or else the one that raised it."""
+    """Format an exception on one line, with its location in the algorithm or else where it was raised."""
     frames = traceback.extract_tb(error.__traceback__)
     files = [frame.filename for frame in frames]
-    algorithm = next((file for file in files if not any(Path(file).is_relative_to(one) for one in _NOT_THE_USERS)), "")
-    where = next((frame for frame in reversed(frames) if frame.filename == algorithm), frames[-1])
-    return f"{type(error).__name__}: {error} ({Path(where.filename).name}:{where.lineno})"
+    algorithm = next((file for file in files if not any(Path(file).is_relative_to(root) for root in _LIBRARY_DIRS)), "")
+    location = next((frame for frame in reversed(frames) if frame.filename == algorithm), frames[-1])
+    return f"{type(error).__name__}: {error} ({Path(location.filename).name}:{location.lineno})"
 
 
 def final_error(task: asyncio.Task[Any]) -> BaseException | None:
-    """Return the error that a node's main task ended with. Awaiting a cancelled activity is one, unless caught."""
+    """Return the exception of a node's main task. An uncaught cancellation counts as an error."""
     if task.cancelled():
-        return asyncio.CancelledError("an activity that was awaited had been cancelled")
+        return asyncio.CancelledError("awaited a cancelled activity")
     return task.exception()
 
 
 def unhandled_error(context: dict[str, Any]) -> BaseException | None:
-    """Return the error passed to a loop's exception handler, if it must end the run.
+    """Return the exception in an event loop's error context if it should fail the run.
 
-    That is one of a task that failed and was never awaited, or of a callback. A bare future does not count: its error
-    was meant for somebody who had stopped waiting.
+    Exceptions from callbacks and unawaited tasks are fatal. Those from plain futures are ignored, because their waiter
+    has been cancelled.
     """
     future = context.get("future")
     if future is not None and not isinstance(future, asyncio.Task):

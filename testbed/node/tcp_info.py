@@ -1,4 +1,4 @@
-"""What the kernel has sent on a connection, as reported by TCP_INFO."""
+"""Per-connection transmit counters from TCP_INFO."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ import socket
 import struct
 from dataclasses import dataclass
 
-_SEGMENTS, _BYTES, _AGAIN = 136, 200, 208
-"""byte offsets of `segs_out`, `bytes_sent` and `bytes_retrans` in the kernel's struct tcp_info."""
+_SEGS_OUT_OFFSET, _BYTES_SENT_OFFSET = 136, 200
+"""Offsets of `segs_out` and `bytes_sent` in struct tcp_info. `bytes_retrans` follows `bytes_sent`."""
 
 
 @dataclass(frozen=True)
 class Sent:
-    """Traffic in one direction between two nodes."""
+    """Transmit counters for one direction. Field names are columns of the `connections` table."""
 
     bytes: int = 0
     """TCP payload, including retransmissions."""
     again: int = 0
-    """bytes retransmitted."""
+    """Retransmitted bytes."""
     segments: int = 0
-    """packets, including acknowledgements."""
+    """Segments sent, including ACKs."""
 
     def __add__(self, other: Sent) -> Sent:
         return Sent(self.bytes + other.bytes, self.again + other.again, self.segments + other.segments)
@@ -29,8 +29,8 @@ class Sent:
 
 
 def sent_on(sock: socket.socket) -> Sent:
-    """Return the totals since the connection was made. It must not be closed yet."""
+    """Read the cumulative counters of an open socket."""
     info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
-    (segments,) = struct.unpack_from("=I", info, _SEGMENTS)
-    sent, again = struct.unpack_from("=QQ", info, _BYTES)
-    return Sent(sent, again, segments)
+    (segments,) = struct.unpack_from("=I", info, _SEGS_OUT_OFFSET)
+    sent, retransmitted = struct.unpack_from("=QQ", info, _BYTES_SENT_OFFSET)
+    return Sent(sent, retransmitted, segments)

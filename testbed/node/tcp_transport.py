@@ -1,8 +1,8 @@
-"""Frames over TCP with asyncio: opening connections, configuring them, and handling their end.
+"""Frame transport over TCP, using asyncio.
 
-Every pair of nodes that communicates has, per direction, one connection for vectors and one for small messages, so that
-a small message never queues behind a model. With several `streams`, vectors are spread over as many connections. A
-connection carries frames one way; the other way carries acknowledgements. Nothing here depends on what a frame means.
+Each communicating pair of nodes has, per direction, a bulk connection for vectors and a control connection for small
+messages, which avoids head-of-line blocking behind a model. With `streams` > 1, vectors are striped across several bulk
+connections. Connections are unidirectional, and frame contents are opaque to the transport.
 """
 
 from __future__ import annotations
@@ -10,105 +10,75 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from testbed.api import PeerLost, Vector
 from testbed.network.model import Tcp
 from testbed.node.frames import HELLO, SHORT, Frame, Head, pack
 from testbed.node.receiver import Incoming
 from testbed.node.sender import Outgoing
+from testbed.node.striping import OrderedVectors, Ranges, Streams
 from testbed.node.tcp_info import Sent
 
-if TYPE_CHECKING:  # whoever has a single stream does not need it
-    from testbed.node.striping import Ranges, Streams
-
 PORT = 7000
-"""of the first node; each further node has the next one."""
+"""Port of the first node. Nodes use consecutive ports."""
 LONGEST_CUT = 2**31 - 1
-"""milliseconds, 25 days, that a connection survives without hearing from the other end, the most that the setting
-holds. Linux gives up after a quarter of an hour (tcp_retries2)."""
+"""Largest TCP_USER_TIMEOUT (25 days), so that connections survive outages. The default is 15 min (tcp_retries2)."""
 MAX_TRIES = 127
-"""attempts to open a connection, the last ones two minutes apart; the most that the setting holds."""
+"""Largest TCP_SYNCNT. Retries back off to an interval of two minutes."""
 
 Deliver = Callable[[str, Head, Vector], None]
 Lose = Callable[[str, str], None]
 
 
 class SettingRefused(Exception):
-    """The kernel did not accept a socket setting."""
+    """Raised when the kernel rejects a socket option."""
 
 
 def configure(sock: socket.socket, tcp: Tcp) -> None:
-    """Set congestion control and check it: SettingRefused if it differs. Also send without delay and never time out."""
-    wanted = tcp.congestion.encode()
+    """Set the congestion control algorithm, and disable Nagle's algorithm and connection timeouts.
+
+    Raises:
+        SocketOptionError: If the congestion control algorithm cannot be set.
+    """
+    requested = tcp.congestion.encode()
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, LONGEST_CUT)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, MAX_TRIES)  # a listening socket repeats its answer as often
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, MAX_TRIES)  # also applies to SYN-ACKs of a listener
     try:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, wanted)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, requested)
     except OSError as error:
-        raise SettingRefused(f"this kernel has no congestion control {tcp.congestion!r}") from error
+        raise SettingRefused(f"the kernel does not support congestion control {tcp.congestion!r}") from error
     actual = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0")
-    if actual != wanted:
-        raise SettingRefused(f"congestion control is {actual.decode()!r} where {tcp.congestion!r} was set")
-
-
-class OrderedVectors:
-    """The vectors of one peer, in order. Each of its connections begins where the one before it was given up.
-
-    That one may still have complete messages in flight, so what arrives on the next waits for its end.
-    """
-
-    def __init__(self, give: Callable[[Head, Vector], None]) -> None:
-        self._give = give
-        self._current = 1
-        """The first connection that has not ended."""
-        self._ended: set[int] = set()
-        self._held: dict[int, list[tuple[Head, Vector]]] = {}
-
-    def receive(self, number: int, head: Head, vector: Vector) -> None:
-        """Take a message from connection `number`."""
-        if number == self._current:
-            self._give(head, vector)
-        else:
-            self._held.setdefault(number, []).append((head, vector))
-
-    def ended(self, number: int) -> None:
-        """Note that connection `number` brings no more."""
-        self._ended.add(number)
-        while self._current in self._ended:
-            self._ended.discard(self._current)
-            self._current += 1
-            for head, vector in self._held.pop(self._current, []):
-                self._give(head, vector)
+    if actual != requested:
+        raise SettingRefused(f"expected congestion control {tcp.congestion!r}, got {actual.decode()!r}")
 
 
 class Transport:
-    """A node's connections to its peers.
+    """A node's TCP connections to its peers.
 
-    The peer counts as alive as long as the connection for small messages: when that ends, the peer is lost. When one
-    for vectors ends, the message in flight is lost with it, and the next vector opens another.
+    A peer is lost when its control connection closes. If a bulk connection closes, only the message in flight is lost,
+    and the next vector opens a new connection.
     """
 
     def __init__(
-        self, name: str, addresses: dict[str, tuple[str, int]], tcp: Tcp, deliver: Deliver, lose: Lose
+        self, name: str, addresses: dict[str, tuple[str, int]], tcp: Tcp, deliver: Deliver, on_lost: Lose
     ) -> None:
         self._name, self._addresses, self._tcp = name, addresses, tcp
-        self._deliver, self._report_lost = deliver, lose
+        self._deliver, self._on_lost = deliver, on_lost
         self._outgoing: dict[tuple[str, bool], asyncio.Future[Outgoing | Streams]] = {}
-        self._opened: dict[str, int] = {}
-        """Number of connections for vectors opened to each peer so far."""
+        self._num_opened: dict[str, int] = {}
+        """Number of bulk connections opened to each peer."""
         self._incoming: dict[Incoming, None] = {}
         self._all_outgoing: list[Outgoing] = []
         self._all_incoming: list[Incoming] = []
-        """Every connection there ever was, to count what it has sent."""
+        """All connections, including closed ones, retained for their statistics."""
         self._bulk: dict[tuple[str, int], Incoming] = {}
-        self._early: dict[tuple[str, int], list[int]] = {}
-        """Announcements that have overtaken their connection's hello."""
-        self._vectors: dict[str, OrderedVectors | Ranges] = {}
-        self._turns: dict[tuple[str, bool], asyncio.Lock] = {}
-        """By peer and whether the frame has a vector: held by the sender of a frame, also while its connection is
-        replaced."""
+        self._pending_short: dict[tuple[str, int], list[int]] = {}
+        """SHORT announcements received before the HELLO of their bulk connection."""
+        self._buffers: dict[str, OrderedVectors | Ranges] = {}
+        self._locks: dict[tuple[str, bool], asyncio.Lock] = {}
+        """Send locks by (peer, bulk). They are also held during reconnection."""
         self._lost: dict[str, str] = {}
         self._server: asyncio.Server | None = None
 
@@ -123,135 +93,132 @@ class Transport:
 
     async def connect(self, peer: str) -> None:
         """Open both connections to a peer ahead of their first use."""
-        await self._connection(peer, True)
-        await self._connection(peer, False)
+        await self._get_connection(peer, True)
+        await self._get_connection(peer, False)
 
     async def send(self, peer: str, frame: Frame) -> None:
-        """Send a frame to a peer. PeerLost if it cannot be reached."""
+        """Send a frame to a peer.
+
+        Raises:
+            PeerLost: If the peer is unknown or unreachable.
+        """
         if peer not in self._addresses:
-            raise PeerLost(peer, f"no such node; there are {', '.join(self._addresses)}")
-        # A call during the opening of a connection must not overtake those that wait for it.
-        async with self._turns.setdefault((peer, frame.vector is not None), asyncio.Lock()):
-            small = await self._small(peer)
+            raise PeerLost(peer, f"no such node; expected one of {', '.join(self._addresses)}")
+        # Preserve call order while the connection is being established.
+        async with self._locks.setdefault((peer, frame.vector is not None), asyncio.Lock()):
+            control = cast(Outgoing, await self._get_connection(peer, False))
             if frame.vector is None:
-                await small.send(frame)
+                await control.send(frame)
             else:
-                bulk = await self._connection(peer, True)
-                await bulk.send(frame, small)
+                bulk = await self._get_connection(peer, True)
+                await bulk.send(frame, control)
 
     def sent(self) -> dict[str, Sent]:
-        """Return what the kernel has sent to each peer on all connections so far, including acknowledgements."""
+        """Return cumulative transmit counters per peer over all connections, including ACKs."""
         totals: dict[str, Sent] = {}
-        ends = [(outgoing.peer, outgoing.counts()) for outgoing in self._all_outgoing]
-        ends += [(incoming.sender, incoming.counts()) for incoming in self._all_incoming if incoming.sender]
-        for peer, counts in ends:
-            totals[peer] = totals.get(peer, Sent()) + counts
+        endpoints = [(outgoing.peer, outgoing.counts()) for outgoing in self._all_outgoing]
+        endpoints += [(incoming.sender, incoming.counts()) for incoming in self._all_incoming if incoming.sender]
+        for peer, stats in endpoints:
+            totals[peer] = totals.get(peer, Sent()) + stats
         return totals
 
     def die(self) -> None:
         """Reset every connection, as if this process had been killed."""
         if self._server is not None:
             self._server.close()
-        for ready in self._outgoing.values():
-            if ready.done() and not ready.cancelled() and ready.exception() is None:
-                ready.result().close(reset=True)
+        for future in self._outgoing.values():
+            if future.done() and not future.cancelled() and future.exception() is None:
+                future.result().close(reset=True)
         for incoming in self._incoming:
             incoming.reset()
 
     def _accept(self) -> Incoming:
-        incoming = Incoming(self._take, self._ended, self._greet)
+        incoming = Incoming(self._on_frame, self._on_close, self._on_hello)
         self._incoming[incoming] = None
         self._all_incoming.append(incoming)
         return incoming
 
-    def _greet(self, incoming: Incoming) -> None:
+    def _on_hello(self, incoming: Incoming) -> None:
         if incoming.number:
             key = incoming.peer, incoming.number
             self._bulk[key] = incoming
-            for number in self._early.pop(key, []):
-                incoming.expect_short(number)
+            for seq in self._pending_short.pop(key, []):
+                incoming.expect_short(seq)
 
-    def _ended(self, incoming: Incoming, why: str, broken: bool) -> None:
+    def _on_close(self, incoming: Incoming, reason: str, broken: bool) -> None:
         self._incoming.pop(incoming, None)
         if self._bulk.pop((incoming.peer, incoming.number), None) is not None:
-            self._vectors_of(incoming.peer).ended(incoming.number)
+            self._get_buffer(incoming.peer).ended(incoming.number)
         if broken or not incoming.number:
-            self._lose(incoming.peer or "an unknown node", why)
+            self._mark_lost(incoming.peer or "an unknown node", reason)
 
-    def _lose(self, peer: str, why: str) -> None:
+    def _mark_lost(self, peer: str, reason: str) -> None:
         if peer not in self._lost:
-            self._lost[peer] = why
-            self._report_lost(peer, why)
+            self._lost[peer] = reason
+            self._on_lost(peer, reason)
 
-    def _vectors_of(self, peer: str) -> OrderedVectors | Ranges:
-        if peer not in self._vectors:
-            vectors = OrderedVectors(lambda head, vector: self._hand_on(peer, head, vector))
-            self._vectors[peer] = vectors if self._tcp.streams == 1 else self._ranges_of(vectors)
-        return self._vectors[peer]
+    def _get_buffer(self, peer: str) -> OrderedVectors | Ranges:
+        if peer not in self._buffers:
+            buffer = OrderedVectors(lambda head, vector: self._dispatch(peer, head, vector))
+            self._buffers[peer] = buffer if self._tcp.streams == 1 else Ranges(buffer, self._tcp.streams)
+        return self._buffers[peer]
 
-    def _ranges_of(self, vectors: OrderedVectors) -> Ranges:
-        from testbed.node.striping import Ranges
-
-        return Ranges(vectors, self._tcp.streams)
-
-    def _hand_on(self, sender: str, head: Head, vector: Vector) -> None:
-        """Deliver a message; if handling it fails, say in an exchange, the connection stays unaffected."""
+    def _dispatch(self, sender: str, head: Head, vector: Vector) -> None:
+        """Deliver a message. Handler exceptions are passed to the event loop and leave the connection open."""
         try:
             self._deliver(sender, head, vector)
         except Exception as error:
             loop = asyncio.get_running_loop()
             loop.call_exception_handler({"message": f"{head.tag!r} from {sender} failed", "exception": error})
 
-    def _take(self, incoming: Incoming, head: Head, vector: Vector) -> None:
+    def _on_frame(self, incoming: Incoming, head: Head, vector: Vector) -> None:
         if incoming.number:
-            self._vectors_of(incoming.peer).receive(incoming.number, head, vector)
+            self._get_buffer(incoming.peer).receive(incoming.number, head, vector)
             return
         if head.tag != SHORT:
-            self._hand_on(incoming.peer, head, vector)
+            self._dispatch(incoming.peer, head, vector)
             return
         key = incoming.peer, int(head.meta["bulk"])
         if key in self._bulk:
             self._bulk[key].expect_short(head.version)
         else:
-            self._early.setdefault(key, []).append(head.version)
+            self._pending_short.setdefault(key, []).append(head.version)
 
-    async def _small(self, peer: str) -> Outgoing:
-        """Return the connection for small messages."""
-        return cast(Outgoing, await self._connection(peer, False))
-
-    async def _connection(self, peer: str, bulk: bool) -> Outgoing | Streams:
+    async def _get_connection(self, peer: str, bulk: bool) -> Outgoing | Streams:
         if peer in self._lost:
             raise PeerLost(peer, self._lost[peer])
-        ready = self._outgoing.get((peer, bulk))
-        if ready is None or (bulk and ready.done() and not ready.exception() and ready.result().closed):
-            several = bulk and self._tcp.streams > 1
-            ready = asyncio.ensure_future(self._open_streams(peer) if several else self._open(peer, bulk))
-            self._outgoing[peer, bulk] = ready
-        return ready.result() if ready.done() else await asyncio.shield(ready)
+        future = self._outgoing.get((peer, bulk))
+        if future is None or (bulk and future.done() and not future.exception() and future.result().closed):
+            striped = bulk and self._tcp.streams > 1
+            future = asyncio.ensure_future(self._open_streams(peer) if striped else self._open(peer, bulk))
+            self._outgoing[peer, bulk] = future
+        return future.result() if future.done() else await asyncio.shield(future)
 
     async def _open_streams(self, peer: str) -> Streams:
-        from testbed.node.striping import Streams
-
-        socks = await asyncio.gather(*(self._reach(peer) for _ in range(self._tcp.streams)))
-        return Streams([await self._begin(sock, peer, True) for sock in socks])
+        socks = await asyncio.gather(*(self._connect_socket(peer) for _ in range(self._tcp.streams)))
+        return Streams([await self._send_hello(sock, peer, True) for sock in socks])
 
     async def _open(self, peer: str, bulk: bool) -> Outgoing:
-        return await self._begin(await self._reach(peer), peer, bulk)
+        return await self._send_hello(await self._connect_socket(peer), peer, bulk)
 
-    async def _begin(self, sock: socket.socket, peer: str, bulk: bool) -> Outgoing:
-        """Introduce this node on a new connection."""
+    async def _send_hello(self, sock: socket.socket, peer: str, bulk: bool) -> Outgoing:
+        """Register a new connection and send its HELLO frame."""
         if bulk:
-            self._opened[peer] = self._opened.get(peer, 0) + 1
-        connection = Outgoing(sock, peer, self._opened[peer] if bulk else 0)
+            self._num_opened[peer] = self._num_opened.get(peer, 0) + 1
+        connection = Outgoing(sock, peer, self._num_opened[peer] if bulk else 0)
         self._all_outgoing.append(connection)
         if not bulk:
-            connection.on_end(lambda why: self._lose(peer, why))
+            connection.on_end(lambda reason: self._mark_lost(peer, reason))
         await connection.send(pack(HELLO, 0, 0.0, {"name": self._name, "bulk": connection.number}))
         connection.forget_hello()
         return connection
 
-    async def _reach(self, peer: str) -> socket.socket:
-        """Open a new connection, however long the path is cut. PeerLost if nobody is there."""
+    async def _connect_socket(self, peer: str) -> socket.socket:
+        """Connect to a peer, retrying on timeout until the outage ends.
+
+        Raises:
+            PeerLost: If the connection fails for any other reason.
+        """
         while True:
             sock = socket.socket()
             sock.setblocking(False)

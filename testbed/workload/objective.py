@@ -32,7 +32,7 @@ class NotFinite(Exception):
     """The loss is NaN or infinite."""
 
 
-DIVERGED = re.compile(r"the loss is (nan|inf)|numbers that are not finite")
+DIVERGED = re.compile(r"the loss is (nan|inf)|(numbers|values) that are not finite")
 """What is found in the reason of a failed run if its training diverged."""
 
 

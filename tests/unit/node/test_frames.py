@@ -14,9 +14,8 @@ from hypothesis import strategies as st
 from testbed.api import PeerLost, Vector
 from testbed.network.model import Tcp
 from testbed.node.frames import HEADER, BadFrame, Frame, Head, pack, unpack
-from testbed.node.ranges import cut, joined
-from testbed.node.striping import Ranges
-from testbed.node.tcp_transport import PORT, OrderedVectors, Transport
+from testbed.node.striping import OrderedVectors, Ranges, cut, joined
+from testbed.node.tcp_transport import PORT, Transport
 
 TEXT = st.text(max_size=40)
 META = st.dictionaries(TEXT, st.integers() | TEXT, max_size=3)
