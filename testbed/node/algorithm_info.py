@@ -22,8 +22,8 @@ from testbed.spec.run import AlgorithmChoice
 from testbed.spec.sections.algorithms import suggestion
 from testbed.spec.serialisation import to_plain
 
-_CONSTRAINT_OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
-           "max_length": "length <="}  # fmt: skip
+_OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
+              "max_length": "length <="}  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -167,6 +167,6 @@ def _iter_constraints(hint: Any) -> Iterable[str]:
     for inner in typing.get_args(hint)[:1] if typing.get_origin(hint) is Annotated else typing.get_args(hint):
         yield from _iter_constraints(inner)
     for constraint in getattr(hint, "__metadata__", ()):
-        for key, operator in _CONSTRAINT_OPERATORS.items():
+        for key, operator in _OPERATORS.items():
             if (value := getattr(constraint, key, None)) not in (None, 0 if key == "min_length" else None):
                 yield f"{operator} {value}"

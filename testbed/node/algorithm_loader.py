@@ -143,7 +143,7 @@ def _extract_algorithm(module: ModuleType, location: str) -> type[Algorithm[Any]
     if len(algorithms) != 1:
         names = f": {', '.join(cls.__name__ for cls in algorithms)}" if algorithms else ""
         raise NoSuchAlgorithm(
-            f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}; expected exactly one"
+            f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}; expected one"
         )
     if error := _check_roles(algorithms[0]) or _check_hyper(algorithms[0]):
         raise NoSuchAlgorithm(f"{location}: {algorithms[0].__name__}{error}")

@@ -388,7 +388,7 @@ class _Span:
     A run creates millions of spans, so this avoids the overhead of `contextlib.contextmanager`.
     """
 
-    __slots__ = ("_begun", "_node", "_records", "_what")
+    __slots__ = ("_fields", "_node", "_records", "_start")
 
     def __init__(self, node: RunningNode, records: Records, phase: str, peer: str, size: int) -> None:
         self._node, self._records, self._fields = node, records, (phase, peer, size)

@@ -97,7 +97,7 @@ def test_who_waits_for_several_hears_of_each_ones_end_unless_its_message_is_here
     async def wait() -> None:
         box = Mailbox()
         box.put(message("b"))
-        waiting = asyncio.ensure_future(box.wait("t", "a", others=lambda: ["b", "c"]))
+        waiting = asyncio.ensure_future(box.wait("t", "a", required=lambda: ["b", "c"]))
         await asyncio.sleep(0)
         box.lose("b", "gone")
         await asyncio.sleep(0)
@@ -106,7 +106,7 @@ def test_who_waits_for_several_hears_of_each_ones_end_unless_its_message_is_here
         with pytest.raises(PeerLost, match="c is lost"):
             await waiting
         with pytest.raises(PeerLost, match="c is lost"):
-            await box.wait("t", "a", others=lambda: ["b", "c"])
+            await box.wait("t", "a", required=lambda: ["b", "c"])
 
     asyncio.run(wait())
 
