@@ -1,0 +1,1 @@
+"""Generated Markdown pages: the atlas, the gallery and the claims page."""

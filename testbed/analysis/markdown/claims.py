@@ -1,4 +1,4 @@
-"""Published claims and open questions as a page of Markdown: what is claimed, what our runs show, and what was run."""
+"""The claims page: published claims and open questions, compared with measured results."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.analysis.measures.rank_agreement import agreement
-from testbed.analysis.measures.speedup import Speedup, faster, quicker
-from testbed.analysis.measures.summary import Spread, Summary
+from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.summary import Spread, Summary, faster, quicker
 from testbed.analysis.measures.sweep import Swept, clearly_faster, winner
+from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.headline import (
     NOTHING,
     factor_in_words,
@@ -24,111 +25,116 @@ from testbed.spec.claim import Claim, Ending, Study
 from testbed.spec.sections.execution import TuneSection
 
 ENOUGH = 0.9
-"""share of the smallest claimed factor that counts as reproduced."""
+"""Minimum fraction of the smallest claimed speedup that counts as reproduced."""
 CLOSE = 0.02
-"""relative difference from a published score that counts as reproduced."""
-RULE = f"""A verdict follows from one rule. **Reproduced**: we find at least {ENOUGH:.0%} of the smallest factor that is
-claimed, and the factor's 95 % confidence interval lies above one. **Partly reproduced**: significantly faster, but by
-less. **Not reproduced**: not significantly faster. With a single seed there is no interval, and the observed times
-decide. The rule is applied to the time to the target, and to the time per epoch, which many papers mean. A published
-final score is reproduced if ours is within {CLOSE:.0%} of it.
+"""Maximum relative difference from a published score that counts as reproduced."""
+RULE = f"""**Reproduced**: the measured speedup is at least {ENOUGH:.0%} of the smallest claimed
+speedup, and its 95% confidence interval is above one. **Partly reproduced**: the speedup is significant but smaller.
+**Not reproduced**: there is no significant speedup. A single seed has no interval, so the observed times are compared.
+The rule is applied both to time to target and to time per epoch, which many papers report. A published final score is
+reproduced if the measured score is within {CLOSE:.0%} of it.
 
-What is compared are this project's own implementations, on small models and emulated networks, in regimes that we
-chose. A verdict holds for the baselines' stated settings only, and says little if the control `local` also reaches the
-target. It can neither confirm nor refute what a paper has measured with large models, in long training, against its
-authors' own baselines."""
+The results compare this project's implementations, on small models and emulated networks, in regimes that we chose.
+A verdict holds only for the stated baseline settings, and is weak evidence if the control `local` also reaches the
+target. It can neither confirm nor refute results that a paper obtained with large models, long training and its
+authors' baselines."""
 
 
 @dataclass(frozen=True)
 class Finding:
-    """What our runs show for one comparison of a claim."""
+    """Measured speedup over one baseline of a claim."""
 
     other: str
     claimed: Sequence[float]
-    """the lowest and the highest claimed factor."""
+    """Lowest and highest claimed speedup."""
     found: Speedup | None
-    """in time to the target."""
+    """Speedup in time to target."""
     apart: bool = True
-    """Whether the speed-up is significant; used where `found` is a bound or has a single seed."""
+    """Whether the speedup is significant. Used when there is no interval: for a bound or a single seed."""
     epoch: Speedup | None = None
-    """in time per epoch; None where that is not recorded."""
+    """Speedup in time per epoch, if recorded."""
 
     @property
     def verdict(self) -> str:
-        return self._verdict(self.found, self.apart)
+        return self._classify(self.found, self.apart)
 
     @property
     def epoch_verdict(self) -> str:
-        return self._verdict(self.epoch, apart=self.epoch is not None and self.epoch.factor > 1)
+        return self._classify(self.epoch, significant=self.epoch is not None and self.epoch.factor > 1)
 
-    def _verdict(self, found: Speedup | None, apart: bool) -> str:
-        if found is None or found.bound == "<":
+    def _classify(self, measured: Speedup | None, significant: bool) -> str:
+        if (
+            measured is None
+            or measured.bound == "<"
+            or not (measured.interval[0] > 1 if measured.interval else significant)
+        ):
             return "not reproduced"
-        if not (found.interval[0] > 1 if found.interval else apart):
-            return "not reproduced"
-        return "reproduced" if found.factor >= ENOUGH * self.claimed[0] else "partly reproduced"
+        return "reproduced" if measured.factor >= ENOUGH * self.claimed[0] else "partly reproduced"
 
 
 @dataclass(frozen=True)
 class Studied:
-    """An experiment and its results."""
+    """Summary of a finished experiment for a generated page."""
 
     file: str
-    """arguments of `testbed run` that repeat it."""
+    """Arguments of `testbed run` that reproduce the experiment."""
     swept: Swept
     engine: str
     figure: Path
-    """drawn by the experiment's own command."""
+    """Figure written by `testbed run`."""
     runs: int
     trials: int
-    """of learning rates."""
+    """Number of learning rate trials."""
     hours: float
-    """of processor time, for runs and trials."""
+    """CPU hours used by runs and trials."""
     digest: str
-    """hash of all frozen specs."""
+    """Hash of all run specs."""
     tune: TuneSection | None
 
     def beside(self, page: str) -> str:
-        """Return the name of the copy of its figure beside that page."""
+        """Return the file name under which the figure is copied next to `page`."""
         return f"{page}-{self.swept.name}.png"
 
 
 def findings(claim: Claim, summary: Summary) -> list[Finding]:
-    """Return a finding for each algorithm that the claim names; all have finished runs."""
-    results = {one.algorithm: one for one in summary.algorithms}
-    mine = results[claim.algorithm]
+    """Evaluate a claim against each of its baselines, all of which must have finished runs."""
+    results = {result.algorithm: result for result in summary.algorithms}
+    subject = results[claim.algorithm]
     return [
         Finding(
             label,
             claimed,
-            faster(mine, results[label]),
-            clearly_faster(mine, results[label], summary.resolution),
-            quicker(mine, results[label]),
+            faster(subject, results[label]),
+            clearly_faster(subject, results[label], summary.resolution),
+            quicker(subject, results[label]),
         )
         for label, claimed in claim.faster_than.items()
     ]
 
 
 def overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Finding]]]) -> Iterator[str]:
-    """Yield what all of it comes to, and a table for claims about the same rivals: a row for each claim."""
-    yield from _paragraph(summary)
+    """Yield the summary and one table per group of consecutive claims that share baselines."""
+    yield from _render_paragraph(summary)
     tables: list[dict[str, dict[str, Finding]]] = []
-    for claim, found in outcomes:
-        if not tables or not {one.other for one in found} & {other for row in tables[-1].values() for other in row}:
+    for claim, measured in outcomes:
+        if not tables or not {item.other for item in measured} & {
+            other for row in tables[-1].values() for other in row
+        }:
             tables.append({})
-        tables[-1][claim.claim] = {one.other: one for one in found}
+        tables[-1][claim.claim] = {item.other: item for item in measured}
     for rows in tables:
-        rivals = list(dict.fromkeys(other for row in rows.values() for other in row))
+        baselines = list(dict.fromkeys(other for row in rows.values() for other in row))
         cells = [
-            [claim, *(_factors(row[other]) if other in row else "" for other in rivals)] for claim, row in rows.items()
+            [claim, *(_format_speedups(row[other]) if other in row else "" for other in baselines)]
+            for claim, row in rows.items()
         ]
-        yield _table(["faster than", *rivals], cells)
+        yield format_markdown_table(["faster than", *baselines], cells)
     if tables:
-        yield "How many times faster to the target, in brackets per epoch. Bold: reproduced.\n"
+        yield "Speedup in time to target (time per epoch in parentheses). Bold: reproduced.\n"
 
 
-def _factors(finding: Finding) -> str:
-    """Write both factors, and those in bold that reproduce the claim."""
+def _format_speedups(finding: Finding) -> str:
+    """Format both speedups, in bold if they reproduce the claim."""
     pairs = (finding.found, finding.verdict), (finding.epoch, finding.epoch_verdict)
     to_target, per_epoch = (
         f"**{short_factor(factor)}**" if outcome == "reproduced" else short_factor(factor) for factor, outcome in pairs
@@ -136,139 +142,140 @@ def _factors(finding: Finding) -> str:
     return f"{to_target} ({per_epoch})" if finding.epoch else to_target
 
 
-def _claimed(finding: Finding) -> str:
+def _format_claimed(finding: Finding) -> str:
     low, high = finding.claimed
     return f"{low:g}x" if low == high else f"{low:g} to {high:g}x"
 
 
-def claim_chapter(claim: Claim, found: Sequence[Finding], summary: Summary) -> Iterator[str]:
-    """Yield what is claimed, what was found, and why."""
-    where = ", ".join(f"{axis} {value}" for axis, value in claim.where.items())
-    here = f" Here: {where}." if where else ""
-    yield f"## {claim.claim}\n\n{claim.source}.{here}\n"
-    times = {one.algorithm: seconds(one.time.middle, one.limit) for one in summary.algorithms}
-    rows = []
-    for finding in found:
-        rows.append(
-            [finding.other, _claimed(finding), factor_in_words(finding.found), times[finding.other], finding.verdict]
+def claim_chapter(claim: Claim, measured: Sequence[Finding], summary: Summary) -> Iterator[str]:
+    """Yield the section on a speedup claim: source, measurements and discussion."""
+    values = ", ".join(f"{axis} {value}" for axis, value in claim.where.items())
+    setting = f" Setting: {values}." if values else ""
+    yield f"## {claim.claim}\n\n{claim.source}.{setting}\n"
+    times = {row.algorithm: seconds(row.time.middle, row.limit) for row in summary.algorithms}
+    rows = [
+        [row.other, _format_claimed(row), factor_in_words(row.found), times[row.other], row.verdict] for row in measured
+    ]
+    yield format_markdown_table(
+        [f"{claim.algorithm} vs", "claimed", "measured", f"baseline time to {summary.goal}", "verdict"], rows
+    )
+    epoch_times = _format_epochs(summary)
+    if with_epochs := [finding for finding in measured if finding.epoch]:
+        rows = [
+            [row.other, factor_in_words(row.epoch), epoch_times[row.other], row.epoch_verdict] for row in with_epochs
+        ]
+        yield format_markdown_table(
+            [f"{claim.algorithm} vs", "speedup per epoch", "baseline time per epoch", "verdict"], rows
         )
-    yield _table([f"{claim.algorithm} against", "claimed", "found", f"its time to {summary.goal}", "verdict"], rows)
-    paces = {one.algorithm: f"{three_digits(one.epoch.middle)} s" for one in summary.algorithms if one.epoch}
-    if known := [finding for finding in found if finding.epoch]:
-        rows = [[one.other, factor_in_words(one.epoch), paces[one.other], one.epoch_verdict] for one in known]
-        yield _table([f"{claim.algorithm} against", "found per epoch", "its time per epoch", "verdict"], rows)
-    shares = [f"{one.algorithm} {100 * one.shares['compute']:.0f} %" for one in summary.algorithms if one.shares]
-    pace = f", and {paces[claim.algorithm]} per epoch" if claim.algorithm in paces else ""
-    yield f"{claim.algorithm} itself takes {times[claim.algorithm]}{pace}."
-    yield "Workers compute for this share of their time:"
-    yield f"{', '.join(shares)}.\n"
-    yield from _paragraph(claim.why)
+    utilisation = [f"{row.algorithm} {row.shares['compute']:.0%}" for row in summary.algorithms if row.shares]
+    per_epoch = f", and {epoch_times[claim.algorithm]} per epoch" if claim.algorithm in epoch_times else ""
+    yield f"{claim.algorithm} takes {times[claim.algorithm]}{per_epoch}."
+    yield f"Compute utilisation:\n{', '.join(utilisation)}.\n"
+    yield from _render_paragraph(claim.why)
 
 
-def ending_verdict(published: float, found: Spread | None) -> str:
-    """Say whether a score is as published."""
-    return "reproduced" if found and abs(found.middle / published - 1) <= CLOSE else "not reproduced"
+def ending_verdict(published: float, measured: Spread | None) -> str:
+    """Return the verdict on a published final score."""
+    return "reproduced" if measured and abs(measured.middle / published - 1) <= CLOSE else "not reproduced"
 
 
-def ending_chapter(ending: Ending, summary: Summary) -> Iterator[str]:
-    """Yield how good models are said to be at the end, how good ours are, and why."""
-    yield f"## {ending.claim}\n\n{ending.source}.\n"
-    results = {one.algorithm: one for one in summary.algorithms}
+def ending_chapter(claim: Ending, summary: Summary) -> Iterator[str]:
+    """Yield the section that compares published and measured final scores."""
+    yield f"## {claim.claim}\n\n{claim.source}.\n"
+    results = {result.algorithm: result for result in summary.algorithms}
     rows = []
-    for label, published in ending.final.items():
-        found = results[label].final
-        ours = score_in_words(summary.metric, found, results[label].seeds)
-        rows.append([label, summary.metric.shown(published), ours, ending_verdict(published, found)])
-    yield _table(["algorithm", f"published {summary.metric.name}", "found", "verdict"], rows)
-    yield from _paragraph(ending.why)
+    for label, published in claim.final.items():
+        measured = results[label].final
+        score = score_in_words(summary.metric, measured, results[label].seeds)
+        rows.append([label, summary.metric.shown(published), score, ending_verdict(published, measured)])
+    yield format_markdown_table(["algorithm", f"published {summary.metric.name}", "measured", "verdict"], rows)
+    yield from _render_paragraph(claim.why)
 
 
-def study_chapter(study: Study, studied: Studied) -> Iterator[str]:
-    """Yield a question, its answer, and the numbers behind it."""
+def study_chapter(study: Study, summary: Studied) -> Iterator[str]:
+    """Yield the section on an open question, with its answer and measurements."""
     yield f"## {study.question}\n"
-    yield from _paragraph(study.answer)
-    yield _times(studied.swept)
+    yield from _render_paragraph(study.answer)
+    yield _format_times(summary.swept)
 
 
-def experiments_chapter(every: Sequence[Studied], shown: Collection[str], page: str) -> Iterator[str]:
-    """Yield what was run, with which learning rates, and how to repeat it. `shown` are sweeps whose times are above."""
-    runs, hours = sum(one.runs + one.trials for one in every), math.fsum(one.hours for one in every)
-    yield f"## What was run\n\n{runs:,} runs, trials of learning rates included, in {hours:.1f} hours of a processor.\n"
-    for one in every:
-        yield f"### {one.swept.name}\n"
-        if one.swept.name not in shown:
-            yield f"{verdict(one.swept)} Numbers in bold are clear winners.\n\n{_times(one.swept)}"
-        if one.swept.truth:
-            yield f"{one.swept.truth}.\n"
-        yield from (f"{line}.\n" for line in one.swept.caveats)
-        yield f"![{one.swept.name}: time to target]({one.beside(page)})\n"
-        trials = f" and {one.trials:,} trials on the {one.tune.engine} engine" if one.tune else ""
-        yield f"{one.runs:,} runs on the {one.engine} engine{trials}, {one.hours:.1f} hours of a processor; specs"
-        yield f"{one.digest}."
-        yield f"Again: `testbed run {one.file}`.\n"
-        yield from _rates(one)
+def experiments_chapter(studies: Sequence[Studied], tabulated: Collection[str], page: str) -> Iterator[str]:
+    """Yield the setup and reproduction command of each experiment, and its times unless it is in `tabulated`."""
+    runs, hours = sum(study.runs + study.trials for study in studies), math.fsum(study.hours for study in studies)
+    yield f"## Experiments\n\n{runs:,} runs, including learning rate trials, in {hours:.1f} CPU hours.\n"
+    for study in studies:
+        yield f"### {study.swept.name}\n"
+        if study.swept.name not in tabulated:
+            yield f"{verdict(study.swept)} Numbers in bold are clear winners.\n\n{_format_times(study.swept)}"
+        if study.swept.truth:
+            yield f"{study.swept.truth}.\n"
+        yield from (f"{line}.\n" for line in study.swept.caveats)
+        yield f"![{study.swept.name}: time to target]({study.beside(page)})\n"
+        trials = f" and {study.trials:,} trials on the {study.tune.engine} engine" if study.tune else ""
+        yield f"{study.runs:,} runs on the {study.engine} engine{trials}, {study.hours:.1f} CPU hours;"
+        yield f"spec hash {study.digest}.\nTo reproduce: `testbed run {study.file}`.\n"
+        yield from _render_tuning(study)
 
 
 def ranking_chapter(pairs: Sequence[tuple[Studied, Studied]]) -> Iterator[str]:
-    """Yield how often the simulated network ranks algorithms like the emulated one; nothing without pairs of sweeps."""
+    """Yield the section on rank agreement for pairs of emulated and simulated sweeps, if any."""
     if not pairs:
         return
-    yield "## Does a simulated network put the algorithms in the same order?\n"
+    yield "## Rank agreement between simulation and emulation\n"
     rows = []
-    for truth, model in pairs:
-        agreed = agreement(truth.swept, model.swept)
-        first, order = f"{agreed.same_first} of {agreed.firsts}", f"{agreed.same_order} of {agreed.pairs}"
-        rows.append([truth.swept.name, first, order, f"{model.hours:.1f} h instead of {truth.hours:.1f} h"])
-    yield _table(["experiment", "same winner", "same order of two", "processor time"], rows)
-    yield f"The {pairs[0][1].engine} engine against {pairs[0][0].engine}. Only what is certain there counts: where"
-    yield "the confidence interval of the speed-up excludes one.\n"
+    for emulated, simulated in pairs:
+        counts = agreement(emulated.swept, simulated.swept)
+        first, order = f"{counts.same_first} of {counts.firsts}", f"{counts.same_order} of {counts.pairs}"
+        rows.append([emulated.swept.name, first, order, f"{simulated.hours:.1f} h instead of {emulated.hours:.1f} h"])
+    yield format_markdown_table(["experiment", "same winner", "same pairwise order", "CPU time"], rows)
+    yield f"The {pairs[0][1].engine} engine is compared with the {pairs[0][0].engine} engine. A pair counts only if"
+    yield "the confidence interval of its emulated speedup excludes one.\n"
 
 
-def _times(swept: Swept) -> str:
-    """Return a table of times to target, a row for each combination, and one of times per epoch if they are known."""
-    rows, paces = [], []
-    for values, summary in swept.parts:
-        times = {one.algorithm: seconds(one.time.middle, one.limit) for one in summary.algorithms}
+def _format_times(sweep: Swept) -> str:
+    """Format tables of time to target and, if recorded, time per epoch, with one row per combination."""
+    rows, epoch_rows = [], []
+    for values, summary in sweep.parts:
+        times = {result.algorithm: seconds(result.time.middle, result.limit) for result in summary.algorithms}
         first = winner(summary)
-        cells = [f"**{times[label]}**" if label == first else times.get(label, NOTHING) for label in swept.algorithms]
+        cells = [f"**{times[label]}**" if label == first else times.get(label, NOTHING) for label in sweep.algorithms]
         rows.append([*values.values(), *cells])
-        pace = {one.algorithm: f"{three_digits(one.epoch.middle)} s" for one in summary.algorithms if one.epoch}
-        paces.append([*values.values(), *(pace.get(label, NOTHING) for label in swept.algorithms)])
-    head = [*swept.axes, *swept.algorithms]
-    epochs = any(one.epoch for _, summary in swept.parts for one in summary.algorithms)
-    return _table(head, rows) + (f"\nTime per epoch:\n\n{_table(head, paces)}" if epochs else "")
+        per_epoch = _format_epochs(summary)
+        epoch_rows.append([*values.values(), *(per_epoch.get(label, NOTHING) for label in sweep.algorithms)])
+    header = [*sweep.axes, *sweep.algorithms]
+    has_epochs = any(result.epoch for _, summary in sweep.parts for result in summary.algorithms)
+    return format_markdown_table(header, rows) + (
+        f"\nTime per epoch:\n\n{format_markdown_table(header, epoch_rows)}" if has_epochs else ""
+    )
 
 
-def _rates(studied: Studied) -> Iterator[str]:
-    """Yield the learning rates that were chosen, and how."""
-    if (tune := studied.tune) is None:
+def _render_tuning(summary: Studied) -> Iterator[str]:
+    """Yield the tuning method and the selected learning rates."""
+    if (tune := summary.tune) is None:
         return
-    swept, tried, seeds = studied.swept, ", ".join(f"{rate:g}" for rate in tune.lr), ", ".join(map(str, tune.seeds))
-    yield f"Learning rates: every algorithm tried {tried} with seed {seeds} on the {tune.engine} engine, in each"
-    yield "combination. The one that reached the target first is taken; where none did, the one whose last model is"
-    yield f"best. {judged(tune)}\n"
+    sweep, grid, seeds = summary.swept, ", ".join(f"{rate:g}" for rate in tune.lr), ", ".join(map(str, tune.seeds))
+    yield f"Learning rates were tuned over {grid} with seed {seeds} on the {tune.engine} engine, per algorithm and"
+    yield "combination. The rate with the shortest time to target was selected or, failing that, the best final score."
+    yield f"{judged(tune)}\n"
     rows = [
-        [*values.values(), *(f"{rates[label]:g}" if label in rates else NOTHING for label in swept.algorithms)]
-        for (values, _), rates in zip(swept.parts, swept.rates, strict=True)
+        [*values.values(), *(f"{rates[label]:g}" if label in rates else NOTHING for label in sweep.algorithms)]
+        for (values, _), rates in zip(sweep.parts, sweep.rates, strict=True)
     ]
-    yield _table([*swept.axes, *swept.algorithms], rows)
+    yield format_markdown_table([*sweep.axes, *sweep.algorithms], rows)
 
 
 def judged(tune: TuneSection) -> str:
-    """Say which samples the trials were judged by."""
+    """Describe the data on which the tuning trials were evaluated."""
     if not tune.validation:
-        trials = "These trials were judged by the test samples that the results are about, as version 0.1.0 did it"
-        return f"{trials}, which may flatter every algorithm a little."
-    trials = f"These trials were judged by {100 * tune.validation:g} % of the training data, which they held out"
-    return f"{trials}; the test set had no part in the choice."
+        return "Trials were evaluated on the test set (version 0.1.0), so all results may be slightly optimistic."
+    return f"Trials were evaluated on a held-out {100 * tune.validation:g}% of the training data, not on the test set."
 
 
-def _paragraph(words: str) -> Iterator[str]:
-    """Yield a text from the claims file, if there is one."""
-    if words:
-        yield f"{words.strip()}\n"
+def _render_paragraph(text: str) -> Iterator[str]:
+    """Yield `text` as a paragraph unless it is empty."""
+    if text:
+        yield f"{text.strip()}\n"
 
 
-def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    lines = [head, ["---"] * len(head), *rows]
-    return "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
+def _format_epochs(summary: Summary) -> dict[str, str]:
+    return {result.algorithm: f"{three_digits(result.epoch.middle)} s" for result in summary.algorithms if result.epoch}

@@ -1,4 +1,4 @@
-"""Experiments as a gallery in Markdown: the question, the answer, the figure, and the command that makes it."""
+"""The gallery page: the question, result, figure and command of each experiment."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from testbed.analysis.markdown.claims import Studied
 from testbed.analysis.text.sweep import verdict
 
 WIDTH = 120
-"""characters of a line."""
+"""Maximum line length in characters."""
 
 
-def gallery_chapter(one: Studied, name: str, question: str, figure: str) -> str:
-    """Return the part about one experiment; `figure` is the path of its figure as seen from the page."""
-    found = verdict(one.swept) + "".join(f" {line}." for line in one.swept.caveats)
-    trials = f" and {one.trials:,} trials of learning rates" if one.trials else ""
+def gallery_chapter(study: Studied, name: str, question: str, figure: str) -> str:
+    """Format the section on one experiment. `figure` is a path relative to the page."""
+    headline = verdict(study.swept) + "".join(f" {line}." for line in study.swept.caveats)
+    trials = f" and {study.trials:,} learning rate trials" if study.trials else ""
     return f"""## {name}
 
 {fill(f"*{question}*", WIDTH)}
 
-{fill(found, WIDTH)}
+{fill(headline, WIDTH)}
 
-![{name}: {"time to target" if one.swept.axes else "accuracy over time"}]({figure})
+![{name}: {"time to target" if study.swept.axes else "accuracy over time"}]({figure})
 
-`testbed run {one.file}` ({one.runs:,} runs on the {one.engine} engine{trials})
+`testbed run {study.file}` ({study.runs:,} runs on the {study.engine} engine{trials})
 """

@@ -1,1 +1,1 @@
-"""The whole comparison as one self-contained HTML file: `testbed.analysis.report.build.write_page`."""
+"""The self-contained HTML report. The entry point is `build.write_report`."""

@@ -1,4 +1,4 @@
-"""Bar charts: the speed-up of each algorithm, and how its workers spend their time."""
+"""Bar charts of speedups and of each worker's time breakdown."""
 
 from __future__ import annotations
 
@@ -18,75 +18,76 @@ from testbed.analysis.text.headline import factor_range
 from testbed.record.results import Results
 
 STRENGTH = dict(zip(PHASES, (1.0, 0.5, 0.15), strict=True))
-"""opacity of an algorithm's colour while its workers compute, transfer and wait."""
+"""Bar opacity for the compute, transfer and wait phases."""
 
 
 def speedup_chart(results: Results, summary: Summary) -> Chart | None:
-    """Draw speed-ups, fastest first, with intervals over seeds; None if there is nothing to compare."""
-    tidy = comparison_frame(without_messages(results), summary.baseline)
-    rows = tidy[(tidy["quantity"] == "time") & tidy["factor"].notna() & (tidy["factor"] > 0)]
+    """Plot speedups with confidence intervals, fastest first. Return None if there is nothing to compare."""
+    frame = comparison_frame(without_messages(results), summary.baseline)
+    rows = frame[(frame["quantity"] == "time") & frame["factor"].notna() & (frame["factor"] > 0)]
     finite = [value for value in rows[["factor", "factor_high"]].to_numpy(float).ravel() if math.isfinite(value)]
     if len(rows) < 2 or not rows["factor"].map(math.isfinite).all():
         return None
-    end = 1.05 * max(finite)
-    order = [one.algorithm for one in summary.algorithms if one.algorithm in set(rows["algorithm"])]
-    traces = [_bar(rows[rows["algorithm"] == label].iloc[0], colours(results)[label][0], end) for label in order]
+    x_max = 1.05 * max(finite)
+    order = [result.algorithm for result in summary.algorithms if result.algorithm in set(rows["algorithm"])]
+    names, styles, by_label = summary.display_names, colours(results), dict(list(rows.groupby("algorithm")))
+    traces = [_build_bar(by_label[label].iloc[0], names[label], styles[label][0], x_max) for label in order]
     figure = chart(
         traces, 90 + 30 * len(order), margin={"l": 12, "r": 24, "t": 12, "b": 44},
-        xaxis={"title": {"text": f"speed-up over {escaped(summary.baseline)}"}, "range": [0, end]},
+        xaxis={"title": {"text": f"speedup over {escaped(names[summary.baseline])}"}, "range": [0, x_max]},
         yaxis={"automargin": True, "autorange": "reversed", "ticksuffix": " "},
         shapes=[{"type": "line", "yref": "paper", "y0": 0, "y1": 1, "x0": 1, "x1": 1, "line": {"width": 1}}],
     )  # fmt: skip
-    seeds = max(one.seeds for one in summary.algorithms)
+    seeds = max(result.seeds for result in summary.algorithms)
     note = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "One seed, so the spread is unknown."
     if seeds > 1 and rows[["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
-        note += " A whisker that reaches the edge has no known end."
-    left_out = [one.algorithm for one in summary.ranked if one.algorithm not in order]
-    if left_out:
-        note += f" Not shown, as most seeds miss {summary.goal} within {summary.horizon:g} s: {', '.join(left_out)}."
-    return Chart("speedup", f"Speed-up over {summary.baseline}, to {summary.goal}", figure, note)
+        note += " A whisker that reaches the edge is unbounded."
+    if omitted := [names[result.algorithm] for result in summary.ranked if result.algorithm not in order]:
+        note += f" Not shown, as most seeds miss {summary.goal} within {summary.horizon:g} s: {', '.join(omitted)}."
+    return Chart("speedup", f"Speedup over {names[summary.baseline]} in time to {summary.goal}", figure, note)
 
 
-def _bar(row: pd.Series[Any], colour: str, end: float) -> go.Bar:
-    factor, low, high = (float(row[name]) for name in ("factor", "factor_low", "factor_high"))
+def _build_bar(row: pd.Series[Any], name: str, colour: str, x_max: float) -> go.Bar:
+    factor, low, high = (float(row[key]) for key in ("factor", "factor_low", "factor_high"))
     error: dict[str, Any] = {"visible": False}
-    words = f"{factor:.2f}x{factor_range(low, high)}"
+    hover = f"{factor:.2f}x{factor_range(low, high)}"
     if low != high and row["seeds"] > 1:
-        reach = min(high, end)
-        error = {"type": "data", "symmetric": False, "array": [reach - factor], "arrayminus": [factor - low]}
-    name = f"{escaped(str(row['algorithm']))}  {factor:.2f}x"
+        upper = min(high, x_max)
+        error = {"type": "data", "symmetric": False, "array": [upper - factor], "arrayminus": [factor - low]}
+    name = f"{escaped(name)}  {factor:.2f}x"
     return go.Bar(
         x=[factor], y=[name], orientation="h", marker={"color": colour, "opacity": 0.75}, error_x=error,
-        legendgroup=str(row["algorithm"]), name=name, customdata=[words], hovertemplate="%{customdata}",
+        legendgroup=str(row["algorithm"]), name=name, customdata=[hover], hovertemplate="%{customdata}",
         width=0.6,
     )  # fmt: skip
 
 
-def time_chart(shares: pd.DataFrame, results: Results, summary: Summary) -> Chart | None:
-    """Draw a thin bar for every worker, in a block for each algorithm; `shares` from `causes.workers_time`."""
-    order = [one.algorithm for one in summary.algorithms if one.algorithm in set(shares["algorithm"])]
+def time_chart(fractions: pd.DataFrame, results: Results, summary: Summary) -> Chart | None:
+    """Plot a stacked bar per worker, grouped by algorithm. `fractions` is from `compute_worker_breakdown`."""
+    order = [result.algorithm for result in summary.algorithms if result.algorithm in set(fractions["algorithm"])]
     if not order:
         return None
-    traces, most = [], int(shares["algorithm"].value_counts().max())
-    for block, label in enumerate(order):
-        mine = shares[shares["algorithm"] == label]
-        thick = 0.8 / len(mine)
-        places = [block - 0.4 + thick * (rank + 0.5) for rank in range(len(mine))]
-        names = [escaped(str(name)) for name in mine["node"]]
+    titles = {label: escaped(summary.display_names[label]) for label in order}
+    traces, max_workers = [], int(fractions["algorithm"].value_counts().max())
+    for group, label in enumerate(order):
+        rows = fractions[fractions["algorithm"] == label]
+        thickness = 0.8 / len(rows)
+        positions = [group - 0.4 + thickness * (rank + 0.5) for rank in range(len(rows))]
+        names = [escaped(str(name)) for name in rows["node"]]
         for phase in PHASES:
             traces.append(
                 go.Bar(
-                    x=mine[phase].to_numpy(float), y=places, width=thick * (0.85 if len(mine) < 20 else 1),
+                    x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
                     orientation="h", marker={"color": colours(results)[label][0], "opacity": STRENGTH[phase]},
-                    customdata=names, legendgroup=label, name=escaped(label),
+                    customdata=names, legendgroup=label, name=titles[label],
                     hovertemplate=f"%{{customdata}}: {phase} %{{x:.1%}}",
                 )
             )  # fmt: skip
-    axis = {"tickvals": list(range(len(order))), "ticktext": [f"{escaped(label)} " for label in order]}
+    axis = {"tickvals": list(range(len(order))), "ticktext": [f"{titles[label]} " for label in order]}
     figure = chart(
-        traces, 60 + len(order) * min(64, max(26, 6 * most)), barmode="stack",
+        traces, 60 + len(order) * min(64, max(26, 6 * max_workers)), barmode="stack",
         margin={"l": 12, "r": 24, "t": 12, "b": 44},
-        xaxis={"tickformat": ".0%", "range": [0, 1], "title": {"text": "share of the run"}},
+        xaxis={"tickformat": ".0%", "range": [0, 1], "title": {"text": "fraction of the run"}},
         yaxis={**axis, "automargin": True, "range": [len(order) - 0.5, -0.5], "zeroline": False, "showgrid": False},
     )  # fmt: skip
-    return Chart("phases", "How each worker spends its time", figure)
+    return Chart("phases", "Time breakdown per worker", figure)

@@ -1,4 +1,4 @@
-"""Assembles the report page: the answer, the table, the charts, and the provenance of the numbers."""
+"""Assembly of the HTML report: headline, table, charts and provenance."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import gzip
 import math
 import re
 from base64 import b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import astuple, replace
 from functools import cache
 from importlib.resources import files
@@ -34,7 +34,7 @@ from testbed.analysis.report.curves import score_charts
 from testbed.analysis.report.fidelity import fidelity_in_words, network_errors
 from testbed.analysis.report.heatmaps import holdings_chart, link_map, traffic_map
 from testbed.analysis.report.network_map import network_map
-from testbed.analysis.report.plotly_helpers import Chart, colours, figures_json
+from testbed.analysis.report.plotly_helpers import colours, figures_json
 from testbed.analysis.report.timelines import timelines
 from testbed.analysis.text.caption import subtitle, warnings
 from testbed.analysis.text.costs import describe_zero_costs
@@ -44,155 +44,171 @@ from testbed.analysis.text.scores import format_score_note, format_score_table
 from testbed.analysis.text.workload import stand_in_in_words
 from testbed.atomic_write import write_whole
 from testbed.record.results import Results
-from testbed.spec.metric import Metric
 
 
 def write_page(
     results: Results, path: Path, summary: Summary | None = None, purposes: Mapping[str, str] = MappingProxyType({})
 ) -> Path:
-    """Write the comparison to `path` as one self-contained HTML file; return it.
+    """Write a self-contained HTML report and return its path.
 
-    Speed-ups refer to the slowest algorithm that reaches the target. `summary` is that of `results`, if already
-    computed; `purposes` say what algorithms do, by label. ValueError as in `summarise`.
+    Speedups are relative to the slowest algorithm that reaches the target.
+
+    Args:
+        results: Runs to compare.
+        path: Output file.
+        summary: Summary of `results`, if already computed.
+        purposes: One-line description of each algorithm, by label.
+
+    Raises:
+        ValueError: If the runs cannot be compared; see `summarise`.
     """
     package = files(__package__)
     assets = {kind: Markup((package / f"page.{kind}").read_text("utf-8")) for kind in ("css", "js")}
     loader = PackageLoader(str(__package__), "")
-    pages = Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
-    content = _provenance(results) | (_comparison(results, summary) if results.specs else _empty(results))
-    text = pages.get_template("page.html.j2").render(**content, **assets, purposes=purposes, plotly=_packed_plotly())
+    templates = Environment(
+        loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
+    )
+    context = _build_provenance(results) | (
+        _build_comparison(results, summary) if results.specs else _build_placeholders(results)
+    )
+    text = templates.get_template("page.html.j2").render(
+        **context, **assets, purposes=purposes, plotly=_compress_plotly()
+    )
     return write_whole(path, text)
 
 
 @cache
-def _packed_plotly() -> str:
-    """Return the chart library at less than half of its size; the page's script unpacks it."""
+def _compress_plotly() -> str:
+    """Return plotly.js, gzipped and base64-encoded to under half its size. page.js decompresses it."""
     return b64encode(gzip.compress(get_plotlyjs().encode(), 6, mtime=0)).decode()
 
 
-def _comparison(results: Results, summary: Summary | None) -> dict[str, Any]:
-    """Return the parts of the page that compare runs."""
-    # Millions of messages are filtered by node again and again; categories are faster than strings.
+def _build_comparison(results: Results, summary: Summary | None) -> dict[str, Any]:
+    """Return the template variables for the comparison of runs."""
+    # Messages are repeatedly filtered by node, which is faster on categorical columns.
     results = replace(results, messages=results.messages.astype({"source": "category", "target": "category"}))
     summary = summary or summarise(results)
-    headline = answer(replace(summary, lost=(), undelivered=""))  # the warnings name them
-    arrived = [one.algorithm for one in summary.ranked if math.isfinite(one.time.middle)]
-    summary = replace(summary, baseline=arrived[-1] if arrived else summary.baseline)
-    shares = workers_time(results, summary.horizon)
-    time = time_chart(shares, results, summary)
+    headline = answer(replace(summary, lost=(), undelivered=""))  # reported as warnings instead
+    reached = [result.algorithm for result in summary.ranked if math.isfinite(result.time.middle)]
+    summary = replace(summary, baseline=reached[-1] if reached else summary.baseline)
+    fractions = workers_time(results, summary.horizon)
+    scores = score_charts(results, summary)
     charts = {
-        "scores": score_charts(results, summary),
         "speedup": speedup_chart(results, summary),
-        "time": time,
-        "holdings": holdings_chart(results),
+        "time": time_chart(fractions, results, summary),
+        "classes": holdings_chart(results),
     }
-    labels = [one.algorithm for one in summary.algorithms]
+    labels = [result.algorithm for result in summary.algorithms]
     network = next(iter(results.specs.values())).network
     runs = {label: run for label in labels if (run := one_run(results, label)) is not None}
-    used = [utilisation(run) for run in runs.values()]
-    maps = {f"traffic-{place}": traffic_map(results, label) for place, label in enumerate(labels)}
-    maps |= {f"links-{place}": link_map(ports, network) for place, ports in enumerate(used)}
-    drawn = {chart.name: chart.figure for chart in _listed(charts)}
-    drawn |= {name: figure for name, figure in maps.items() if figure is not None}
+    loads = [utilisation(run) for run in runs.values()]
+    maps = {f"traffic-{index}": traffic_map(results, label) for index, label in enumerate(labels)}
+    maps |= {f"links-{index}": link_map(ports, network) for index, ports in enumerate(loads)}
+    figures = {chart.name: chart.figure for chart in [*scores, *charts.values()] if chart}
+    figures |= {name: figure for name, figure in maps.items() if figure is not None}
     style = colours(results)
-    return charts | {
+    return {
+        **charts,
+        "scores": scores,
+        "names": summary.display_names,
         "headline": headline,
-        "table": _table(results, summary),
-        "interval": interval_name(max((one.seeds for one in summary.algorithms), default=1)),
+        "table": _build_table(results, summary),
+        "interval": interval_name(max((result.seeds for result in summary.algorithms), default=1)),
         "sustain": summary.sustain,
         "score_table": format_score_table(summary),
         "score_note": format_score_note(summary),
         "style": style,
-        "legend": [(one.algorithm, *style[one.algorithm]) for one in summary.algorithms],
-        "why": _why(results, summary, shares),
+        "legend": [(result.algorithm, *style[result.algorithm]) for result in summary.algorithms],
+        "breakdown": _build_breakdown(results, summary, fractions),
         "timelines": timelines(runs),
-        "map": network_map(network, used),
-        "mapped": any(figure is not None for figure in maps.values()),
-        "figures": Markup(figures_json(drawn)),
+        "map": network_map(network, loads),
+        "has_heatmaps": any(figure is not None for figure in maps.values()),
+        "figures": Markup(figures_json(figures)),
     }
 
 
-def _empty(results: Results) -> dict[str, Any]:
-    """Return the same parts for an experiment without a readable spec."""
-    empty: dict[str, Any] = dict.fromkeys(("interval", "table", "speedup", "time", "holdings", "why", "map"))
-    shown = {"headline": f"No run of {results.experiment} is done.", "mapped": False, "figures": Markup("{}")}
-    return {**empty, **shown, "scores": [], "legend": [], "timelines": {}}
+def _build_placeholders(results: Results) -> dict[str, Any]:
+    """Return placeholder template variables for an experiment without a readable spec."""
+    empty: dict[str, Any] = dict.fromkeys(("interval", "table", "speedup", "time", "classes", "breakdown", "map"))
+    defaults = {
+        "headline": f"No run of {results.experiment} has finished.",
+        "has_heatmaps": False,
+        "figures": Markup("{}"),
+    }
+    return {**empty, **defaults, "scores": [], "legend": [], "timelines": {}}
 
 
-def _listed(charts: dict[str, Any]) -> list[Chart]:
-    return [*charts["scores"], *(one for one in charts.values() if isinstance(one, Chart))]
-
-
-def _table(results: Results, summary: Summary) -> pd.DataFrame | None:
+def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
     """Return the formatted comparison, fastest first, with final scores."""
     if not summary.algorithms:
         return None
-    shown = readable(results, summary.baseline).set_index("algorithm")
-    shown = shown.loc[[one.algorithm for one in summary.algorithms]]
-    shown[f"final {summary.metric.name}{' (%)' if summary.metric.rises else ''}"] = [
-        NOTHING if one.final is None else format_interval(astuple(one.final), _number(summary.metric), NOTHING)
-        for one in summary.algorithms
+
+    def format_value(score: float) -> str:
+        return summary.metric.shown(score, 1).rstrip(" %")
+
+    table = readable(results, summary.baseline).set_index("algorithm")
+    table = table.loc[[result.algorithm for result in summary.algorithms]]
+    table[f"final {summary.metric.name}{' (%)' if summary.metric.rises else ''}"] = [
+        NOTHING if result.final is None else format_interval(astuple(result.final), format_value, NOTHING)
+        for result in summary.algorithms
     ]
-    shown[f"seeds that reach {summary.short_goal}"] = [f"{one.reached} of {one.seeds}" for one in summary.algorithms]
-    return shown.map(_split_cell).reset_index()
-
-
-def _number(metric: Metric) -> Callable[[float], str]:
-    """Return what writes a score without its unit."""
-    return lambda score: metric.shown(score, 1).removesuffix(" %")
+    table[f"seeds that reach {summary.short_goal}"] = [
+        f"{result.reached} of {result.seeds}" for result in summary.algorithms
+    ]
+    return table.map(_split_cell).reset_index()
 
 
 def _split_cell(cell: str) -> tuple[str, str]:
     """Split a cell into its number and the range, which goes on a second line."""
-    number, _, more = re.sub(r" ([\[(])", r"\n\1", cell, count=1).partition("\n")
-    return number, more
+    number, _, interval = re.sub(r" ([\[(])", r"\n\1", cell, count=1).partition("\n")
+    return number, interval
 
 
-def _why(results: Results, summary: Summary, shares: pd.DataFrame) -> dict[str, Any]:
-    """Explain the lead of the fastest algorithm, and what holds up each algorithm's workers."""
-    labels = [one.algorithm for one in summary.algorithms]
+def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame) -> dict[str, Any]:
+    """Return the template variables that explain the speedups and each algorithm's waiting time."""
+    labels = [result.algorithm for result in summary.algorithms]
     others = dict.fromkeys([*(result.algorithm for result in summary.ranked[1:2]), summary.baseline])
-    computing = {str(label): float(share) for label, share in shares.groupby("algorithm")["compute"].mean().items()}
-    held_up: dict[str, Waits] = {}
-    pace = []
-    for other in others:
-        if other != labels[0] and (words := pace_in_words(results, labels[0], other)):
-            pace.append(words)
+    computing = {str(label): float(share) for label, share in fractions.groupby("algorithm")["compute"].mean().items()}
+    wait_times: dict[str, Waits] = {}
+    speedups = [text for other in others if other != labels[0] and (text := pace_in_words(results, labels[0], other))]
     rows = []
     for label in labels:
-        mine = shares[shares["algorithm"] == label]
-        if mine.empty:
+        workers = fractions[fractions["algorithm"] == label]
+        if workers.empty:
             continue
-        compute, transfer, wait = (f"{100 * mine[phase].mean():.0f} %" for phase in PHASES)
+        compute, transfer, wait = (f"{workers[phase].mean():.0%}" for phase in PHASES)
         spans, messages = (frame[frame["algorithm"] == label] for frame in (results.spans, results.messages))
-        held_up[label] = waits(spans, messages, summary.horizon, results.ends)
-        words = f"Workers compute {compute} of the time"  # programs do not tell what they send
+        wait_times[label] = waits(spans, messages, summary.horizon, results.ends)
+        words = f"Workers compute {compute} of the time"  # programs record no messages
         words += "." if messages.empty else f", transfer {transfer} and wait {wait}."
-        rows.append({"algorithm": label, "shares": words, "waits": waits_in_words(held_up[label])})
-    theirs = held_up.get(summary.baseline, Waits({}))
-    lead = lead_in_words(labels[0], summary.baseline, computing, theirs) if summary.ranked else ""
-    return {"pace": pace, "rows": rows, "lead": lead}
+        rows.append({"algorithm": label, "phases": words, "waits": waits_in_words(wait_times[label])})
+    baseline_waits = wait_times.get(summary.baseline, Waits({}))
+    lead = lead_in_words(labels[0], summary.baseline, computing, baseline_waits) if summary.ranked else ""
+    return {"speedups": speedups, "rows": rows, "lead": lead}
 
 
-def _provenance(results: Results) -> dict[str, Any]:
-    """Return the parts of the page on what was run, its faults, and how to repeat it."""
+def _build_provenance(results: Results) -> dict[str, Any]:
+    """Return the template variables for the setup, warnings and reproduction command."""
     run = next(iter(results.specs.values()), None)
-    doubts = [stand_in_in_words(run.workload)] if run else []
-    if truth := truth_in_words(results):
-        doubts.append(f"Simulated times. {truth}.")
+    caveats = [stand_in_in_words(run.workload)] if run else []
+    if sim_error := truth_in_words(results):
+        caveats.append(f"Simulated times. {sim_error}.")
     if run and run.compute.measured:
-        doubts.append("Compute times were measured on this machine, so these runs are not reproducible.")
-    measured = network_errors(results)
+        caveats.append("Compute times were measured on this machine, so these runs are not reproducible.")
+    errors = network_errors(results)
     hyper = {label: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
     return {
         "experiment": results.experiment,
-        "subtitle": [line for line in subtitle(results) if line not in (*doubts, truth)] + describe_zero_costs(results),
-        "warnings": [*filter(None, doubts), *warnings(results)],
+        "subtitle": [line for line in subtitle(results) if line not in (*caveats, sim_error)]
+        + describe_zero_costs(results),
+        "warnings": [*filter(None, caveats), *warnings(results)],
         "reasons": lost_in_words(results) + degraded_in_words(results),
-        "fidelity": fidelity_in_words(results, measured),
-        "measured": measured,
+        "fidelity": fidelity_in_words(results, errors),
+        "measured": errors,
         "versions": provenance.versions(results),
         "command": provenance.command(results),
-        "frozen": provenance.frozen_run(results),
-        "hyper": {label: ", ".join(f"{key} {value}" for key, value in own.items()) for label, own in hyper.items()},
+        "spec": provenance.frozen_run(results),
+        "hyper": {
+            label: ", ".join(f"{key} {value}" for key, value in values.items()) for label, values in hyper.items()
+        },
     }

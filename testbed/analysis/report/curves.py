@@ -1,4 +1,4 @@
-"""Charts of scores over time, bytes, energy, rounds and samples: mean and range over seeds."""
+"""Learning curves against time, bytes, samples, rounds and energy, with the range over seeds."""
 
 from __future__ import annotations
 
@@ -17,19 +17,20 @@ from testbed.analysis.measures.network_bytes import crossing
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.plotly_helpers import Chart, chart, colours, escaped, thinned
 from testbed.analysis.text.energy import power_in_words
+from testbed.analysis.text.formatting import capitalise
 from testbed.record.results import Results
 
 AXES = {
     "time": ("over time", "time (s)"),
-    "sent": ("over MB sent", "MB sent"),
-    "samples": ("over samples", "samples processed by all workers"),
-    "rounds": ("over rounds", "rounds, as each algorithm counts them"),
-    "energy": ("over energy", "kJ that the devices have used"),
+    "sent": ("vs MB sent", "MB sent"),
+    "samples": ("vs samples", "samples processed by all workers"),
+    "rounds": ("vs rounds", "rounds (algorithm-specific)"),
+    "energy": ("vs energy", "device energy (kJ)"),
 }
 
 
 def score_charts(results: Results, summary: Summary) -> list[Chart]:
-    """Return a chart for each axis; none if no model was evaluated."""
+    """Plot the score against each recorded quantity. Return no charts if no model was evaluated."""
     steps = deciding_steps(results)
     if steps.empty:
         return []
@@ -39,23 +40,22 @@ def score_charts(results: Results, summary: Summary) -> list[Chart]:
     if recorded["energy"]:
         steps = with_energy(steps, results)
         steps["energy"] /= 1e3
-    axes = [over for over in AXES if recorded.get(over, True)]
-    return [_chart(steps, over, results, summary) for over in axes]
+    return [_plot_score(steps, column, results, summary) for column in AXES if recorded.get(column, True)]
 
 
-def _chart(steps: pd.DataFrame, over: str, results: Results, summary: Summary) -> Chart:
-    title, axis = AXES[over]
+def _plot_score(steps: pd.DataFrame, column: str, results: Results, summary: Summary) -> Chart:
+    title, axis = AXES[column]
     traces: list[Any] = []
     ends = []
     for label in results.algorithms:
         runs = steps[steps["algorithm"] == label]
-        curve = _curve(runs, over, summary.ends.get(label, summary.horizon))
+        curve = _compute_curve(runs, column, summary.ends.get(label, summary.horizon))
         if len(curve):
-            ends.append(float(curve[over].iloc[-1]))
-            traces += _traces(curve, over, label, colours(results)[label], summary)
-    if over == "time":
-        traces += _arrivals(results, summary)
-    metric, wide = summary.metric, over == "time"
+            ends.append(float(curve[column].iloc[-1]))
+            traces += _build_traces(curve, column, label, colours(results)[label], summary)
+    if column == "time":
+        traces += _build_target_markers(results, summary)
+    metric, wide = summary.metric, column == "time"
     y: dict[str, Any] = {"tickformat": ".0%"} if metric.rises else {}
     if not metric.rises and steps["score"].replace(math.inf, 0).max() > LOG_FROM * summary.target:
         y["type"] = "log"
@@ -65,32 +65,32 @@ def _chart(steps: pd.DataFrame, over: str, results: Results, summary: Summary) -
     if not wide and ends and max(ends) > LOG_FROM * min(ends):
         x |= {"type": "log", "dtick": 1}
     above = not metric.rises or steps["score"].max() > summary.target
-    shapes = [_target(summary, above), *(_changes(results) if wide else [])]
+    shapes = [_build_target_line(summary, above), *(_build_event_ticks(results) if wide else [])]
     figure = chart(traces, 420 if wide else 300, xaxis=x, yaxis=y, shapes=shapes)
-    heading = f"{metric.words[0].upper()}{metric.words[1:]} {title}"
-    if over == "energy":  # the others but time share a row
-        return Chart(f"score-{over}", heading, figure, power_in_words(results))
-    outside = outside_in_words(steps, y["range"], metric) if wide and "range" in y else ""
-    return Chart(f"score-{over}", heading, figure, f"{outside}." if outside else "", wide=wide)
+    heading = f"{capitalise(metric.words)} {title}"
+    if column == "energy":  # full width, like the time chart
+        return Chart(f"score-{column}", heading, figure, power_in_words(results))
+    clipped = outside_in_words(steps, y["range"], metric) if wide and "range" in y else ""
+    return Chart(f"score-{column}", heading, figure, f"{clipped}." if clipped else "", wide=wide)
 
 
-def _curve(runs: pd.DataFrame, over: str, horizon: float) -> pd.DataFrame:
-    """Return one algorithm's mean and range at a selection of its points. It ends where its first seed does."""
+def _compute_curve(runs: pd.DataFrame, column: str, horizon: float) -> pd.DataFrame:
+    """Compute the downsampled mean and range over seeds, up to the horizon or the end of the shortest run."""
     if runs.empty:
         return runs
-    points = thinned(np.unique(runs[over].to_numpy(dtype=float)))
-    if over == "time":
+    points = thinned(np.unique(runs[column].to_numpy(dtype=float)))
+    if column == "time":
         return mean_curve(runs, np.unique(np.append(points, horizon)))
-    last = float(runs.groupby("seed")[over].max().min())
+    last = float(runs.groupby("seed")[column].max().min())
     points = np.unique(np.append(points[(points > 0) & (points < last)], last))
-    return mean_curve(runs, points[points > 0], over=over)
+    return mean_curve(runs, points[points > 0], over=column)
 
 
-def _traces(curve: pd.DataFrame, over: str, label: str, style: tuple[str, str], summary: Summary) -> list[Any]:
-    """Return the two edges of the band, if there are several seeds, and the line."""
+def _build_traces(curve: pd.DataFrame, column: str, label: str, style: tuple[str, str], summary: Summary) -> list[Any]:
+    """Return the traces for the mean and, with multiple seeds, the range band."""
     colour, dash = style
-    at = curve[over].to_numpy(np.float32)
-    common: dict[str, Any] = {"x": at, "mode": "lines", "legendgroup": label, "name": escaped(label)}
+    x, title = curve[column].to_numpy(np.float32), escaped(summary.display_names[label])
+    common: dict[str, Any] = {"x": x, "mode": "lines", "legendgroup": label, "name": title}
     low, high, mean = (curve[name].to_numpy(np.float32) for name in ("low", "high", "mean"))
     band = []
     if curve["seeds"].iloc[0] > 1:
@@ -100,43 +100,39 @@ def _traces(curve: pd.DataFrame, over: str, label: str, style: tuple[str, str], 
             go.Scatter(y=low, **edge),
             go.Scatter(y=high, fill="tonexty", fillcolor=f"rgba({red}, {green}, {blue}, 0.15)", **edge),
         ]
-    form = ":.1%" if summary.metric.rises else ":.4g"
-    spread = f" (%{{customdata[0]{form}}} to %{{customdata[1]{form}}})" if band else ""
-    template = f"%{{y{form}}}{spread}<br>at %{{x:,.4~g}}"
+    fmt = ":.1%" if summary.metric.rises else ":.4g"
+    spread = f" (%{{customdata[0]{fmt}}} to %{{customdata[1]{fmt}}})" if band else ""
+    template = f"%{{y{fmt}}}{spread}<br>at %{{x:,.4~g}}"
     line = {"color": colour, "dash": dash, "width": 2, "shape": "hv"}
-    ends = {"customdata": np.column_stack([low, high])} if band else {}
-    return [*band, go.Scatter(y=mean, line=line, hovertemplate=template, **ends, **common)]
+    bounds = {"customdata": np.column_stack([low, high])} if band else {}
+    return [*band, go.Scatter(y=mean, line=line, hovertemplate=template, **bounds, **common)]
 
 
-def _arrivals(results: Results, summary: Summary) -> list[Any]:
-    """Return a ring for each algorithm, where its median run reached the target."""
-    rings = []
+def _build_target_markers(results: Results, summary: Summary) -> list[Any]:
+    """Return a marker at each algorithm's median time to target."""
+    traces = []
     for result in summary.ranked:
         if math.isfinite(result.time.middle):
-            ring = {
-                "color": colours(results)[result.algorithm][0],
-                "size": 10,
-                "symbol": "circle-open",
-                "line": {"width": 3},
-            }
-            words = f"{summary.goal} after %{{x:,.1f}} s (median)"
-            place = {"x": [result.time.middle], "y": [summary.target], "cliponaxis": False}
-            group = {"legendgroup": result.algorithm, "name": escaped(result.algorithm)}
-            rings.append(go.Scatter(mode="markers", marker=ring, hovertemplate=words, **place, **group))
-    return rings
+            colour, _ = colours(results)[result.algorithm]
+            marker = {"color": colour, "size": 10, "symbol": "circle-open", "line": {"width": 3}}
+            hover = f"{summary.goal} after %{{x:,.1f}} s (median)"
+            position = {"x": [result.time.middle], "y": [summary.target], "cliponaxis": False}
+            group = {"legendgroup": result.algorithm, "name": escaped(summary.display_names[result.algorithm])}
+            traces.append(go.Scatter(mode="markers", marker=marker, hovertemplate=hover, **position, **group))
+    return traces
 
 
-def _target(summary: Summary, above: bool) -> dict[str, Any]:
+def _build_target_line(summary: Summary, above: bool) -> dict[str, Any]:
     """Return a dashed line at the target, labelled below if it is at the top of the chart."""
-    side = {"textposition": "start", "yanchor": "bottom" if above else "top"}
-    words = {"text": f"target {summary.goal}", "font": {"size": 11}, **side}
+    anchor = {"textposition": "start", "yanchor": "bottom" if above else "top"}
+    label = {"text": f"target {summary.goal}", "font": {"size": 11}, **anchor}
     line = {"dash": "dash", "width": 1}
     return {"type": "line", "xref": "paper", "x0": 0, "x1": 1, "y0": summary.target, "y1": summary.target,
-            "line": line, "label": words}  # fmt: skip
+            "line": line, "label": label}  # fmt: skip
 
 
-def _changes(results: Results) -> list[dict[str, Any]]:
-    """Return a tick at the top for every moment after the start at which a link changed in any run."""
+def _build_event_ticks(results: Results) -> list[dict[str, Any]]:
+    """Return a tick for each time after the start at which a link changed in any run."""
     times = np.unique(results.changes["time"].round())
     tick = {"type": "line", "yref": "paper", "y0": 0.97, "y1": 1, "line": {"width": 1}}
     return [{**tick, "x0": float(time), "x1": float(time)} for time in thinned(times[times > 0], 100)]

@@ -1,4 +1,4 @@
-"""Heat maps: traffic between nodes and utilisation of links for one algorithm, and classes held by each worker."""
+"""Heatmaps of traffic between nodes, link utilisation and class distribution."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from testbed.network.model import Network
 from testbed.record.results import Results
 
 MOST_MOMENTS = 150
-"""columns of the map of links; each is a mean over its interval."""
+"""Maximum number of time bins in the utilisation heatmap."""
 MOST_NUMBERS = 12
-"""columns up to which cells are wide enough for a number."""
+"""Maximum number of columns for which cells are annotated with their value."""
 SCALE = [[0, "rgba(0, 114, 178, 0.04)"], [1, "rgba(0, 114, 178, 1)"]]
-"""colours that work on a light and on a dark page."""
+"""Colour scale that is legible in both light and dark mode."""
 
 
 def traffic_map(results: Results, label: str) -> go.Figure | None:
-    """Draw megabytes per run between every two nodes, mean over seeds; only the busiest nodes if there are many.
+    """Plot the traffic matrix of the busiest nodes in MB per run, averaged over seeds.
 
-    None where one node, such as the server, is at one end of every message: the map of the network says it.
+    Returns None if all messages involve the same node, such as a parameter server; the network map covers that case.
     """
     messages = crossing(results)
     messages = messages[messages["algorithm"] == label]
@@ -38,31 +38,31 @@ def traffic_map(results: Results, label: str) -> go.Figure | None:
         return None
     senders, receivers = (sent.groupby(end, observed=True).sum() for end in ("source", "target"))
     total = senders.add(receivers, fill_value=0)
-    known = next(run.network.hosts for (name, _), run in results.specs.items() if name == label)
-    kept = set(total.nlargest(MOST_ROWS).index)
-    names = [host for host in known if host in kept] + sorted(kept - set(known))
+    hosts = next(run.network.hosts for (name, _), run in results.specs.items() if name == label)
+    busiest = set(total.nlargest(MOST_ROWS).index)
+    names = [host for host in hosts if host in busiest] + sorted(busiest - set(hosts))
     table = sent.unstack("target").reindex(index=names, columns=names)
-    return _map(table, "%{y} to %{x}: %{z:,.1f} MB<extra></extra>", "MB")
+    return _plot_heatmap(table, "%{y} to %{x}: %{z:,.1f} MB<extra></extra>", "MB")
 
 
-def link_map(used: pd.DataFrame, network: Network) -> go.Figure | None:
-    """Draw the utilisation of each direction of a link over time."""
-    if used.empty:
+def link_map(utilisation: pd.DataFrame, network: Network) -> go.Figure | None:
+    """Plot the utilisation of each link direction over time."""
+    if utilisation.empty:
         return None
-    times = used.columns.to_numpy(float)
+    times = utilisation.columns.to_numpy(float)
     width = max(1.0, float(np.ceil(times.max() / MOST_MOMENTS)))
-    table = used.T.groupby(np.floor(times / width) * width).mean().T
-    kept = set(table.mean(axis=1).nlargest(MOST_ROWS).index)
-    # What leaves the sites with workers stands below what reaches them.
-    names = {port: port_in_words(network, port) for port in table.index if port in kept}
+    table = utilisation.T.groupby(np.floor(times / width) * width).mean().T
+    busiest = set(table.mean(axis=1).nlargest(MOST_ROWS).index)
+    # List downlinks before uplinks.
+    names = {port: port_in_words(network, port) for port in table.index if port in busiest}
     order = sorted(names, key=lambda port: names[port].startswith("from "))
     table = table.loc[order].rename(index=names)
-    words = "%{y}: %{z:.1%} utilised<br>from %{x:,.0f} s<extra></extra>"
-    return _map(table, words, "", xaxis={"title": {"text": "time (s)"}}, share=True)
+    hover = "%{y}: %{z:.1%} utilised<br>from %{x:,.0f} s<extra></extra>"
+    return _plot_heatmap(table, hover, "", xaxis={"title": {"text": "time (s)"}}, percent=True)
 
 
 def port_in_words(network: Network, port: str) -> str:
-    """Name one direction of a link by the hosts behind it, "to w3", or else by both sites, "a > b"."""
+    """Label a link direction by its leaf hosts ("to w3"), or else by its sites ("a > b")."""
     source, _, target = port.partition(">")
     hosts = leaf_hosts(network)
     if (source in hosts) == (target in hosts):
@@ -71,10 +71,7 @@ def port_in_words(network: Network, port: str) -> str:
 
 
 def holdings_chart(results: Results) -> Chart | None:
-    """Draw samples of every class that each worker holds. The first finished run stands for all with its seed.
-
-    None where all workers hold the same mixture.
-    """
+    """Plot the class counts of each worker in the first finished run. Return None for IID data."""
     rows = results.classes
     if rows.empty or all(run.workload.partition == "iid" for run in results.specs.values()):
         return None
@@ -88,27 +85,25 @@ def holdings_chart(results: Results) -> Chart | None:
     if len(table) > MOST_ROWS:
         table = table.loc[table.sum(axis=1).nlargest(MOST_ROWS).index].sort_index()
     table.index = pd.Index([f"class {name}" if len(table) > 1 else "samples" for name in table.index])
-    figure = _map(table, "%{x} holds %{z:,} of %{y}<extra></extra>", "samples")
-    others = " Other seeds partition differently." if results.done["seed"].nunique() > 1 else ""
-    return Chart(
-        "holdings", "Training data of each worker", figure, f"Samples of each class, seed {seed}.{others} {skew}"
-    )
+    figure = _plot_heatmap(table, "%{x}, %{y}: %{z:,}<extra></extra>", "samples")
+    note = " Other seeds partition differently." if results.done["seed"].nunique() > 1 else ""
+    return Chart("classes", "Training data per worker", figure, f"Samples per class, seed {seed}.{note} {skew}")
 
 
-def _map(table: pd.DataFrame, words: str, what: str, share: bool = False, **layout: Any) -> go.Figure:
-    """Draw a heat map, first row at the top, with numbers in it where there is room; `share` marks percentages."""
-    full = float(np.nanmax(table.to_numpy(float))) or 1.0
+def _plot_heatmap(table: pd.DataFrame, hover: str, unit: str, percent: bool = False, **layout: Any) -> go.Figure:
+    """Plot a heatmap with the first row at the top. If `percent` is set, values are shown as percentages."""
+    z_max = float(np.nanmax(table.to_numpy(float))) or 1.0
     numeric = pd.api.types.is_numeric_dtype(table.columns)
     columns = table.columns.to_numpy(float) if numeric else [escaped(str(name)) for name in table.columns]
-    form = {"tickformat": ".0%" if full > 0.05 else ".1%"} if share else {}
-    bar = {"thickness": 8, "title": {"text": what, "side": "top"}, "outlinewidth": 0, "nticks": 5, **form}
-    numbers = {} if numeric or len(columns) > MOST_NUMBERS else {"texttemplate": "%{z:,.3~r}"}
+    fmt = {"tickformat": ".0%" if z_max > 0.05 else ".1%"} if percent else {}
+    bar = {"thickness": 8, "title": {"text": unit, "side": "top"}, "outlinewidth": 0, "nticks": 5, **fmt}
+    annotations = {} if numeric or len(columns) > MOST_NUMBERS else {"texttemplate": "%{z:,.3~r}"}
     trace = go.Heatmap(
-        z=table.to_numpy(np.float32), x=columns, y=[escaped(str(name)) for name in table.index], zmin=0, zmax=full,
-        colorscale=SCALE, colorbar=bar, hovertemplate=words, xgap=0 if numeric else 1, ygap=1, **numbers,
+        z=table.to_numpy(np.float32), x=columns, y=[escaped(str(name)) for name in table.index], zmin=0, zmax=z_max,
+        colorscale=SCALE, colorbar=bar, hovertemplate=hover, xgap=0 if numeric else 1, ygap=1, **annotations,
     )  # fmt: skip
-    sides: dict[str, Any] = {"automargin": True, "autorange": "reversed", "showgrid": False, "ticksuffix": " "}
-    layout["yaxis"] = {**sides, **layout.get("yaxis", {})}
+    y_axis: dict[str, Any] = {"automargin": True, "autorange": "reversed", "showgrid": False, "ticksuffix": " "}
+    layout["yaxis"] = {**y_axis, **layout.get("yaxis", {})}
     layout["xaxis"] = {"automargin": True, "showgrid": False, **layout.get("xaxis", {})}
     margin = {"l": 12, "r": 0, "t": 12, "b": 44}
     return chart([trace], 110 + len(table) * (18 if numeric else 24), margin=margin, **layout)

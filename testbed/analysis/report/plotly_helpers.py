@@ -1,6 +1,6 @@
-"""Common parts of the page's charts: colours, escaping, thinning, and serialisation.
+"""Plotly helpers for the report: styles, escaping, downsampling and serialisation.
 
-A trace's `legendgroup` is its algorithm; the page's own legend switches all traces of an algorithm at once.
+The `legendgroup` of a trace is its algorithm label, which the shared legend uses to toggle it.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from testbed.record.results import Results
 Numbers = npt.NDArray[np.float64]
 
 LINES = dict(zip(DASHES, ("solid", "dash", "dashdot", "dot"), strict=True))
-"""Plotly's names for the dashes of the matplotlib figures."""
+"""Plotly dash name for each Matplotlib line style."""
 MOST_POINTS = 400
-"""of a curve; a screen cannot show more."""
+"""Maximum number of points per curve."""
 MOST_ROWS = 40
-"""of a map; more names would hide each other."""
+"""Maximum number of heatmap rows before their labels overlap."""
 
 
 @dataclass(frozen=True)
@@ -32,43 +32,41 @@ class Chart:
     """A chart with its title and note."""
 
     name: str
-    """id of its element in the page."""
+    """ID of the HTML element."""
     title: str
     figure: go.Figure
     note: str = ""
-    """how to read it."""
+    """Caption shown below the title."""
     wide: bool = True
-    """whether it takes the full width of the page, rather than sharing a row."""
+    """Whether the chart spans the full page width."""
 
     @property
     def height(self) -> int:
-        """Pixels."""
+        """Height in pixels."""
         return int(self.figure.layout.height)
 
 
 def colours(results: Results) -> dict[str, tuple[str, str]]:
-    """Return colour and dash of every algorithm, the same as in the figures."""
-    return {
-        label: (style.colour, LINES[style.dash])
-        for label, style in styles_of(results.algorithms, results.controls).items()
-    }
+    """Return the colour and dash style of each algorithm, matching the Matplotlib figures."""
+    styles = styles_of(results.algorithms, results.controls)
+    return {label: (style.colour, LINES[style.dash]) for label, style in styles.items()}
 
 
 def escaped(text: str) -> str:
-    """Escape a name from a file, as Plotly interprets some HTML in texts."""
+    """Escape user-supplied text, since Plotly interprets a subset of HTML."""
     return html.escape(text, quote=False)
 
 
-def thinned(points: Numbers, most: int = MOST_POINTS) -> Numbers:
-    """Return at most `most` of the points, including the first and the last."""
-    if len(points) <= most:
+def thinned(points: Numbers, max_points: int = MOST_POINTS) -> Numbers:
+    """Select at most `max_points` evenly spaced points, including the first and last."""
+    if len(points) <= max_points:
         return points
-    kept: Numbers = points[np.linspace(0, len(points) - 1, most).round().astype(int)]
-    return kept
+    selected: Numbers = points[np.linspace(0, len(points) - 1, max_points).round().astype(int)]
+    return selected
 
 
 def chart(traces: list[Any], height: int, **layout: Any) -> go.Figure:
-    """Return a figure without a legend. The page's script sets the colours of text and lines."""
+    """Create a figure without a legend. Text and grid colours are set by page.js."""
     base = {
         "template": "none", "height": height, "showlegend": False, "dragmode": "zoom",
         "margin": {"l": 48, "r": 12, "t": 12, "b": 44}, "hoverlabel": {"namelength": -1},
@@ -78,6 +76,6 @@ def chart(traces: list[Any], height: int, **layout: Any) -> go.Figure:
 
 def figures_json(figures: dict[str, go.Figure]) -> str:
     """Serialise figures as JSON that is safe inside a script element."""
-    plain = {name: json.loads(figure.to_json()) for name, figure in figures.items()}
-    text = json.dumps(plain, separators=(",", ":"))
+    data = {name: json.loads(figure.to_json()) for name, figure in figures.items()}
+    text = json.dumps(data, separators=(",", ":"))
     return text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")

@@ -1,4 +1,4 @@
-"""Provenance of results: the software and machine that produced them, and the command that repeats them."""
+"""Provenance of results: software versions, machine and reproduction command."""
 
 from __future__ import annotations
 
@@ -11,27 +11,27 @@ from testbed.record.results import Results
 
 
 def versions(results: Results) -> dict[str, str]:
-    """Return versions and machine of the finished runs; where they differ, all values."""
-    values_of: dict[str, dict[str, None]] = {}
+    """Collect the software versions and machine details of the finished runs, joining values that differ."""
+    values_by_name: dict[str, dict[str, None]] = {}
     for path in results.done["path"]:
-        for name, value in _named(read_json(Path(path) / "env.json")).items():
-            values_of.setdefault(name, {})[str(value)] = None
-    return {name: " / ".join(values) for name, values in values_of.items()}
+        for name, value in _extract_versions(read_json(Path(path) / "env.json")).items():
+            values_by_name.setdefault(name, {})[str(value)] = None
+    return {name: " / ".join(values) for name, values in values_by_name.items()}
 
 
-def _named(environment: dict[str, Any]) -> dict[str, Any]:
+def _extract_versions(environment: dict[str, Any]) -> dict[str, Any]:
     machine, kernel = (environment.get(part) or {} for part in ("machine", "kernel"))
-    listed = {"testbed": environment.get("testbed"), "Python": environment.get("python")}
-    listed |= environment.get("packages") or {}
-    listed |= {"guest kernel": str(kernel.get("sha256", ""))[:12], "processor": machine.get("processor")}
-    listed |= {"cores": machine.get("cores"), "system": machine.get("system")}
-    return {name: value for name, value in listed.items() if value}
+    fields = {"testbed": environment.get("testbed"), "Python": environment.get("python")}
+    fields |= environment.get("packages") or {}
+    fields |= {"guest kernel": str(kernel.get("sha256", ""))[:12], "CPU": machine.get("processor")}
+    fields |= {"cores": machine.get("cores"), "system": machine.get("system")}
+    return {name: value for name, value in fields.items() if value}
 
 
 def command(results: Results) -> str:
-    """Return the command that repeats the experiment without touching these results; empty if none was recorded.
+    """Return the recorded command that reruns the experiment in another directory, or "" if there is none.
 
-    For one combination of a sweep, this runs the whole sweep.
+    For one combination of a sweep, the command runs the whole sweep.
     """
     if not results.specs:
         return ""
@@ -41,7 +41,7 @@ def command(results: Results) -> str:
 
 
 def frozen_run(results: Results) -> tuple[str, str]:
-    """Return the name and full spec of one run as an example; both empty if there is none."""
+    """Return the name and YAML spec of the first run that has one, or two empty strings."""
     for label, seed in results.specs:
         run = results.runs[(results.runs["algorithm"] == label) & (results.runs["seed"] == seed)]
         spec = Path(run["path"].iloc[0]) / "spec.yaml"

@@ -1,6 +1,6 @@
-"""Who waits for whom: a few rounds of every algorithm, drawn as SVG that needs no script.
+"""Static SVG timelines of a few rounds of each algorithm.
 
-Shapes are stretched to the width of the page; names and times stand beside them as text, so that they stay legible.
+The SVG is stretched to the page width. Node names and ticks are HTML elements, so they are not distorted.
 """
 
 from __future__ import annotations
@@ -13,101 +13,98 @@ import pandas as pd
 from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures.paper_layout import short_names
-from testbed.analysis.figures.run_selection import ordered_nodes, spec_of
-from testbed.analysis.measures.activity import doing, large, middle_rounds, within
+from testbed.analysis.figures.run_selection import spec_of
+from testbed.analysis.measures.activity import extract_window, middle_rounds
 from testbed.analysis.measures.intervals import Numbers, Times, covered_shares
 from testbed.analysis.measures.stragglers import awaited_messages
 from testbed.record.results import Results
 
 Window = tuple[float, float]
-"""Start and end in seconds of the run."""
+"""Start and end time in seconds."""
 
 WIDE = 1000
-"""units of the drawing from its start to its end."""
+"""Width of the SVG view box."""
 ROOMY, TIGHT = 16, 8
-"""pixels of a row: with few nodes, and with more than `FEW`."""
+"""Row height in pixels, by default and with more than `COMPACT_THRESHOLD` nodes."""
 FEW = 24
 LETTERS = 14
-"""pixels that a name needs."""
+"""Height of a node label in pixels."""
 MOST_LINES = 500
-"""messages drawn; more could not be told apart."""
-MOST_BARS, BINS = 250, 250
-"""bars of a row that can be told apart; with more, heights show their share of each bin."""
+"""Maximum number of messages drawn."""
+BINS = 250
+"""Number of time bins when there are too many intervals to draw individually."""
 LEAST = 0.5
-"""part of an algorithm's own rounds that a window shared with quicker ones shows at least."""
+"""Minimum length of an aligned window, relative to the algorithm's default window."""
 QUICKER = 4
-"""times as many rounds as usual that the quickest algorithm may show."""
+"""Maximum length of the common window, relative to the shortest default window."""
 
 
 @dataclass(frozen=True)
 class Timeline:
-    """One algorithm's drawing; shapes are SVG path data."""
+    """Timeline of one run. Shapes are SVG path data."""
 
     algorithm: str
     seed: int
     height: int
-    """pixels, as many as units of the drawing."""
+    """Height in pixels, equal to the height of the view box."""
     row: int
-    """pixels of a row."""
+    """Row height in pixels."""
     names: list[str]
-    """of every `step`-th node."""
+    """Label of every `step`-th node."""
     step: int
     waiting: str
     transferring: str
     computing: str
     messages: str
-    faint: float
-    """opacity of the lines of `messages`."""
+    opacity: float
+    """Opacity of the message lines."""
     awaited: str
-    """the messages for which rounds waited."""
+    """Messages that blocked a round."""
     changes: str
-    """moments at which links changed."""
+    """Markers for link changes."""
     ticks: list[tuple[float, str]]
-    """Percent of the width, and the time there."""
+    """Axis ticks as (position in percent of the width, label)."""
 
 
 def timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
-    """Draw one run of each algorithm, by label; those without records of their nodes are left out."""
+    """Build a timeline from one run per algorithm label, skipping runs without recorded spans."""
     runs = {label: run for label, run in runs.items() if len(run.spans)}
     ends = {label: spec_of(run).horizon.time for label, run in runs.items()}
-    own = {label: middle_rounds(run.spans, run.messages, ends[label]) for label, run in runs.items()}
-    return {label: _timeline(label, runs[label], window) for label, window in alike(own, ends).items()}
+    defaults = {label: middle_rounds(run.spans, run.messages, ends[label]) for label, run in runs.items()}
+    return {label: _build_timeline(label, runs[label], window) for label, window in alike(defaults, ends).items()}
 
 
-def alike(own: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str, Window]:
-    """Make windows equally long where possible, so that one can compare them; `ends` are those of the runs.
+def alike(defaults: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str, Window]:
+    """Give the default windows the same length where possible, so that timelines are comparable.
 
-    The slowest rounds count, unless the quickest algorithm would then show more than `QUICKER` times its own window.
-    Even so, every algorithm shows at least the part `LEAST` of its own.
+    The common length is that of the longest window, capped at `MAX_STRETCH` times the shortest. No window shrinks below
+    `MIN_STRETCH` times its default length or extends past its run's end time in `ends`.
     """
-    lengths = [end - start for start, end in own.values()]
+    lengths = [end - start for start, end in defaults.values()]
     common = min(max(lengths, default=0.0), QUICKER * min(lengths, default=0.0))
     windows = {}
-    for label, (start, end) in own.items():
+    for label, (start, end) in defaults.items():
         length = min(max(common, LEAST * (end - start)), ends[label])
         first = min(start, ends[label] - length)
         windows[label] = (first, first + length)
     return windows
 
 
-def _timeline(label: str, run: Results, window: Window) -> Timeline:
+def _build_timeline(label: str, run: Results, window: Window) -> Timeline:
     start, end = window
-    messages = within(run.messages.rename(columns={"sent": "start", "arrived": "end"}), start, end)
-    computing = within(run.spans[run.spans["phase"] == "compute"], start, end)
-    nodes = ordered_nodes(run, set(run.spans["node"]) | set(run.messages["source"]) | set(run.messages["target"]))
-    busy = [doing(node, messages, computing) for node in nodes]
-    crowded = max(len(starts) for each in busy for starts, _ in each.values()) > MOST_BARS
+    activity = extract_window(run, start, end, MOST_LINES)
+    nodes, busy, lines = list(activity.busy), activity.busy.values(), activity.sampled
     row = ROOMY if len(nodes) <= FEW else TIGHT
     step = -(-LETTERS // row)
-    draw = _heights if crowded else _bars
+    draw = _draw_histogram if activity.dense else _draw_bars
     shapes = {
-        phase: "".join(draw(each[phase], place * row, row, window) for place, each in enumerate(busy))
+        phase: "".join(draw(phases[phase], index * row, row, window) for index, phases in enumerate(busy))
         for phase in ("transfer", "compute")
     }
-    lines = large(messages)
-    lines = lines.iloc[:: -(-len(lines) // MOST_LINES) or 1]
-    places = {node: row * (place + 0.5) for place, node in enumerate(nodes)}
+    centres = {node: row * (index + 0.5) for index, node in enumerate(nodes)}
+    full = np.array([start]), np.array([end])
     times = np.unique(run.changes["time"].to_numpy(float))
+    changes = _scale_times(times[(times > start) & (times < end)], window)
     return Timeline(
         algorithm=label,
         seed=int(run.runs["seed"].iloc[0]),
@@ -115,15 +112,13 @@ def _timeline(label: str, run: Results, window: Window) -> Timeline:
         row=row,
         names=short_names(nodes)[::step],
         step=step,
-        waiting="".join(_bars((np.array([start]), np.array([end])), n * row, row, window) for n in range(len(nodes))),
+        waiting="".join(_draw_bars(full, top, row, window) for top in range(0, row * len(nodes), row)),
         transferring=shapes["transfer"],
         computing=shapes["compute"],
-        messages="" if crowded else _lines(lines, places, row, window),
-        faint=round(float(np.clip(60 / max(1, len(lines)), 0.15, 0.6)), 2),
-        awaited=_lines(_awaited(run, window), places, row, window),
-        changes="".join(
-            f"M{x:.1f} 0V{row * len(nodes)}" for x in _across(times[(times > start) & (times < end)], window)
-        ),
+        messages="" if activity.dense else _draw_messages(lines, centres, row, window),
+        opacity=round(float(np.clip(60 / max(1, len(lines)), 0.15, 0.6)), 2),
+        awaited=_draw_messages(_find_blocking_messages(run, window), centres, row, window),
+        changes="".join(f"M{x:.1f} 0V{row * len(nodes)}" for x in changes),
         ticks=[
             (round(100 * (tick - start) / (end - start), 2), f"{round(tick, 6):.10g}")
             for tick in MaxNLocator(5, steps=[1, 2, 5, 10]).tick_values(start, end)
@@ -132,49 +127,49 @@ def _timeline(label: str, run: Results, window: Window) -> Timeline:
     )
 
 
-def _awaited(run: Results, window: Window) -> pd.DataFrame:
-    """Return the messages under way in the window that a round waited for last."""
+def _find_blocking_messages(run: Results, window: Window) -> pd.DataFrame:
+    """Return the last message that each round in the window waited for."""
     start, end = window
-    before, after = start - (end - start), end + (end - start)  # what a wait begins with, and what follows it
+    before, after = start - (end - start), end + (end - start)  # pad to include waits that cross the edges
     spans = run.spans[(run.spans["start"] < after) & (run.spans["end"] > before)]
     messages = run.messages[(run.messages["sent"] < after) & (run.messages["arrived"] > before)]
     if spans.empty or messages.empty:
         return pd.DataFrame(columns=["source", "target", "start", "end"])
-    found = awaited_messages(spans, messages).rename(columns={"sent": "start", "arrived": "end"})
-    return found[(found["start"] < end) & (found["end"] > start)]
+    blocking = awaited_messages(spans, messages).rename(columns={"sent": "start", "arrived": "end"})
+    return blocking[(blocking["start"] < end) & (blocking["end"] > start)]
 
 
-def _across(times: Numbers, window: Window) -> Numbers:
+def _scale_times(times: Numbers, window: Window) -> Numbers:
     start, end = window
     return np.clip(WIDE * (times - start) / (end - start), 0, WIDE)
 
 
-def _bars(times: Times, top: int, row: int, window: Window) -> str:
-    """Draw a rectangle for each interval, with a little room between rows."""
-    thick = row - max(1, row // 5)
-    starts, ends = (_across(np.asarray(each, float), window) for each in times)
+def _draw_bars(times: Times, top: int, row: int, window: Window) -> str:
+    """Draw a rectangle for each interval, leaving a gap between rows."""
+    thickness = row - max(1, row // 5)
+    starts, ends = (_scale_times(np.asarray(edges, float), window) for edges in times)
     return "".join(
-        f"M{a:.1f} {top}h{max(b - a, 0.3):.1f}v{thick}h{min(a - b, -0.3):.1f}z"
+        f"M{a:.1f} {top}h{max(b - a, 0.3):.1f}v{thickness}h{min(a - b, -0.3):.1f}z"
         for a, b in zip(starts, ends, strict=True)
     )
 
 
-def _heights(times: Times, top: int, row: int, window: Window) -> str:
-    """Draw steps as high as the share of each bin that lies within the intervals."""
-    thick, wide = row - max(1, row // 5), WIDE / BINS
-    shares = covered_shares(times, np.linspace(*window, BINS + 1))
-    steps = "".join(f"V{top + thick * (1 - share):.1f}h{wide:g}" for share in shares)
-    return f"M0 {top + thick}{steps}V{top + thick}z"
+def _draw_histogram(times: Times, top: int, row: int, window: Window) -> str:
+    """Draw a histogram of the fraction of each bin covered by the intervals."""
+    thickness, bin_width = row - max(1, row // 5), WIDE / BINS
+    fractions = covered_shares(times, np.linspace(*window, BINS + 1))
+    steps = "".join(f"V{top + thickness * (1 - fraction):.1f}h{bin_width:g}" for fraction in fractions)
+    return f"M0 {top + thickness}{steps}V{top + thickness}z"
 
 
-def _lines(messages: pd.DataFrame, places: Mapping[str, float], row: int, window: Window) -> str:
-    """Draw a line from the edge of the sender's bar to that of the receiver's."""
+def _draw_messages(messages: pd.DataFrame, centres: Mapping[str, float], row: int, window: Window) -> str:
+    """Draw a line for each message, from the sender's bar to the receiver's."""
     start, end = window
     parts = []
     for source, target, sent, arrived in messages[["source", "target", "start", "end"]].itertuples(index=False):
-        if source == target or source not in places or target not in places:
+        if source == target or source not in centres or target not in centres:
             continue
-        edge = 0.4 * row * (1 if places[target] > places[source] else -1)
-        (x, further) = (WIDE * (time - start) / (end - start) for time in (sent, arrived))
-        parts.append(f"M{x:.1f} {places[source] + edge:.1f}L{further:.1f} {places[target] - edge:.1f}")
+        edge = 0.4 * row * (1 if centres[target] > centres[source] else -1)
+        (x1, x2) = (WIDE * (time - start) / (end - start) for time in (sent, arrived))
+        parts.append(f"M{x1:.1f} {centres[source] + edge:.1f}L{x2:.1f} {centres[target] - edge:.1f}")
     return "".join(parts)

@@ -1,1 +1,1 @@
-"""Results in sentences, for the terminal, figures and pages."""
+"""Text descriptions of results, shared by the terminal, figures and reports."""

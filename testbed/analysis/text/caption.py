@@ -1,4 +1,4 @@
-"""What a figure shows, in words: the network, the workload, the seeds, the engine, and what went wrong."""
+"""Figure captions: network, workload, seeds, engine and warnings."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from itertools import combinations
 
+from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.run_status import outcome
 from testbed.analysis.measures.sanity_checks import undelivered_in_words
@@ -13,6 +14,7 @@ from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
 from testbed.analysis.measures.timing_caveats import collect_scale_errors
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS, events_in_words
+from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.analysis.text.tuning import tuned_in_words
 from testbed.analysis.text.workload import learning_in_words, stand_in_in_words
 from testbed.network.model import Channel, Network, Tcp
@@ -21,10 +23,11 @@ from testbed.network.scaling import scaled_event, scaled_network
 from testbed.record.results import Results
 from testbed.record.scale_error import format_scale_warning
 from testbed.record.tables import MEAN
+from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import CONSENSUS, SCORES
 from testbed.spec.run import Compute, RunSpec
 
-ENGINES = {
+ENGINE_CAPTIONS = {
     "virtual": "virtual time: emulated network, Linux TCP",
     "sim": "SIMULATED: flow-level model of the network",
     "live": "wall-clock time: emulated network, Linux TCP",
@@ -32,44 +35,42 @@ ENGINES = {
 UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
 
 
-def network_in_words(network: Network, left_out: Collection[str] = ()) -> str:
-    """For example "8 workers, star, 10-100 Mbit/s, RTT to the server 20-200 ms".
+def network_in_words(network: Network, ignored: Collection[str] = ()) -> str:
+    """Describe a network, such as "8 workers, star, 10-100 Mbit/s, RTT to the server 20-200 ms".
 
-    Settings that a model has `left_out` are not named. Rates are those of single links, round trips those between the
-    server and the workers, or between workers. Where there are no links between sites, the hosts' own links to the
-    site's router count.
+    Bandwidths are per link. RTTs are between the server and the workers, or between workers if there is no server. A
+    network without inter-site links is described by its LANs. Settings in `ignored` were not simulated and are omitted.
     """
-    workers = len(network.workers)
-    words, ends = [f"{workers} worker{'s' if workers != 1 else ''}", network.name], ""
+    parts, qualifier = [format_count(len(network.workers), "worker"), network.name], ""
     if network.links:
         channels = [channel for link in network.links for channel in (link.forward, link.backward)]
-        trips = _trips(network)
-        ends = " to the server" if trips and network.server is not None else ""
-        trips = trips or [link.round_trip for link in network.links]
+        rtts = _compute_rtts(network)
+        qualifier = " to the server" if rtts and network.server is not None else ""
+        rtts = rtts or [link.round_trip for link in network.links]
     else:
         channels = [site.lan for site in network.sites]
-        trips = [2 * site.lan.delay for site in network.sites]
-    words += _rates(channels)
-    if any(trips):
-        words.append(f"RTT{ends} {span(1e3 * trip for trip in trips)} ms")
+        rtts = [2 * site.lan.delay for site in network.sites]
+    parts += _format_bandwidths(channels)
+    if any(rtts):
+        parts.append(f"RTT{qualifier} {span(1e3 * rtt for rtt in rtts)} ms")
     losses = [100 * channel.loss for channel in channels]
-    if any(losses) and LOSS not in left_out:
-        words.append(f"loss {span(losses)} %")
-    return ", ".join(words)
+    if any(losses) and LOSS not in ignored:
+        parts.append(f"loss {span(losses)}%")
+    return ", ".join(parts)
 
 
-def _trips(network: Network) -> list[float]:
-    """Round-trip times in seconds between the server's site and the workers', or else between all workers' sites."""
-    first = {network.site_of(worker).name: worker for worker in network.workers}
+def _compute_rtts(network: Network) -> list[float]:
+    """Return the inter-site RTTs in seconds: server to workers, or between all workers if there is no server."""
+    site_workers = {network.site_of(worker).name: worker for worker in network.workers}
     if network.server is not None:
-        ends = [(network.server, worker) for worker in first.values()]
+        pairs = [(network.server, worker) for worker in site_workers.values()]
     else:
-        ends = list(combinations(first.values(), 2))
-    return [round_trip(network, a, b) for a, b in ends if network.site_of(a) != network.site_of(b)]
+        pairs = list(combinations(site_workers.values(), 2))
+    return [round_trip(network, a, b) for a, b in pairs if network.site_of(a) != network.site_of(b)]
 
 
-def _rates(channels: Iterable[Channel]) -> list[str]:
-    """The range of the rates, in the largest unit in which the slowest is at least 1."""
+def _format_bandwidths(channels: Iterable[Channel]) -> list[str]:
+    """Format the bandwidth range, in the unit that suits the slowest channel."""
     rates = [channel.rate for channel in channels if channel.rate is not None]
     if not rates:
         return []
@@ -78,64 +79,64 @@ def _rates(channels: Iterable[Channel]) -> list[str]:
 
 
 def unit_of(rate: float) -> tuple[float, str]:
-    """Return the largest unit in which `rate` is at least 1: its size in bit/s, and its name."""
+    """Return the size in bit/s and the name of the largest unit in which `rate` is at least 1."""
     return next((size, unit) for size, unit in UNITS if round(rate) >= size or size == 1.0)
 
 
 def span(values: Iterable[float]) -> str:
-    """Return the range of values, "10-100", or "10" if all are the same; three digits."""
-    ends = list(values)
-    low, high = _short(min(ends)), _short(max(ends))
+    """Format the range of `values` to three significant digits: "10-100", or "10" if they are all equal."""
+    numbers = list(values)
+    low, high = _format_number(min(numbers)), _format_number(max(numbers))
     return low if low == high else f"{low}\N{EN DASH}{high}"
 
 
-def _short(value: float) -> str:
-    """Three digits, never with an exponent."""
+def _format_number(value: float) -> str:
+    """Format a number to three significant digits, writing large numbers in full."""
     return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
 def compute_in_words(compute: Compute) -> str:
-    """For example "modelled compute 40 ms/step, slowdown 1-3x, lognormal jitter, stragglers 5x"."""
+    """Describe a compute model, such as "modelled compute 40 ms/step, slowdown 1-3x, stragglers 5x"."""
     if compute.measured:
-        words = "compute time MEASURED during the run, so not reproducible"
+        text = "compute time MEASURED during the run, so not reproducible"
     elif not compute.step:
-        words = "no time charged for computing"
+        text = "zero compute time"
     else:
-        words = f"modelled compute {_short(1e3 * compute.step)} ms/step"
+        text = f"modelled compute {_format_number(1e3 * compute.step)} ms/step"
     notes = [compute.profile] if compute.profile else []
-    notes += [f"{_short(1e3 * compute.base)} ms for any batch size"] if compute.base else []
+    notes += [f"{_format_number(1e3 * compute.base)} ms for any batch size"] if compute.base else []
     if notes:
-        words += f" ({'; '.join(notes)})"
+        text += f" ({'; '.join(notes)})"
     if any(factor != 1 for factor in compute.slowdown):
-        words += f", slowdown {span(compute.slowdown)}x"
+        text += f", slowdown {span(compute.slowdown)}x"
     if compute.jitter.kind != "none":
-        words += f", {compute.jitter.kind.replace('trace', 'traced')} jitter"
+        text += f", {compute.jitter.kind.replace('trace', 'traced')} jitter"
     if compute.stragglers:
-        words += f", stragglers {_short(compute.stragglers.slow)}x"
-    if changing := len({change.rank for change in compute.changes}):
-        words += f", {changing} worker{'s' if changing != 1 else ''} changing speed"
-    return ", ".join([words, *format_throughputs(compute)])
+        text += f", stragglers {_format_number(compute.stragglers.slow)}x"
+    if num_varying := len({change.rank for change in compute.changes}):
+        text += f", {format_count(num_varying, 'worker')} changing speed"
+    return ", ".join([text, *format_throughputs(compute)])
 
 
 def tcp_in_words(tcp: Tcp) -> str:
-    """For example "cubic, slow start after idle, 4 streams"."""
+    """Describe TCP settings, such as "cubic, slow start after idle, 4 streams"."""
     streams = f", {tcp.streams} streams" if tcp.streams > 1 else ""
     return f"{tcp.congestion}, {'' if tcp.slow_start_after_idle else 'no '}slow start after idle{streams}"
 
 
 def format_buffers(run: RunSpec) -> str:
     """Describe a run's socket buffers, at full size if the run is scaled."""
-    if run.engine == "sim":
+    if ENGINES[run.engine].simulated:
         return "unlimited buffers"
     if run.tcp.buffer is None:
         return "buffers sized for the path"
     if run.tcp.send_buffer is not None:
         return "stock Linux buffers"
-    return f"{_short(run.tcp.buffer / run.workload.scale / 1e6)} MB buffers"
+    return f"{_format_number(run.tcp.buffer / run.workload.scale / 1e6)} MB buffers"
 
 
 def seeds_in_words(seeds: Iterable[int]) -> str:
-    """For example "seed 1", "seeds 1-3", "seeds 1, 4, 9"."""
+    """Format seeds as "seed 1", "seeds 1-3" or "seeds 1, 4, 9"."""
     distinct = sorted(set(seeds))
     if len(distinct) == 1:
         return f"seed {distinct[0]}"
@@ -145,82 +146,75 @@ def seeds_in_words(seeds: Iterable[int]) -> str:
 
 
 def subtitle(results: Results) -> list[str]:
-    """Return the lines under a figure's title: what was run, how time was kept, and how accurate simulated times are.
+    """Return the subtitle lines of a figure: the setup, the engine and any caveats.
 
-    Taken from the first run's spec: runs of one experiment share network, workload and engine.
+    Uses the spec of the first run, since all runs of an experiment share the network, workload and engine.
     """
     if not results.specs or results.done.empty:
         return [results.experiment]
     run: RunSpec = next(iter(results.specs.values()))
-    left_out = omissions(results)
-    whole = 1 / run.workload.scale  # back to the rates of the experiment's file
-    network = scaled_network(run.network, whole)
-    events = events_in_words([scaled_event(event, whole) for event in run.events], run.traffic, left_out)
-    rates = {label: spec.workload.lr for (label, _), spec in results.specs.items() if not spec.algorithm.programs}
-    learning = f"{learning_in_words(run.workload, rates)}, " if rates else ""  # programs bring their own
+    ignored = omissions(results)
+    inverse_scale = 1 / run.workload.scale  # restores the configured bandwidths
+    network = scaled_network(run.network, inverse_scale)
+    events = events_in_words([scaled_event(event, inverse_scale) for event in run.events], run.traffic, ignored)
+    names, specs = get_display_names(results), results.specs
+    rates = {names[label]: spec.workload.lr for (label, _), spec in specs.items() if not spec.algorithm.programs}
+    training = f"{learning_in_words(run.workload, rates)}, " if rates else ""  # unknown for programs
     tcp = f"{tcp_in_words(run.tcp)}, {format_buffers(run)}"
-    lines = [
-        f"{results.experiment}: {network_in_words(network, left_out)}{f', {events}' if events else ''}",
-        f"{learning}{seeds_in_words(results.done['seed'])}",
-        f"{ENGINES.get(run.engine, run.engine)} ({tcp}), {compute_in_words(run.compute)}",
-    ]
+    setup = f"{results.experiment}: {network_in_words(network, ignored)}{f', {events}' if events else ''}"
+    engine = f"{ENGINE_CAPTIONS.get(run.engine, run.engine)} ({tcp}), {compute_in_words(run.compute)}"
     gpu = "gradients from a GPU: repeated runs may differ in the last digits" if run.torch.device != "cpu" else ""
-    early = "runs end once they have reached the experiment's target" if run.ends_at_target else ""
+    stopping = "runs stop at the target" if run.ends_at_target else ""
     if run.horizon.sustain > 1:
-        early = f"the target must hold for {run.horizon.sustain} consecutive evaluations" + "; runs end then" * bool(
-            early
-        )
+        suffix = "; runs then stop" if stopping else ""
+        stopping = f"the target must hold for {run.horizon.sustain} consecutive evaluations{suffix}"
     rounds = f"runs end after round {run.last_round}" if run.last_round else ""
     notes = (stand_in_in_words(run.workload), tuned_in_words(results), replicas_in_words(results))
     containers = "each worker runs in a container" if run.container and not results.done["degraded"].any() else ""
     samples = f"runs end after {run.last_sample:,} samples" if run.last_sample else ""
-    optional = (*notes, gpu, containers, early, rounds, samples, truth_in_words(results))
-    return [f"{lines[0]}; {lines[1]}", lines[2], *filter(None, optional)]
+    optional = (*notes, gpu, containers, stopping, rounds, samples, truth_in_words(results))
+    return [f"{setup}; {training}{seeds_in_words(results.done['seed'])}", engine, *filter(None, optional)]
 
 
 def replicas_in_words(results: Results) -> str:
-    """Name the algorithms whose curve is a mean over workers, because no single node holds the model; or ""."""
+    """Describe how algorithms without a global model are scored, or return "" if there are none."""
     trained = results.metrics[results.metrics["version"] > 0]
     replicas = [str(label) for label in trained["algorithm"][trained["node"] == MEAN].unique()]
     rest = trained[~trained["algorithm"].isin(replicas)].groupby("algorithm", sort=False)["node"].nunique()
-    several = [str(label) for label in rest.index[rest > 1]]
+    averaged = [str(label) for label in rest.index[rest > 1]]
     score = SCORES[results.horizon.score if results.specs else CONSENSUS]
-    notes = [f"{', '.join(replicas)}: {score}"] if replicas else []
-    notes += [f"{', '.join(several)}: mean score of the workers' own models"] if several else []
-    return "; ".join(notes)
+    groups = (replicas, score), (averaged, "mean score of the workers' local models")
+    names = get_display_names(results)
+    return "; ".join(f"{', '.join(names[label] for label in labels)}: {note}" for labels, note in groups if labels)
 
 
 def warnings(results: Results) -> list[str]:
-    """Return warnings about runs that a figure leaves out or that were degraded, a line each."""
+    """Return one warning per problem, such as failed or degraded runs."""
     lines = []
     if len(results.lost):
-        named = [
+        failed = [
             f"{run.algorithm} seed {run.seed} ({outcome(str(run.state), str(run.reason))[0]})"
             for run in results.lost.itertuples()
         ]
-        lines.append(f"Not shown: {len(named)} of {len(results.runs)} runs: {_shortened(named)}")
+        lines.append(f"Not shown: {len(failed)} of {len(results.runs)} runs: {join_truncated(failed)}")
     degraded = [f"{run.algorithm} seed {run.seed}" for run in results.done.itertuples() if run.degraded]
-    silent = sorted(set(results.done["algorithm"]) - set(results.metrics["algorithm"]))
-    if silent:
-        lines.append(f"No evaluated model: {_shortened(silent)}")
+    unevaluated = sorted(set(results.done["algorithm"]) - set(results.metrics["algorithm"]))
+    if unevaluated:
+        lines.append(f"No evaluated model: {join_truncated(unevaluated)}")
     if undelivered := undelivered_in_words(results):
         lines.append(undelivered)
     if degraded:
-        lines.append(f"Degraded, but shown: {_shortened(degraded)}")
+        lines.append(f"Degraded, but shown: {join_truncated(degraded)}")
     if scaling := format_scale_warning(collect_scale_errors(results)):
         lines.append(scaling)
     lines += [line for line in list_payload_warnings(results) if line not in results.unlike]
     return [*lines, *results.unlike]
 
 
-def _shortened(names: list[str], most: int = 4) -> str:
-    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
-
-
 def paper_caption(results: Results, finding: str, notes: Iterable[str] = ()) -> str:
-    """Return a figure's caption as sentences: what it shows, how to read it, what was run, and warnings.
+    """Format a caption for a paper: the finding, notes, setup and warnings.
 
-    How replicas are evaluated is left to the `notes` of figures that show a score.
+    Figures that show a score must explain in `notes` how replicas are evaluated.
     """
     without_models = replace(results, metrics=results.metrics.iloc[:0])
     setup = "; ".join(line.rstrip(".") for line in subtitle(without_models))

@@ -1,4 +1,4 @@
-"""Statements about how compression and aggregation were costed."""
+"""Descriptions of the modelled cost of compression and aggregation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def format_throughputs(compute: Compute) -> list[str]:
 
 
 def describe_zero_costs(results: Results) -> list[str]:
-    """Return a line that names the operations for which no time was charged, if there are any."""
+    """Return a line listing the operations that are modelled as taking no time, if any."""
     compute = next((run.compute for run in results.specs.values() if not run.algorithm.programs), None)
     if compute is None:
         return []

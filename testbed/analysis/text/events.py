@@ -1,4 +1,4 @@
-"""Network events during a run in words, for captions."""
+"""Descriptions of network events for captions."""
 
 from __future__ import annotations
 
@@ -9,67 +9,62 @@ from testbed.network.dynamics import Event
 from testbed.network.traffic import Traffic
 
 MOST = 3
-"""events that a caption names; the rest are counted."""
+"""Maximum number of events described in a caption; the rest are only counted."""
 LOSS = "loss"
-"""the key in a network file, and the name in lists of settings that a model leaves out."""
+"""Name of the packet loss setting, in network files and in lists of settings that the simulator ignores."""
 
 
-def events_in_words(
-    events: Sequence[Event], traffic: Sequence[Traffic] = (), left_out: Collection[str] = ()
-) -> str:  # fmt: skip
-    """For example "every 300 s another link 2-100x slower; cross traffic"; empty where nothing happens.
+def events_in_words(events: Sequence[Event], traffic: Sequence[Traffic] = (), left_out: Collection[str] = ()) -> str:
+    """Describe events, such as "every 300 s another link 2-100x slower; cross traffic".
 
-    Losses that a model has `left_out` did not happen.
+    Packet loss is omitted if it is among the `ignored` settings.
     """
     if LOSS in left_out:
-        events = [event for event in map(_without_loss, events) if event]
-    parts = [_in_words(event) for event in events[:MOST]]
-    if more := len(events[MOST:]):
-        parts.append(f"{more} more event{'s' if more > 1 else ''}")
+        events = [event for event in map(_strip_loss, events) if event]
+    parts = [_describe_event(event) for event in events[:MOST]]
+    if num_omitted := len(events[MOST:]):
+        parts.append(f"{num_omitted} more event{'s' if num_omitted > 1 else ''}")
     return "; ".join([*parts, *(["cross traffic"] if traffic else [])])
 
 
-def _without_loss(event: Event) -> Event | None:
-    """Return what remains of an event without random loss. A cut link stays cut; None if nothing remains."""
+def _strip_loss(event: Event) -> Event | None:
+    """Remove random packet loss from an event, keeping link failures. Return None if nothing remains."""
     if event.kind == "bursts":
         return None
     if event.kind != "moment" or event.numbers.get("loss", 1) == 1:
         return event
-    numbers = {name: value for name, value in event.numbers.items() if name != "loss"}
-    return replace(event, numbers=numbers) if numbers.keys() - {"at", "lasts"} else None
+    params = {name: value for name, value in event.numbers.items() if name != "loss"}
+    return replace(event, numbers=params) if params.keys() - {"at", "lasts"} else None
 
 
-def _in_words(event: Event) -> str:
-    numbers = event.numbers
-    where = " to ".join(event.links[0]) if len(event.links) == 1 else f"{len(event.links)} links"
+def _describe_event(event: Event) -> str:
+    params = event.numbers
+    links = " to ".join(event.links[0]) if len(event.links) == 1 else f"{len(event.links)} links"
     if event.kind == "wandering":
-        return f"every {numbers['period']:g} s another link {_factors(numbers['least'], numbers['most'])} slower"
+        return f"every {params['period']:g} s another link {_format_factors(params['least'], params['most'])} slower"
     if event.kind == "bursts":
-        return f"bursts of {100 * numbers['loss']:g} % loss on {where}"
+        return f"bursts of {100 * params['loss']:g}% loss on {links}"
     if event.kind == "daily":
-        return f"rates down to 1/{numbers['slow']:g} once a day on {where}"
+        return f"bandwidth down to 1/{params['slow']:g} once a day on {links}"
     if event.kind == "trace":
-        return f"rates from a trace on {where}"
-    return f"from {numbers['at']:g} s {where} {_change(numbers)}{_until(numbers)}"
+        return f"bandwidth from a trace on {links}"
+    duration = f" for {params['lasts']:g} s" if "lasts" in params else ""
+    return f"from {params['at']:g} s {links} {_describe_change(params)}{duration}"
 
 
-def _factors(least: float, most: float) -> str:
-    return f"{least:g}x" if least == most else f"{least:g}\N{EN DASH}{most:g}x"
+def _format_factors(low: float, high: float) -> str:
+    return f"{low:g}x" if low == high else f"{low:g}\N{EN DASH}{high:g}x"
 
 
-def _change(numbers: dict[str, float]) -> str:
-    """What the event changes from then on."""
-    if numbers.get("loss") == 1:
+def _describe_change(params: dict[str, float]) -> str:
+    """Describe the effect of a one-off event on its links."""
+    if params.get("loss") == 1:
         return "cut"
-    if "flap" in numbers:
+    if "flap" in params:
         return "flapping"
-    parts = [f"{numbers['slow']:g}x slower"] if numbers.get("slow", 1) != 1 else []
-    parts += [f"at {numbers['rate'] / 1e6:g} Mbit/s"] if "rate" in numbers else []
-    others = [f"{1e3 * numbers['delay']:g} ms"] if "delay" in numbers else []
-    others += [f"{100 * numbers['loss']:g} % loss"] if "loss" in numbers else []
-    parts += [f"with {' and '.join(others)}"] if others else []
-    return " ".join(parts) or "as before"
-
-
-def _until(numbers: dict[str, float]) -> str:
-    return f" for {numbers['lasts']:g} s" if "lasts" in numbers else ""
+    parts = [f"{params['slow']:g}x slower"] if params.get("slow", 1) != 1 else []
+    parts += [f"at {params['rate'] / 1e6:g} Mbit/s"] if "rate" in params else []
+    impairments = [f"{1e3 * params['delay']:g} ms"] if "delay" in params else []
+    impairments += [f"{100 * params['loss']:g}% loss"] if "loss" in params else []
+    parts += [f"with {' and '.join(impairments)}"] if impairments else []
+    return " ".join(parts) or "restored"

@@ -1,4 +1,4 @@
-"""Why an algorithm takes as long as it does: its pace, and what its workers do meanwhile."""
+"""Explanations of time to target in terms of throughput and worker utilisation."""
 
 from __future__ import annotations
 
@@ -13,58 +13,65 @@ from testbed.analysis.measures.stragglers import Waits
 from testbed.record.results import Results
 
 APART = 0.05
-"""share of the time by which computing must differ to be given as the reason."""
+"""Minimum difference in compute fraction that is reported as the cause of a speedup."""
 
 
-def lead_in_words(one: str, other: str, computing: Mapping[str, float], held_up: Waits) -> str:
-    """Sum up what sets two algorithms apart; empty where their workers compute for about as long.
+def lead_in_words(leader: str, other: str, fractions: Mapping[str, float], waits: Waits) -> str:
+    """Compare the compute fractions of two algorithms, or return "" unless that of `leader` is clearly higher.
 
-    `computing` is the share of time spent computing, by algorithm; `held_up` says whom the workers of `other` wait for.
+    Args:
+        leader: Label of the faster algorithm.
+        other: Label of the slower algorithm.
+        fractions: Fraction of time spent computing, by algorithm.
+        waits: Waiting time of `other`, attributed to workers.
     """
-    mine, theirs = (computing.get(label, 0.0) for label in (one, other))
-    if mine < theirs + APART:
+    fraction, other_fraction = (fractions.get(label, 0.0) for label in (leader, other))
+    if fraction < other_fraction + APART:
         return ""
-    culprit = held_up.culprit
-    # Where transfers take most of the remaining time, no single worker is the reason.
-    because = f", as its rounds wait for {culprit}" if held_up.shares.get(culprit, 0.0) > 0.5 * (1 - theirs) else ""
-    return f"{one}'s workers compute {100 * mine:.0f} % of the time, {other}'s {100 * theirs:.0f} %{because}."
+    straggler = waits.culprit
+    # Blame a straggler only if it accounts for most of the non-compute time.
+    cause = (
+        f", as its rounds wait for {straggler}" if waits.shares.get(straggler, 0.0) > 0.5 * (1 - other_fraction) else ""
+    )
+    return f"{leader}'s workers compute {fraction:.0%} of the time, {other}'s {other_fraction:.0%}{cause}."
 
 
 def workers_time(results: Results, horizon: float) -> pd.DataFrame:
-    """Return how every worker spent its time: columns algorithm, node and PHASES, as shares, mean over seeds.
+    """Compute the fraction of time that each worker spends in each phase, averaged over seeds.
 
-    Workers are in the order of the network.
+    Returns:
+        A frame with the columns algorithm, node and `PHASES`, sorted by worker rank.
     """
-    shares = worker_shares(results.spans, results.messages, horizon, results.ends)
-    shares = shares.groupby(["algorithm", "node"])[list(PHASES)].mean()
+    fractions = worker_shares(results.spans, results.messages, horizon, results.ends)
+    fractions = fractions.groupby(["algorithm", "node"])[list(PHASES)].mean()
     ranks = {worker: rank for run in results.specs.values() for rank, worker in enumerate(run.network.workers)}
-    shares = shares.reset_index()
-    return shares.sort_values("node", key=lambda names: names.map(ranks), kind="stable", ignore_index=True)
+    fractions = fractions.reset_index()
+    return fractions.sort_values("node", key=lambda names: names.map(ranks), kind="stable", ignore_index=True)
 
 
 def without_messages(results: Results) -> Results:
-    """Return the results without messages, for callers that need no bytes or energy: there may be millions of rows."""
+    """Drop the messages table, which can have millions of rows, for callers that need neither bytes nor energy."""
     return replace(results, messages=results.messages.iloc[:0], power={})
 
 
-def pace_in_words(results: Results, one: str, other: str) -> str:
-    """Explain why `one` reached the target sooner than `other`: more samples a second, or fewer samples needed.
+def pace_in_words(results: Results, leader: str, other: str) -> str:
+    """Decompose the speedup of `leader` over `other` into throughput and sample efficiency.
 
-    Time is samples over pace, so the two ratios explain that of the times in full. Empty where one of them did not
-    reach the target in most seeds, or did so at time 0.
+    Since time = samples / throughput, the two ratios explain the speedup exactly. Returns "" if either median time to
+    target is zero or infinite.
     """
     medians = milestones(without_messages(results)).groupby("algorithm")[["time", "samples"]].median()
-    if not {one, other} <= set(medians.index):
+    if not {leader, other} <= set(medians.index):
         return ""
-    (time, samples), (their_time, their_samples) = (medians.loc[label].to_numpy(float) for label in (one, other))
-    if not 0 < time < float("inf") or not 0 < their_time < float("inf") or not samples or not their_samples:
+    (time, samples), (other_time, other_samples) = (medians.loc[label].to_numpy(float) for label in (leader, other))
+    if not 0 < time < float("inf") or not 0 < other_time < float("inf") or not samples or not other_samples:
         return ""
-    pace, their_pace = samples / time, their_samples / their_time
-    needs = f"both need {samples:,.0f} for the target"
-    if samples != their_samples:
-        numbers = f"{samples:,.0f} against {their_samples:,.0f}"
-        needs = f"it needs {samples / their_samples:.2f}x as many for the target ({numbers})"
+    rate, other_rate = samples / time, other_samples / other_time
+    efficiency = f"both need {samples:,.0f} to reach the target"
+    if samples != other_samples:
+        counts = f"{samples:,.0f} vs {other_samples:,.0f}"
+        efficiency = f"it needs {samples / other_samples:.2f}x as many to reach the target ({counts})"
     return (
-        f"{one} is {their_time / time:.2f}x as fast as {other}: its workers process {pace / their_pace:.2f}x as "
-        f"many samples a second ({pace:,.0f} against {their_pace:,.0f}), and {needs}."
+        f"{leader} is {other_time / time:.2f}x as fast as {other}: its workers process {rate / other_rate:.2f}x as "
+        f"many samples per second ({rate:,.0f} vs {other_rate:,.0f}), and {efficiency}."
     )

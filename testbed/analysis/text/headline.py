@@ -1,13 +1,14 @@
-"""The comparison in words: the sentence that answers the experiment's question, and its pieces."""
+"""The headline result of an experiment, and formatters for the quantities in it."""
 
 from __future__ import annotations
 
 import math
 from dataclasses import replace
 
-from testbed.analysis.measures.speedup import Speedup, faster, thriftier
-from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
+from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary, faster, thriftier
 from testbed.analysis.measures.sweep import clearly_faster
+from testbed.analysis.text.formatting import join_names
 from testbed.spec.metric import Metric
 
 NOTHING = "-"
@@ -22,7 +23,7 @@ def seconds(time: float, horizon: float) -> str:
 
 
 def three_digits(value: float) -> str:
-    """Format a number with three digits, or with all before the point: "0.448", "12.3", "1,234"."""
+    """Format a number to at least three significant digits: "0.448", "12.3", "1,234"."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
@@ -35,9 +36,9 @@ def megabytes(size: float | None) -> str:
     return f"{size / 1e6:,.1f}" if size >= 1e6 or size == 0 else f"{size / 1e6:.2g}"
 
 
-def unit_of_bytes(most: float) -> tuple[float, str]:
-    """Return the unit for an axis that ends at so many bytes, on which its numbers stay short."""
-    return (1e9, "GB") if most >= 1e10 else (1e6, "MB")
+def unit_of_bytes(max_bytes: float) -> tuple[float, str]:
+    """Return the size and name of a byte unit that keeps tick labels up to `max_bytes` short."""
+    return (1e9, "GB") if max_bytes >= 1e10 else (1e6, "MB")
 
 
 def kilojoules(energy: float) -> str:
@@ -56,18 +57,18 @@ def joules(energy: float) -> str:
 
 
 def energy_unit(energy: float) -> tuple[float, str]:
-    """Return the largest unit in which `energy` is at least 1: its size in joules, and its name."""
+    """Return the size in joules and the name of the largest unit in which `energy` is at least 1."""
     return next((size, unit) for size, unit in ((1e6, "MJ"), (1e3, "kJ"), (1.0, "J")) if energy >= size or size == 1.0)
 
 
 def time_in_words(result: AlgorithmSummary) -> str:
-    """Median and range: "23.4 s (22.9 to 24.1)", "> 120 s", "40.2 s (22.9 to > 120; 2 of 3 seeds)"."""
+    """Format the median time to target and its range: "23.4 s (22.9 to 24.1)", "> 120 s"."""
     notes = time_notes(result)
     return seconds(result.time.middle, result.limit) + (f" ({'; '.join(notes)})" if notes else "")
 
 
 def time_notes(result: AlgorithmSummary) -> list[str]:
-    """Return the range over seeds, and how many of them reached the target where not all did."""
+    """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
     notes = []
     if result.seeds > 1 and result.reached:
         low, high = (seconds(end, result.limit).removesuffix(" s") for end in (result.time.low, result.time.high))
@@ -78,7 +79,7 @@ def time_notes(result: AlgorithmSummary) -> list[str]:
 
 
 def score_in_words(metric: Metric, final: Spread | None, seeds: int) -> str:
-    """Mean and range: "81.2 % (80.9 to 81.6)", without the range for a single seed."""
+    """Format the mean score and, for multiple seeds, its range: "81.2% (80.9 to 81.6)"."""
     if final is None:
         return NOTHING
     notes = score_notes(metric, final, seeds)
@@ -86,20 +87,22 @@ def score_in_words(metric: Metric, final: Spread | None, seeds: int) -> str:
 
 
 def score_notes(metric: Metric, final: Spread, seeds: int) -> list[str]:
-    """The range over seeds, where there are several."""
-    low, high = (metric.shown(end, 1).removesuffix(" %") for end in (final.low, final.high))
+    """Format the range of a score over seeds; empty for a single seed."""
+    low, high = (metric.shown(end, 1).rstrip(" %") for end in (final.low, final.high))
     return [f"{low} to {high}"] if seeds > 1 else []
 
 
 def answer(summary: Summary) -> str:
-    """Say in one sentence which algorithm reaches the target first, when, by how much, and how sure that is.
+    """Report which algorithm reaches the target first, with its time, speedup and statistical caveats.
 
-    Further ones say which takes the least energy, if that is known, and name algorithms that never delivered a model.
+    Further sentences cover energy use, the control, and algorithms that never delivered a model.
     """
     undelivered = f"{summary.undelivered}." if summary.undelivered else ""
     ranked = replace(summary, algorithms=summary.ranked)
     only_controls = summary.algorithms and not summary.ranked
-    ranking = "Only the control has finished runs, and it is not ranked." if only_controls else _ranking(ranked)
+    ranking = (
+        "Only the control has finished runs, and it is not ranked." if only_controls else _describe_ranking(ranked)
+    )
     return " ".join(filter(None, (ranking, least_energy(ranked), control_warning(summary), undelivered)))
 
 
@@ -107,101 +110,105 @@ def control_warning(summary: Summary) -> str:
     """Return the warning that a control reached the target; empty if none did."""
     for result in summary.algorithms:
         if result.control and result.reached:
-            when = seconds(result.time.middle, result.limit)
-            when = when if result.reached == result.seeds else f"{result.reached} of {result.seeds} seeds"
+            time = seconds(result.time.middle, result.limit)
+            time = time if result.reached == result.seeds else f"{result.reached} of {result.seeds} seeds"
             return (
-                f"The control ({result.algorithm}) reaches {summary.goal} in {when} without communicating, "
+                f"The control ({result.algorithm}) reaches {summary.goal} in {time} without communicating, "
                 f"so {CANNOT_RANK}."
             )
     return ""
 
 
-def _ranking(summary: Summary) -> str:
-    lost = f"; {len(summary.lost)} of {summary.runs} runs failed or are missing" if summary.lost else ""
+def _describe_ranking(summary: Summary) -> str:
+    failures = f"; {len(summary.lost)} of {summary.runs} runs failed or are missing" if summary.lost else ""
     if not summary.algorithms:
-        return f"No run of {summary.experiment} is done{lost}."
+        return f"No run of {summary.experiment} has finished{failures}."
     first = summary.algorithms[0]
     if math.isinf(first.time.middle):
-        return _none_reached(summary) + lost + "."
-    goal, when = summary.goal, time_in_words(first)
+        return _describe_missed_target(summary) + failures + "."
+    target, time = summary.goal, time_in_words(first)
     if len(summary.algorithms) == 1:
-        return f"{first.algorithm} reaches {goal} in {when}{_certainty(summary)}{lost}."
-    equal = [one.algorithm for one in summary.algorithms if one.time.middle == first.time.middle]
-    if len(equal) > 1:
-        return f"{_listed(equal)} reach {goal} first, at the same time: {when}{_certainty(summary)}{lost}."
-    return f"{first.algorithm} reaches {goal} first: {when}, {_lead(summary)}{_certainty(summary)}{lost}."
+        return f"{first.algorithm} reaches {target} in {time}{_format_caveats(summary)}{failures}."
+    tied = [result.algorithm for result in summary.algorithms if result.time.middle == first.time.middle]
+    if len(tied) > 1:
+        names = join_names(tied)
+        return f"{names} reach {target} first, at the same time: {time}{_format_caveats(summary)}{failures}."
+    return f"{first.algorithm} reaches {target} first: {time}, {_describe_lead(summary)}{_format_caveats(summary)}{failures}."
 
 
-def _none_reached(summary: Summary) -> str:
-    """The sentence for when no algorithm's median time lies within the horizon."""
-    latest = max(one.limit for one in summary.algorithms)
-    goal, limit = summary.goal, f"{min(latest, summary.horizon):g} s"
-    partly = [one for one in summary.algorithms if one.reached]
-    if partly:
-        counts = _listed([f"{one.algorithm} in {one.reached} of {one.seeds} seeds" for one in partly])
-        return f"No algorithm reaches {goal} within {limit} in most seeds, only {counts}"
-    shown = [one for one in summary.algorithms if one.final is not None]
-    if not shown and summary.finished:
+def _describe_missed_target(summary: Summary) -> str:
+    """Describe an experiment in which no median time to target is within the horizon."""
+    latest = max(result.limit for result in summary.algorithms)
+    target, limit = summary.goal, f"{min(latest, summary.horizon):g} s"
+    partial = [result for result in summary.algorithms if result.reached]
+    if partial:
+        counts = join_names([f"{result.algorithm} in {result.reached} of {result.seeds} seeds" for result in partial])
+        return f"No algorithm reaches {target} within {limit} in most seeds, only {counts}"
+    evaluated = [result for result in summary.algorithms if result.final is not None]
+    if not evaluated and summary.finished:
         ends = [f"{label} after {seconds(time, summary.horizon)}" for label, time in summary.finished.items()]
-        return f"No program has reported a metric. They ended in this order: {', '.join(ends)}"
-    if not shown:
+        return f"No program reported a metric. Order of completion: {', '.join(ends)}"
+    if not evaluated:
         return f"No algorithm has an evaluated model within {limit}"
-    if len(summary.algorithms) == 1:
-        final = score_in_words(summary.metric, shown[0].final, shown[0].seeds)
-        return f"{shown[0].algorithm} does not reach {goal} within {limit}; it ends at {final}"
-    best = shown[0]  # they are ranked
+    best = evaluated[0]  # sorted by rank
     final = score_in_words(summary.metric, best.final, best.seeds)
-    return f"No algorithm reaches {goal} within {limit}; {best.algorithm} comes closest with {final}"
+    if len(summary.algorithms) == 1:
+        return f"{best.algorithm} does not reach {target} within {limit}; it ends at {final}"
+    return f"No algorithm reaches {target} within {limit}; {best.algorithm} comes closest with {final}"
 
 
-def _lead(summary: Summary) -> str:
-    """How far the first is ahead of the second, and of the baseline if that is a third one."""
+def _describe_lead(summary: Summary) -> str:
+    """Describe the speedup of the fastest algorithm over the runner-up and the baseline."""
     first, second = summary.algorithms[:2]
-    named = [second] + [
-        one for one in summary.algorithms[2:] if one.algorithm == summary.baseline and one.speedup is not None
-    ]
-    gaps = [(rival, faster(first, rival)) for rival in named]
-    sentence = " and ".join(f"{factor_in_words(gap)} faster than {rival.algorithm}" for rival, gap in gaps if gap)
-    if gaps[0][1] is None:
+    baselines = [result for result in summary.algorithms[2:] if result.algorithm == summary.baseline]
+    rivals = [second, *(result for result in baselines if result.speedup is not None)]
+    speedups = [(rival, faster(first, rival)) for rival in rivals]
+    sentence = " and ".join(
+        f"{factor_in_words(ratio)} faster than {rival.algorithm}" for rival, ratio in speedups if ratio
+    )
+    if speedups[0][1] is None:
         others = f", and {sentence}" if sentence else ""
-        return f"which {second.algorithm} has not reached when it ends after {second.limit:g} s{others}"
-    if math.isinf(named[-1].time.middle):
-        sentence += f" (not reached within {named[-1].limit:g} s)"
+        return f"while {second.algorithm} stops short of the target after {second.limit:g} s{others}"
+    if math.isinf(rivals[-1].time.middle):
+        sentence += f" (not reached within {rivals[-1].limit:g} s)"
     return sentence
 
 
 def least_energy(summary: Summary) -> str:
-    """Say who takes the least energy to the target, and how much less: than the fastest, or else than the next.
+    """Report the algorithm with the lowest energy to target, compared with the fastest or else the runner-up.
 
-    Empty where it is not known what devices use, or where no algorithm reaches the target in most seeds.
+    Returns "" if there is no power model, or if no algorithm reaches the target in most seeds.
     """
-    used = {one.algorithm: one.energy for one in summary.ranked if one.energy and math.isfinite(one.time.middle)}
-    if not used:
+    energy = {
+        result.algorithm: result.energy
+        for result in summary.ranked
+        if result.energy and math.isfinite(result.time.middle)
+    }
+    if not energy:
         return ""
-    least, *others = sorted(used, key=lambda label: used[label].to_target.middle)
-    amount = joules(used[least].to_target.middle)
+    best, *others = sorted(energy, key=lambda label: energy[label].to_target.middle)
+    amount = joules(energy[best].to_target.middle)
     if not others:
-        return f"{least} takes {amount} to {summary.goal}."
-    fastest = next(iter(used))
-    rival = others[0] if least == fastest else fastest
-    gap = thriftier(used[least], used[rival])
-    doubt = ", which is not certain" if gap.interval and gap.interval[0] <= 1 else ""
-    return (
-        f"{least} takes the least energy to {summary.goal}: {amount}, {factor_in_words(gap)} less than {rival}{doubt}."
-    )
+        return f"{best} uses {amount} to reach {summary.goal}."
+    fastest = next(iter(energy))
+    rival = others[0] if best == fastest else fastest
+    ratio = thriftier(energy[best], energy[rival])
+    saving = f"{factor_in_words(ratio)} less than {rival}"
+    caveat = " (not significant)" if ratio.interval and ratio.interval[0] <= 1 else ""
+    return f"{best} uses the least energy to reach {summary.goal}: {amount}, {saving}{caveat}."
 
 
-def factor_in_words(gap: Speedup | None) -> str:
-    """How many times faster: "2.31x", "2.31x [2.10, 2.42]", "more than 5.13x", "less than 0.25x"."""
-    if gap is None:
-        return "not known"
-    if gap.interval:
-        return f"{gap.factor:.2f}x{factor_range(*gap.interval)}"
-    return {">": "more than ", "<": "less than "}.get(gap.bound, "") + f"{gap.factor:.2f}x"
+def factor_in_words(ratio: Speedup | None) -> str:
+    """Format a speedup: "2.31x", "2.31x [2.10, 2.42]", "more than 5.13x", "less than 0.25x"."""
+    if ratio is None:
+        return "unknown"
+    if ratio.interval:
+        return f"{ratio.factor:.2f}x{factor_range(*ratio.interval)}"
+    return {">": "more than ", "<": "less than "}.get(ratio.bound, "") + f"{ratio.factor:.2f}x"
 
 
 def factor_range(low: float, high: float) -> str:
-    """Format a factor's confidence interval as a suffix: " [2.10, 2.75]", " [< 1.06]", or "" if it has no end."""
+    """Format a confidence interval as a suffix: " [2.10, 2.75]", " [< 1.06]", or "" if it is unbounded."""
     if f"{low:.2f}" == f"{high:.2f}" or not (low > 0 or math.isfinite(high)):
         return ""
     if math.isinf(high):
@@ -209,28 +216,24 @@ def factor_range(low: float, high: float) -> str:
     return f" [{low:.2f}, {high:.2f}]" if low else f" [< {high:.2f}]"
 
 
-def short_factor(gap: Speedup | None) -> str:
-    """The same without its interval, for tables: "2.31x", "> 5.13x", "-"."""
-    return NOTHING if gap is None else f"{gap.bound} {gap.factor:.2f}x".strip()
+def short_factor(ratio: Speedup | None) -> str:
+    """Format a speedup without its interval, for tables: "2.31x", "> 5.13x", "-"."""
+    return NOTHING if ratio is None else f"{ratio.bound} {ratio.factor:.2f}x".strip()
 
 
-def _certainty(summary: Summary) -> str:
-    """Caveats: a single seed, leads that are not significant, differences below the resolution."""
-    doubts = []
+def _format_caveats(summary: Summary) -> str:
+    """Format statistical caveats: a single seed, an insignificant lead, or a gap below the evaluation interval."""
+    caveats = []
     first = summary.algorithms[0]
     if first.seeds == 1:
-        doubts.append("one seed, so the spread is unknown")
-    elif single := [one.algorithm for one in summary.algorithms if one.seeds == 1]:
-        doubts.append(f"one seed of {_listed(single)}, so the spread is unknown")
-    behind = [one for one in summary.algorithms if one.time.middle > first.time.middle]
-    rivals = [one for one in behind if not clearly_faster(first, one, resolution=0)]
-    if rivals and any(one.seeds > 1 for one in (first, *rivals)):
-        who = _listed([one.algorithm for one in rivals])
-        doubts.append(f"the lead over {who} is not significant, so the order is not certain")
-    if behind and behind[0].time.middle - first.time.middle <= summary.resolution:
-        doubts.append(f"the gap is below the {summary.resolution:g} s between evaluations")
-    return "; " + "; ".join(doubts) if doubts else ""
-
-
-def _listed(names: list[str]) -> str:
-    return names[0] if len(names) == 1 else ", ".join(names[:-1]) + " and " + names[-1]
+        caveats.append("one seed, so the spread is unknown")
+    elif single := [result.algorithm for result in summary.algorithms if result.seeds == 1]:
+        caveats.append(f"one seed of {join_names(single)}, so the spread is unknown")
+    slower = [result for result in summary.algorithms if result.time.middle > first.time.middle]
+    rivals = [result for result in slower if not clearly_faster(first, result, resolution=0)]
+    if rivals and any(result.seeds > 1 for result in (first, *rivals)):
+        names = join_names([result.algorithm for result in rivals])
+        caveats.append(f"the lead over {names} is not significant")
+    if slower and slower[0].time.middle - first.time.middle <= summary.resolution:
+        caveats.append(f"the gap is below the {summary.resolution:g} s between evaluations")
+    return "; " + "; ".join(caveats) if caveats else ""

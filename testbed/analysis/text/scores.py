@@ -1,4 +1,4 @@
-"""Text that compares the two scores of decentralised methods."""
+"""Table of the consensus and per-worker scores of decentralised methods."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def format_score_table(summary: Summary) -> list[list[str]]:
     """Return a heading row and a row for each decentralised method; empty if there is none."""
     rows = [["algorithm"]]
     for score, name in NAMES.items():
-        name += " (decides)" if score == summary.score else ""
+        name += " (ranked)" if score == summary.score else ""
         rows[0] += [f"{name}: time to {summary.short_goal}", f"{name}: final {summary.metric.name}"]
     for result in summary.algorithms:
         if result.scores:

@@ -1,0 +1,28 @@
+"""Formatting of lists, counts and Markdown tables."""
+
+from collections.abc import Iterable, Sequence
+
+
+def format_count(count: int, noun: str) -> str:
+    """Format a count with its noun, such as "1 run" or "3 runs"."""
+    return f"{count:,} {noun}" + ("" if count == 1 else "s")
+
+
+def join_names(names: Sequence[str]) -> str:
+    """Join a non-empty sequence as "a, b and c"."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+
+
+def join_truncated(names: Sequence[str], limit: int = 4) -> str:
+    """Join the first `limit` names and count the rest, as in "a, b and 3 more"."""
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")
+
+
+def capitalise(text: str) -> str:
+    """Convert the first character to upper case, leaving the rest unchanged."""
+    return text[:1].upper() + text[1:]
+
+
+def format_markdown_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Format a Markdown table with a trailing newline."""
+    return "".join(f"| {' | '.join(cells)} |\n" for cells in [header, ["---"] * len(header), *rows])
