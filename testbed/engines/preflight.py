@@ -1,18 +1,33 @@
-"""What this machine must provide before any run starts: data, devices, and everything that the engine needs."""
+"""Checks performed before any run starts: datasets, devices, programs and engine requirements."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from functools import cache
 from pathlib import Path
 
+from testbed.engines.host.checks import Need, format_needs, unmet_needs
+from testbed.engines.registry import check_host
 from testbed.errors import UserError
 from testbed.paths import SETUP
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+
+ABOUT = {name: info.description for name, info in ENGINES.items()}
+
+
+def refusal(engine: str, checks: Sequence[Need]) -> str | None:
+    """Return an error message that lists failed checks and alternative engines, or None if `engine` can run."""
+    if not (failed := unmet_needs(checks)):
+        return None
+    options = [f"--engine {name}" for name in ENGINES if name != engine and not unmet_needs(check_host(name))]
+    hint = f"Available engines: {', '.join(options)}" if options else ""
+    return f"the {engine} engine cannot run on this machine\n{format_needs(failed)}\n{hint}".rstrip()
 
 
 def require_workload(runs: Sequence[RunSpec]) -> None:
-    """Raise UserError if data or a compute device is missing."""
+    """Raise UserError if a dataset or compute device is unavailable."""
     from testbed.compute import device
     from testbed.workload.datasets.registry import source
 
@@ -22,49 +37,55 @@ def require_workload(runs: Sequence[RunSpec]) -> None:
 
 
 def require_programs(runs: Sequence[RunSpec]) -> None:
-    """Raise UserError if a program of the user's own, or the image that it runs in, is missing."""
+    """Raise UserError if a user program or its image is missing."""
     from testbed.engines.programs.prepare import prepare
 
     for run in {run.algorithm.label: run for run in runs if run.algorithm.programs}.values():
         prepare(run.algorithm.programs, run, run.algorithm.folder, file=run.algorithm.label)
 
 
-def require_one_at_a_time(runs: Sequence[RunSpec], at_once: int | None) -> None:
-    """Raise UserError if runs in real time are to run in parallel."""
-    if at_once not in (None, 1) and any(run.engine == "live" for run in runs):
-        raise UserError("live runs go one at a time, as they would slow each other down; omit --at-once")
+def require_one_at_a_time(runs: Sequence[RunSpec], jobs: int | None) -> None:
+    """Raise UserError if parallel jobs are requested for real-time runs."""
+    if jobs not in (None, 1) and any(ENGINES[run.engine].real_time for run in runs):
+        raise UserError("live runs cannot execute in parallel, as they would slow each other down; omit --jobs")
 
 
 def require_engines(runs: Sequence[RunSpec]) -> Path | None:
-    """Return the guests' kernel, or None without guests. UserError if the runs' engines lack something."""
-    of = {engine: [run for run in runs if run.engine == engine] for engine in ("live", "virtual")}
-    if of["live"]:
-        _require_this_kernel(of["live"])
-    if not of["virtual"]:
+    """Check the engines of these runs and return the guest kernel, or None if no run needs it.
+
+    Raises:
+        UserError: If a requirement is not met.
+    """
+    if live := [run for run in runs if ENGINES[run.engine].real_time]:
+        _require_host_kernel(live)
+    if not (virtual := [run for run in runs if ENGINES[run.engine].needs_kernel]):
         return None
-    kernel = require_kernel(of["virtual"])
-    for name in {run.container.image for run in of["virtual"] if run.container and not run.algorithm.programs}:
+    kernel = require_kernel(virtual)
+    for name in {run.container.image for run in virtual if run.container and not run.algorithm.programs}:
         if name:
             _require_image(name)
     return kernel
 
 
-def _require_this_kernel(runs: list[RunSpec]) -> None:
-    from testbed.engines.examined import refusal
+def _require_host_kernel(runs: list[RunSpec]) -> None:
     from testbed.engines.live.checks import needs
     from testbed.engines.live.run_process import live_plan
 
     if runs[0].torch.device != "cpu":
-        raise UserError("on the live engine every worker computes on the processor; omit torch: {device: ...}")
+        raise UserError("the live engine supports only the CPU; omit torch: {device: ...}")
     networks = {(run.network, run.tcp, run.changes): run for run in runs}.values()
     images = {run.container.image for run in runs if run.container is not None and not run.algorithm.programs}
-    needed = needs([live_plan(run) for run in networks], sorted({run.tcp.congestion for run in runs}), sorted(images))
-    if message := refusal("live", needed):
+    checks = needs([live_plan(run) for run in networks], sorted({run.tcp.congestion for run in runs}), sorted(images))
+    if message := refusal("live", checks):
         raise UserError(message)
 
 
 def require_kernel(runs: list[RunSpec]) -> Path:
-    """Return the guests' kernel. UserError if it or anything else that guests need for these runs is missing."""
+    """Return the path of the guest kernel.
+
+    Raises:
+        UserError: If it is not built, or an SDN dependency of these runs is missing.
+    """
     from testbed.emulation.sdn.checks import missing
     from testbed.engines.virtual.kernel.build import find_kernel
 
@@ -77,17 +98,11 @@ def require_kernel(runs: list[RunSpec]) -> Path:
 
 
 def _require_image(name: str) -> None:
-    """Unpack an image for workers, if that has not been done yet. UserError if they cannot run in it."""
+    """Unpack a worker image if necessary, and raise UserError if it lacks Python."""
     from testbed.images.image import unpacked
     from testbed.images.symlinks import which
 
-    told: list[float] = []
-
-    def tell(done: float) -> None:
-        if not told:
-            logging.getLogger("testbed").info("unpacking the image %s, which is done once", name)
-        told.append(done)
-
-    image = unpacked(name, tell)
+    log_once = cache(logging.getLogger(__name__).info)
+    image = unpacked(name, lambda _: log_once("unpacking image %s (first use only)", name))
     if which(str(image.root), "python", image.environment["PATH"]) is None:
-        raise UserError(f"the image {name} has no program python, which workers need; install it there")
+        raise UserError(f"image {name}: python not found; workers require it, so install it in the image")

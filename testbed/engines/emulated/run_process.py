@@ -1,12 +1,11 @@
-"""The process that carries out a run, as the command sees it, with its console output and its private folder.
-
-It ends by itself; whatever else happens, `close` leaves no process and no file behind.
-"""
+"""Host-side wrapper of a run process, its console output and its working directory."""
 
 from __future__ import annotations
 
 import json
+import logging
 import os
+import shlex
 import signal
 import subprocess
 from abc import ABC, abstractmethod
@@ -25,40 +24,46 @@ from testbed.spec.run import RunSpec
 
 
 class RunProcess(ABC):
-    """A guest, or a session on this machine's own kernel."""
+    """A guest, or a session on the host kernel. `close` removes all of its processes and temporary files."""
 
     known_as = "the guest"
-    """Its name in messages."""
+    """Name used in messages."""
     kernel: Path | None = None
-    """The guest's kernel, a program; None where there is no guest."""
+    """Path of the guest kernel executable, if any."""
     spool: Path | None = None
-    """Where the run leaves models to be evaluated, if it does not hand them over directly."""
+    """Directory of snapshots awaiting evaluation; None if they are passed through shared memory."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self._private = PrivateFolder()
-        self.folder = self._private.path
+        self._workdir = PrivateFolder()
+        self.folder = self._workdir.path
         self.console = self.folder / "console"
         self._offset = 0
         self._process: subprocess.Popen[bytes] | None = None
 
     def plan(self, run: RunSpec) -> Plan:
-        """Return the network of the run as it is built here."""
+        """Return the network plan of a run on this kernel."""
         return plan(run.network, run.tcp, run.changes)
 
     @abstractmethod
-    def start(self, run: RunSpec, order: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
-        """Start the process. `order` names the folder of the run's results and everything else it needs."""
+    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
+        """Start the process. `config` holds the run spec, the network plan and the results directory."""
 
-    def _spawn(self, command: list[str], environment: dict[str, str], inherited: tuple[int, ...] = ()) -> None:
+    def _write_config(self, config: dict[str, Any]) -> str:
+        path = self.folder / "order.json"
+        path.write_text(json.dumps(config))
+        return str(path)
+
+    def _spawn(self, command: list[str], env: dict[str, str], pass_fds: tuple[int, ...] = ()) -> None:
+        logging.getLogger(__name__).debug("%s: %s", self.name, shlex.join(command))
         with self.console.open("wb") as console:
             self._process = subprocess.Popen(
-                command, pass_fds=inherited, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
-                process_group=0, env=environment,
+                command, pass_fds=pass_fds, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
+                process_group=0, env=env,
             )  # fmt: skip
 
     def pidfd(self) -> int:
-        """A descriptor that becomes readable when the process ends; the caller closes it."""
+        """Open a descriptor that becomes readable when the process exits. The caller must close it."""
         return pidfd_open(self.pid)
 
     @property
@@ -67,33 +72,33 @@ class RunProcess(ABC):
         return self._process.pid
 
     def lines(self) -> list[dict[str, Any]]:
-        """Return the reports that `say` has printed since the last call, as far as their lines are complete."""
+        """Parse the complete status lines printed since the last call."""
         with self.console.open("rb") as file:
             file.seek(self._offset)
-            *whole, rest = file.read().split(b"\n")
-            self._offset = file.tell() - len(rest)
-        mark = MARK.encode()
-        return [json.loads(line.removeprefix(mark)) for line in whole if line.startswith(mark)]
+            *complete, partial = file.read().split(b"\n")
+            self._offset = file.tell() - len(partial)
+        prefix = MARK.encode()
+        return [json.loads(line.removeprefix(prefix)) for line in complete if line.startswith(prefix)]
 
     def tail(self, count: int = 20) -> str:
-        """Return the last lines of the console, to explain a failure."""
+        """Return the last console lines, excluding heartbeats."""
         text = self.console.read_text(errors="replace") if self.console.exists() else ""
-        heartbeat = MARK + '{"state": "pro'  # these say nothing about a failure
+        heartbeat = MARK + '{"state": "pro'
         return "\n".join([line for line in text.splitlines() if not line.startswith(heartbeat)][-count:])
 
     def exit_reason(self) -> str:
-        """Why it exited without reporting a result, as far as its console tells."""
+        """Describe a premature exit."""
         return f"{self.known_as} exited without reporting a result"
 
     def kill(self) -> None:
         """Kill the whole process group."""
-        if self._process is not None:
-            with suppress(ProcessLookupError):  # it has ended already
+        if self._process is not None and self._process.returncode is None:  # the PID may be reused once reaped
+            with suppress(ProcessLookupError):
                 os.killpg(self._process.pid, signal.SIGKILL)
 
     def close(self) -> int | None:
-        """Kill the process if it still runs, remove its folder, and return the exit code."""
+        """Kill the process, remove its working directory, and return the exit code."""
         self.kill()
         code = self._process.wait(10) if self._process is not None else None
-        self._private.remove()
+        self._workdir.remove()
         return code

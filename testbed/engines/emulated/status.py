@@ -1,13 +1,20 @@
-"""A run's reports to the command: lines of JSON on its console."""
-
-from __future__ import annotations
+"""Output channels of a run process: JSON status lines on its console, and the results directory."""
 
 import json
+import traceback
+from pathlib import Path
 
 MARK = "stage: "
-"""Prefix that tells these lines from anything else on the console."""
+"""Prefix that distinguishes status lines from other console output."""
+RESULTS = Path("/run/results")
+"""Mount point of the run directory in a guest or a private mount namespace."""
 
 
-def say(state: str, **more: object) -> None:
-    """Send one report to the command."""
-    print(MARK + json.dumps({"state": state, **more}), flush=True)
+def report_failure(error: BaseException) -> None:
+    """Report the exception that is being handled to the supervisor."""
+    say("failed", reason=f"{type(error).__name__}: {error}", trace=traceback.format_exc()[-3000:])
+
+
+def say(state: str, **fields: object) -> None:
+    """Send a status line to the supervisor."""
+    print(MARK + json.dumps({"state": state, **fields}), flush=True)

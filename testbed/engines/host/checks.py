@@ -1,4 +1,4 @@
-"""What an engine needs from the machine: each need with what was found, and its remedy."""
+"""Results of host requirement checks, and their formatting."""
 
 from __future__ import annotations
 
@@ -9,36 +9,41 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Need:
-    """One requirement of an engine, or of only some experiments on it."""
+    """The result of checking one requirement. The field names are the keys of `testbed doctor --json`."""
 
     what: str
-    """Its name, and what it is for: "netem, which delays and loses packets"."""
+    """Name of the requirement, optionally followed by a comma and its purpose."""
     met: bool
     found: str
-    """What was found: a version, "works", or the system's own error message."""
+    """Observed state: a version, "works", or an error message."""
     remedy: str = ""
-    """The exact command or step that fixes it; empty if the need is met."""
+    """Command or action that fixes the problem; empty if the requirement is met."""
     optional: bool = False
     """Whether only some experiments need it."""
 
+    @property
+    def name(self) -> str:
+        """Name of the requirement, without its purpose."""
+        return self.what.partition(",")[0]
 
-def unmet_needs(needs: Iterable[Need]) -> list[Need]:
-    """Return the unmet needs without which nothing runs."""
-    return [need for need in needs if not need.met and not need.optional]
+
+def unmet_needs(checks: Iterable[Need]) -> list[Need]:
+    """Return the mandatory checks that failed."""
+    return [check for check in checks if not check.met and not check.optional]
 
 
-def format_needs(needs: Iterable[Need]) -> str:
-    """Format needs with their faults, grouped by remedy, which follows each group on a line of its own."""
-    by_remedy: dict[str, list[Need]] = {}
-    for need in needs:
-        by_remedy.setdefault(need.remedy, []).append(need)
+def format_needs(checks: Iterable[Need]) -> str:
+    """Format failed checks, grouping those that have the same fix."""
+    by_hint: dict[str, list[Need]] = {}
+    for check in checks:
+        by_hint.setdefault(check.remedy, []).append(check)
     lines = []
-    for remedy, group in by_remedy.items():
-        lines += [f"  {need.what}: {need.found}" for need in group]
-        lines.append(f"    -> {remedy}")
+    for hint, group in by_hint.items():
+        lines += [f"  {check.what}: {check.found}" for check in group]
+        lines.append(f"    -> {hint}")
     return "\n".join(lines)
 
 
 def as_root(command: str) -> str:
-    """Return `command` with `sudo` where this user needs it."""
+    """Prefix `command` with `sudo` unless the current user is root."""
     return command if os.geteuid() == 0 else f"sudo {command}"

@@ -23,7 +23,7 @@ from testbed.engines.host.checks import as_root
 from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
 from testbed.images.cache import half_unpacked
 
-SESSIONS = ("testbed.engines.virtual.init", "testbed.engines.live.session", "testbed.engines.live.program_session")
+SESSIONS = ("testbed.engines.virtual.init", "testbed.engines.live.session", "testbed.engines.programs.live_session")
 """Modules whose processes have a file in their run's folder on the command line: the order that they carry out."""
 COMPUTING = "testbed.compute.process"
 """Module whose processes have the folder's shared memory mapped."""

@@ -1,4 +1,4 @@
-"""Sections of code that ^C and other signals must not interrupt."""
+"""Signal handling: uninterruptible sections and parent-death signals."""
 
 from __future__ import annotations
 
@@ -9,29 +9,31 @@ from contextlib import contextmanager
 from types import FrameType
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-"""Signals whose handlers may raise an exception in a command."""
+"""Signals whose handlers may raise an exception."""
+KILL_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
+"""Command prefix that makes the kernel kill a process when its parent dies."""
 
 
 @contextmanager
 def defer_signals() -> Iterator[None]:
-    """Handle signals that arrive while the body runs only after it.
+    """Defer signal handlers until the body has finished.
 
-    Programs that the body starts have ^C blocked until they unblock it: a terminal sends it to every process of a
-    command, and the command itself tells its own what to do.
+    Processes started in the body inherit a blocked SIGINT. A terminal sends Ctrl-C to the whole process group, but only
+    the parent should act on it.
     """
     if threading.current_thread() is not threading.main_thread():
         yield  # only the main thread handles signals
         return
-    handlers = {number: handler for number in SIGNALS if callable(handler := signal.getsignal(number))}
+    handlers = {signum: handler for signum in SIGNALS if callable(handler := signal.getsignal(signum))}
     pending: list[tuple[int, FrameType | None]] = []
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])  # inherited by processes started here
     try:
-        for number in handlers:  # blocking is not enough: another thread may receive the signal
-            signal.signal(number, lambda number, frame: pending.append((number, frame)))
+        for signum in handlers:  # blocking is not enough: another thread may receive the signal
+            signal.signal(signum, lambda signum, frame: pending.append((signum, frame)))
         yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
+        for signum, handler in handlers.items():
+            signal.signal(signum, handler)
     for received, frame in pending:
         handlers[signal.Signals(received)](received, frame)

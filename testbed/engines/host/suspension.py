@@ -1,6 +1,6 @@
-"""Time limits of runs, and time during which the command itself was stopped, by ^Z or `kill -STOP`.
+"""Detection of time spent suspended by Ctrl-Z or SIGSTOP, which does not count towards timeouts.
 
-Limits are for runs that hang, so they leave out such pauses. The monotonic clock stands still while a machine sleeps.
+System sleep needs no handling, because the monotonic clock excludes it.
 """
 
 from __future__ import annotations
@@ -9,34 +9,34 @@ import time
 from pathlib import Path
 
 LONGEST_SLEEP = 10.0
-"""seconds; an event loop that neither runs nor wants to for longer than that in one turn was stopped."""
+"""Seconds of sleep in one event loop iteration above which the process is assumed to have been suspended."""
 OWN_TIMES = Path("/proc/thread-self/schedstat")
-"""holds nanoseconds of running, nanoseconds of waiting for a processor, and how often it ran."""
+"""Scheduler statistics: nanoseconds on a CPU, nanoseconds on a run queue, and number of time slices."""
 
 
 def beyond_limit(seconds: float) -> str:
-    """Return why a run was stopped that took longer than `seconds`."""
-    return f"stopped after {seconds:g} s, the wall-clock limit of a run; --limit allows more"
+    """Return the failure message for a run that exceeded its timeout."""
+    return f"timed out after {seconds:g} s of wall-clock time; increase --timeout"
 
 
 class Pauses:
-    """Notices pauses, if asked in every turn of an event loop."""
+    """Detector of process suspension, to be polled in every event loop iteration."""
 
     def __init__(self) -> None:
-        self._last, self._awake = time.monotonic(), _awake()
+        self._last, self._runnable = time.monotonic(), _read_runnable_time()
 
     def since_last_turn(self) -> float:
-        """Return for how many seconds the command was stopped since the last call; 0 if it was not."""
-        now, awake = time.monotonic(), _awake()
-        asleep = now - self._last - (awake - self._awake)
-        self._last, self._awake = now, awake
-        return asleep if asleep > LONGEST_SLEEP else 0.0
+        """Return the seconds spent suspended since the last call."""
+        now, runnable = time.monotonic(), _read_runnable_time()
+        sleep_time = now - self._last - (runnable - self._runnable)
+        self._last, self._runnable = now, runnable
+        return sleep_time if sleep_time > LONGEST_SLEEP else 0.0
 
 
-def _awake() -> float:
-    """Return for how many seconds this thread has run, or waited for a processor on a busy machine."""
+def _read_runnable_time() -> float:
+    """Return the seconds that this thread has spent running or waiting for a CPU."""
     try:
         running, waiting, _ = OWN_TIMES.read_text().split()
-    except OSError:  # a kernel without these numbers
+    except OSError:  # kernel without scheduler statistics
         return 0.0
     return (int(running) + int(waiting)) / 1e9

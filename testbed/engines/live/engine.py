@@ -1,4 +1,4 @@
-"""The live engine: real packets, real computing, real time, one run after the other."""
+"""The live engine: emulation on the host kernel in real time, one run at a time."""
 
 from __future__ import annotations
 
@@ -13,48 +13,48 @@ from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.cleanup import Leftover
 from testbed.engines.live.cleanup import NoDocker, left_containers
 from testbed.engines.live.run_process import Session
-from testbed.record.run_dir import InUse, RunFolder
+from testbed.engines.scheduler import Work
+from testbed.record.run_dir import InUse
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import slow_imports
 
 LOADED_WITHIN = 60.0
-"""seconds for the evaluating process to load; if it needs longer, it is waited for later."""
+"""Seconds to wait for the evaluator to load before starting anyway."""
 LOCK = "\0wan-testbed.live"
-"""A socket's name that only one process of a machine can have at a time; it is free again when the process ends."""
+"""Abstract socket address that serves as a host-wide lock. It is released when its owner exits."""
 
 
 @contextmanager
 def alone_in_real_time() -> Iterator[None]:
-    """Let no other command run in real time here meanwhile. InUse if one does: they would slow each other down."""
+    """Hold the host-wide lock on real-time runs, which would slow each other down. Fail if it is already held."""
     with socket.socket(socket.AF_UNIX) as lock:
         try:
             lock.bind(LOCK)
         except OSError:
-            raise InUse("another command is running in real time on this machine; wait until it ends") from None
+            raise InUse("another command is running in real time on this machine; wait for it to finish") from None
         yield
 
 
 class LiveEngine(EmulatingEngine):
-    """Carries out runs on this machine's own kernel."""
+    """Engine that executes runs on the host kernel."""
 
-    def run(self, work: Sequence[tuple[RunSpec, RunFolder]]) -> int:
-        """Carry out every run. InUse if another command runs in real time here."""
+    def run(self, work: Sequence[Work]) -> int:
         with alone_in_real_time():
             return super().run(work)
 
-    def _leftovers(self, work: Sequence[tuple[RunSpec, RunFolder]]) -> Iterator[Leftover]:
-        if any(run.container is not None for run, _ in work):
-            with suppress(NoDocker):  # the run itself reports that
+    def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Leftover]:
+        if any(run.container is not None for run in runs):
+            with suppress(NoDocker):  # reported when the run starts
                 yield from left_containers()
 
-    def _concurrency(self, runs: Sequence[RunSpec]) -> int:
-        return 1  # two would slow each other down, and real time does not wait
+    def _count_jobs(self, runs: Sequence[RunSpec]) -> int:
+        return 1  # parallel runs would distort each other's timing
 
     def _service(self, runs: Sequence[RunSpec]) -> ComputeService:
-        """Start a service that only evaluates, on idle processor time. Let it load first, or it would disturb a run."""
+        """Start an evaluation-only service at idle priority, and let it load before any timing is measured."""
         service = ComputeService(1, slow_imports(runs), idle=True)
         select.select(service.sockets, [], [], LOADED_WITHIN)
         return service
 
-    def _new_process(self, name: str, others: Sequence[RunProcess]) -> RunProcess:
+    def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
         return Session(name)

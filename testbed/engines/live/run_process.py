@@ -1,12 +1,11 @@
-"""A run on this machine's own kernel, as the command sees it: a session in its own PID and network namespaces.
+"""Host-side wrapper of a live run: a session in new PID and network namespaces.
 
-Everything that the session starts is in its PID namespace, and everything that it builds is in network namespaces that
-only its processes hold. So however it ends, the kernel kills and removes the rest.
+All descendants of the session share its PID namespace, and only they hold references to its network namespaces. The
+kernel therefore cleans up everything when the session exits.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import sys
 from pathlib import Path
@@ -16,16 +15,17 @@ from testbed.compute.determinism import SETTINGS
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import Slots
 from testbed.engines.emulated.run_process import RunProcess
+from testbed.engines.host.signals import KILL_WITH_PARENT
 from testbed.network.plan import Plan, without_idle_delays
 from testbed.network.planner import plan
 from testbed.spec.run import RunSpec
 
 RIGHTS = {"NET_ADMIN": 12, "SYS_ADMIN": 21}
-"""Capabilities needed to build networks, with the kernel's numbers."""
+"""Capabilities required to build networks, with their bit numbers."""
 
 
 class Session(RunProcess):
-    """The process of a run on this machine's own kernel."""
+    """The process of a run on the host kernel."""
 
     known_as = "the session"
 
@@ -37,28 +37,29 @@ class Session(RunProcess):
     def plan(self, run: RunSpec) -> Plan:
         return live_plan(run)
 
-    def start(self, run: RunSpec, order: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
-        path = self.folder / "order.json"
-        path.write_text(json.dumps(order))
-        command = [
-            "setpriv", "--pdeathsig", "KILL", "unshare", *own_user(), "--net", "--pid", "--fork", "--kill-child",
-            sys.executable, "-m", "testbed.engines.live.session", str(path), str(handles.ring),
-        ]  # fmt: skip
-        fixed = {**SETTINGS, "PYTHONHASHSEED": "0", "PYTHONUNBUFFERED": "1", "TMPDIR": str(self.folder)}
-        self._spawn(command, {**os.environ, **fixed}, (handles.ring,))
+    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
+        command = [*build_isolated_command("testbed.engines.live.session"), self._write_config(config)]
+        env = {**os.environ, **SETTINGS, "PYTHONHASHSEED": "0", "PYTHONUNBUFFERED": "1", "TMPDIR": str(self.folder)}
+        self._spawn([*command, str(handles.ring)], env, (handles.ring,))
+
+
+def build_isolated_command(module: str, *options: str) -> list[str]:
+    """Return a command that runs a Python module in new PID and network namespaces, with extra `unshare` options."""
+    unshare = ["unshare", *own_user(), "--net", "--pid", "--fork", "--kill-child", *options]
+    return [*KILL_WITH_PARENT, *unshare, sys.executable, "-m", module]
 
 
 def live_plan(run: RunSpec) -> Plan:
-    """Return the network of the run, without delays that do nothing, so that it needs less of this machine's kernel."""
+    """Return the network plan without no-op delay qdiscs, so that it requires fewer kernel features."""
     return without_idle_delays(plan(run.network, run.tcp, run.changes), run.changes)
 
 
 def own_user() -> list[str]:
-    """Return the options of `unshare` that let ordinary users build networks: a user namespace where they are root."""
+    """Return the `unshare` options for a user namespace, if this process lacks the privileges to build networks."""
     return [] if not missing_rights() else ["--user", "--map-root-user"]
 
 
 def missing_rights() -> list[str]:
-    """Return those of `RIGHTS` that this process lacks."""
+    """Return the required capabilities that this process lacks."""
     status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines())
-    return [name for name, number in RIGHTS.items() if not int(status["CapEff"], 16) >> number & 1]
+    return [name for name, bit in RIGHTS.items() if not int(status["CapEff"], 16) >> bit & 1]

@@ -1,4 +1,4 @@
-"""A simulated run in a process of its own: simulate, evaluate, write the results."""
+"""The process of a simulated run: simulation, evaluation and writing of results."""
 
 from __future__ import annotations
 
@@ -21,36 +21,36 @@ from testbed.spec.run import RunSpec
 
 
 def carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
-    """Carry out a run, report its progress on `pipe`, and leave DONE or FAILED in its folder."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the command handles ^C and ends this process
-    Thread(target=_exit_with_command, args=(pipe,), daemon=True).start()
+    """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
+    Thread(target=_exit_with_parent, args=(pipe,), daemon=True).start()
     try:
-        _carry_out(run, folder, pipe)
+        _simulate_and_write(run, folder, pipe)
         folder.finish()
-    except BaseException as error:  # however this process ends, the folder has to say why
+    except BaseException as error:  # every failure must be recorded
         folder.fail(f"{reason(error)}\n{traceback.format_exc()[-3000:]}")
     finally:
         pipe.close()
 
 
-def _exit_with_command(pipe: Connection) -> None:
-    """Exit once the other end of `pipe` is closed, because the command was killed."""
+def _exit_with_parent(pipe: Connection) -> None:
+    """Exit when the other end of `pipe` is closed, which means that the parent has died."""
     poll = select.poll()
-    poll.register(pipe.fileno(), 0)  # only hang-ups
+    poll.register(pipe.fileno(), 0)  # POLLHUP and POLLERR only
     poll.poll()
     os._exit(1)
 
 
-def _end_early(write: Callable[[], None], *_: object) -> None:
-    """Keep the records so far, and exit: the command has stopped this run, and says why."""
+def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
+    """Write the partial results and exit. The parent records the reason."""
     try:
         write()
     finally:
         os._exit(1)
 
 
-def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
-    # Torch is loaded here and in the fork server, never in the command.
+def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
+    # Imported lazily, so that the parent never loads PyTorch.
     from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_shown
     from testbed.compute.snapshot import Snapshot
     from testbed.engines.sim.simulate import Simulated, simulate
@@ -65,12 +65,12 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
     latest = LatestReplicas(run)
     captured: Replicas | None = None
 
-    def evaluate(shown: Snapshot | Replicas) -> None:
-        for row in evaluate_shown(objective, shown):
+    def evaluate(models: Snapshot | Replicas) -> None:
+        for row in evaluate_shown(objective, models):
             if row is not None:
                 evaluations.add(asdict(row))
 
-    def keep(snapshot: Snapshot) -> None:
+    def on_snapshot(snapshot: Snapshot) -> None:
         if snapshot.replica:
             latest.add(snapshot)
         else:
@@ -85,26 +85,27 @@ def _carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
         if captured is not None and (end < captured.time or math.isclose(end, captured.time)):
             if captured.each:
                 return
-            end = captured.time  # the same models, of which only the mean has been evaluated
+            end = captured.time  # same replicas, but only their mean has been evaluated so far
         if (replicas := latest.at(end, samples, final=True)) is not None:
             evaluate(replicas)
 
-    def write(simulated: Simulated) -> None:
-        rows = {**simulated.rows, **evaluations.tables, "classes": holdings(run)}
+    def write(result: Simulated) -> None:
+        rows = {**result.rows, **evaluations.tables, "classes": holdings(run)}
         for table in TABLES:
             write_rows(folder.table(table), table, rows.get(table, []))
         folder.drop_lines()
 
-    def report(now: float, so_far: Simulated) -> None:
-        signal.signal(signal.SIGTERM, partial(_end_early, lambda: write(so_far)))
-        state = {"time": now, "sent_bytes": so_far.sent_bytes, "score": evaluations.score, "scored": evaluations.scored}
-        pipe.send({**state, **so_far.seen, "dead": sorted(run.failed_hosts(now))})
+    def report(now: float, result: Simulated) -> None:
+        signal.signal(signal.SIGTERM, partial(_handle_sigterm, lambda: write(result)))
+        state = {"time": now, "sent_bytes": result.sent_bytes, "score": evaluations.score, "scored": evaluations.scored}
+        pipe.send({**state, **result.seen, "dead": sorted(run.failed_hosts(now))})
 
-    def finished() -> bool:
+    def should_stop() -> bool:
         return run.ends_at_target and evaluations.reached
 
-    simulated = simulate(
-        run, lambda: make_algorithm(run.algorithm), objective, keep, report, evaluate_replicas, finished
+    result = simulate(
+        run, lambda: make_algorithm(run.algorithm), objective, on_snapshot, report, evaluate_replicas, should_stop
     )
-    evaluate_final_replicas(simulated.end, simulated.samples)
-    write(simulated)
+    evaluate_final_replicas(result.end, result.samples)
+    pipe.send({"score": evaluations.score, "scored": evaluations.scored})  # the last report predates the final model
+    write(result)

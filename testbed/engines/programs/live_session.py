@@ -1,0 +1,51 @@
+"""Session that runs user programs on the host kernel, in real time.
+
+A private mount namespace gives programs the same file system layout as in a guest.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from pathlib import Path
+from typing import Any
+
+from testbed.emulation.fidelity import ProbeSettings
+from testbed.emulation.namespaces import bind, mount
+from testbed.engines.emulated.status import RESULTS, report_failure
+from testbed.engines.live.run_process import Session, build_isolated_command
+
+PROBES = ProbeSettings(echoes=9, max_seconds=1.0, attempts=3)
+
+
+class ProgramSession(Session):
+    """Host-side wrapper of the session process."""
+
+    core = -1
+    """No CPU pinning, because programs compute in parallel."""
+
+    def boot(self, task: str, config: dict[str, Any], seed: int) -> None:
+        """Start the session."""
+        command = build_isolated_command("testbed.engines.programs.live_session", "--mount", "--mount-proc")
+        self._spawn([*command, self._write_config(config)], {**os.environ, "PYTHONUNBUFFERED": "1"})
+
+
+def main(path: str) -> None:
+    """Run the programs in the launch config at `path` and report the outcome."""
+    from testbed.engines.programs.session import carry_out
+
+    try:
+        config: dict[str, Any] = json.loads(Path(path).read_text())
+        results = os.open(config["results"], os.O_PATH)  # the next mount may hide this path
+        mount("tmpfs", "/run", "tmpfs")
+        RESULTS.mkdir()
+        bind(f"/proc/self/fd/{results}", str(RESULTS))
+        carry_out(config, RESULTS, PROBES)
+    except BaseException as error:
+        report_failure(error)
+    os._exit(0)  # the exit of PID 1 kills all other processes in the namespace
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

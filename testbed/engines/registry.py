@@ -1,0 +1,69 @@
+"""Engine lookup by name. Engines are imported on first use; their capabilities are in `testbed.spec.engines`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from testbed.engines.host.checks import Need
+from testbed.spec.engines import ENGINES
+
+if TYPE_CHECKING:
+    from testbed.engines.scheduler import ProgressCallback, Work
+    from testbed.spec.run import RunSpec
+
+
+class Engine(Protocol):
+    """The interface of all engines."""
+
+    def run(self, work: Sequence[Work]) -> int:
+        """Execute the runs and return the number of failures."""
+
+
+def create_engine(
+    run: RunSpec, on_progress: ProgressCallback, kernel: Path | None, jobs: int | None, timeout: float, keep_going: bool
+) -> Engine:
+    """Create the engine that a run requires.
+
+    Args:
+        run: A representative run.
+        on_progress: Callback for progress updates.
+        kernel: Path of the guest kernel, if the engine needs one.
+        jobs: Maximum number of parallel runs; None to derive it from the host's resources.
+        timeout: Wall-clock seconds allowed per run.
+        keep_going: Train even if the measured network is out of tolerance.
+    """
+    info = ENGINES[run.engine]
+    if info.simulated:
+        from testbed.engines.sim.engine import SimEngine
+
+        return SimEngine(on_progress, at_once=jobs, limit=timeout)
+    if run.algorithm.programs:
+        from testbed.engines.programs.engine import ProgramEngine
+
+        kernel = kernel if info.needs_kernel else None
+        return ProgramEngine(kernel, on_progress, at_once=jobs, limit=timeout, keep_going=keep_going)
+    from testbed.engines.emulated.engine import Limits
+    from testbed.engines.live.engine import LiveEngine
+    from testbed.engines.virtual.engine import VirtualEngine
+
+    if info.real_time:
+        return LiveEngine(on_progress, limits=Limits(timeout), keep_going=keep_going)
+    assert kernel is not None
+    return VirtualEngine(kernel, on_progress, at_once=jobs, limits=Limits(timeout), keep_going=keep_going)
+
+
+def check_host(engine: str) -> list[Need]:
+    """Check the host against all requirements of an engine, including optional ones."""
+    if ENGINES[engine].real_time:
+        from testbed.engines.live import checks as live
+
+        return live.needs()
+    if ENGINES[engine].needs_kernel:
+        from testbed.engines.virtual import checks as virtual
+
+        return virtual.needs()
+    from testbed.engines.host.dependencies import python_need
+
+    return [python_need()]

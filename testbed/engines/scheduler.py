@@ -1,0 +1,160 @@
+"""The scheduling loop shared by all engines: queueing, timeouts, interruption and error isolation."""
+
+from __future__ import annotations
+
+import logging
+import time
+import traceback
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from multiprocessing import connection
+from typing import TypeVar
+
+from testbed.compute.service import ServiceDied
+from testbed.engines.host.signals import defer_signals
+from testbed.engines.host.suspension import Pauses
+from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
+from testbed.spec.run import RunSpec
+
+log = logging.getLogger(__name__)
+
+POLL_INTERVAL = 0.1
+"""Maximum seconds between two polls of a run."""
+
+Work = tuple[RunSpec, RunFolder]
+ProgressCallback = Callable[[Progress], None]
+
+
+class RunHandle(ABC):
+    """The interface through which the scheduler controls a run."""
+
+    def __init__(self, run: RunSpec, folder: RunFolder) -> None:
+        self.run, self.folder = run, folder
+        self.finished = False
+        self.fd = -1
+        """Descriptor that becomes readable when the run needs polling, or -1."""
+        self.start_time = time.monotonic()
+        self.updates: deque[Progress] = deque()
+        """Progress not yet passed to the callback. Queueing keeps callback errors separate from run errors."""
+
+    @property
+    def elapsed(self) -> float:
+        """Wall-clock seconds since the start, excluding time during which the scheduler was suspended."""
+        return time.monotonic() - self.start_time
+
+    @abstractmethod
+    def start(self) -> None:
+        """Initialise the run directory and start the process."""
+
+    @abstractmethod
+    def poll(self, readable: bool) -> None:
+        """Process pending output and set `finished` if the run has ended. `readable` is the state of `fd`."""
+
+    @abstractmethod
+    def time_out(self, timeout: float) -> None:
+        """Stop a run that exceeded `timeout` seconds, keeping its partial results."""
+
+    @abstractmethod
+    def fail(self, reason: str) -> None:
+        """Kill the run and mark it FAILED. This may be called even if `start` did not complete."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Release all resources."""
+
+
+Handle = TypeVar("Handle", bound=RunHandle)
+
+
+def wait_for_runs(running: Sequence[RunHandle], extra_fds: Sequence[int] = ()) -> Sequence[object]:
+    """Wait for up to one poll interval and return the readable descriptors."""
+    return connection.wait([*extra_fds, *(handle.fd for handle in running if handle.fd >= 0)], POLL_INTERVAL)
+
+
+def schedule_runs(
+    work: Sequence[Work],
+    create: Callable[[RunSpec, RunFolder, Sequence[Handle]], Handle],
+    on_progress: ProgressCallback,
+    jobs: int,
+    timeout: float,
+    wait: Callable[[Sequence[Handle]], Sequence[object]] = wait_for_runs,
+) -> int:
+    """Execute runs in order, leaving DONE or FAILED in the directory of every run that was started.
+
+    An error in a run fails only that run. An interrupt or an error in `on_progress` fails all active runs and is
+    re-raised. If the compute service dies, queued runs fail as well.
+
+    Args:
+        work: Runs and their directories.
+        create: Handle factory. Its last argument holds the active runs.
+        on_progress: Callback for progress updates.
+        jobs: Maximum number of parallel runs.
+        timeout: Wall-clock seconds allowed per run.
+        wait: Replacement for `wait_for_runs`, for engines with additional event sources.
+
+    Returns:
+        The number of failed runs.
+    """
+    queue, pauses = deque(work), Pauses()
+    running: list[Handle] = []
+    try:
+        while queue or running:
+            while queue and len(running) < jobs:
+                running.append(handle := create(*queue.popleft(), running))
+                log.debug("starting %s on the %s engine", handle.folder.path, handle.run.engine)
+                with _supervise(handle, running, on_progress):
+                    handle.start()
+            readable, pause = wait(running), pauses.since_last_turn()
+            for handle in list(running):
+                handle.start_time += pause
+                with _supervise(handle, running, on_progress):
+                    handle.poll(handle.fd in readable)
+                    if not handle.finished and handle.elapsed > timeout:
+                        handle.time_out(timeout)
+    except ServiceDied as error:
+        reason = f"the compute service died: {error}"
+        _abort(running, on_progress, reason)
+        for run, folder in queue:
+            folder.fail(f"not started: {reason}")
+            on_progress(Progress(run.title, run.seed, "failed", detail=reason))
+    except BaseException as error:
+        _abort(running, on_progress, f"interrupted: {type(error).__name__} {error}")
+        raise
+    return sum(not folder.done for _, folder in work)
+
+
+@contextmanager
+def _supervise(handle: Handle, running: list[Handle], on_progress: ProgressCallback) -> Iterator[None]:
+    """Fail the run if the body raises, report its progress, and close it once it has finished."""
+    try:
+        yield
+    except ServiceDied:
+        raise
+    except Exception as error:
+        handle.fail(f"{type(error).__name__}: {error}\n{traceback.format_exc()}")
+    _flush(handle, on_progress)
+    if handle.finished:
+        log.debug("%s ended after %.1f s", handle.folder.path, handle.elapsed)
+        with defer_signals():
+            running.remove(handle)
+            handle.close()
+
+
+def _flush(handle: RunHandle, on_progress: ProgressCallback) -> None:
+    while handle.updates:
+        on_progress(handle.updates.popleft())
+
+
+def _abort(running: Sequence[RunHandle], on_progress: ProgressCallback, reason: str) -> None:
+    """Fail and close all active runs, even if Ctrl-C is pressed again or one of them raises."""
+    with defer_signals(), ExitStack() as stack:
+        for handle in running:
+            stack.callback(handle.close)
+            if not handle.finished:
+                stack.callback(handle.fail, reason)
+    for handle in running:
+        with suppress(Exception):  # the callback may have caused the abort
+            _flush(handle, on_progress)
