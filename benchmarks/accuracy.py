@@ -1,8 +1,8 @@
-"""What a model reaches on a data set when one worker trains it alone, to hold against published numbers.
+"""Measure single-worker accuracy of a model on a dataset, for comparison with published results.
 
     python benchmarks/accuracy.py mnist cnn --lr 0.1 --samples 120000
 
-It takes the same steps and the same evaluation as a run does, on one thread, and knows neither network nor clock.
+Uses the same training and evaluation code as a run, on one thread and without a network.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ import time
 from testbed.compute.determinism import pin_arithmetic
 from testbed.spec.run import Workload
 
-STEPS = 100
-"""between two looks at the loss."""
+STEPS_PER_CALL = 100
+"""Training steps per call to the objective."""
 
 
-def arguments() -> argparse.Namespace:
-    """The command line."""
+def parse_args() -> argparse.Namespace:
+    """Parse the command line."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("data")
     parser.add_argument("model")
@@ -26,15 +26,15 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--lr", type=float, default=0.1)
     parser.add_argument("--momentum", type=float, default=0.0)
     parser.add_argument("--optimiser", default="sgd", help="sgd, nesterov, adam or adamw")
-    parser.add_argument("--clip", type=float, help="the largest norm of a gradient")
-    parser.add_argument("--samples", type=int, default=300_000, help="to train on, the same ones again if need be")
+    parser.add_argument("--clip", type=float, help="maximum gradient norm")
+    parser.add_argument("--samples", type=int, default=300_000, help="total training samples over all epochs")
     parser.add_argument("--seed", type=int, default=1)
     return parser.parse_args()
 
 
 def main() -> None:
-    """Train, evaluate, print one line."""
-    given = arguments()
+    """Train and evaluate the model, and print the result."""
+    args = parse_args()
     pin_arithmetic()
     import torch
 
@@ -43,25 +43,25 @@ def main() -> None:
     from testbed.workload.optimiser import Optimiser
 
     torch.set_num_threads(1)
-    load = Workload(
-        given.data, given.model, given.batch, given.lr, given.momentum, optimiser=given.optimiser, clip=given.clip
+    workload = Workload(
+        args.data, args.model, args.batch, args.lr, args.momentum, optimiser=args.optimiser, clip=args.clip
     )
-    objective = Objective(load, 1, given.seed)
-    model, optimiser = objective.initial, Optimiser(load)
-    steps, done, loss = given.samples // given.batch, 0, 0.0
-    began = time.thread_time()
-    while done < steps:
-        now = min(STEPS, steps - done)
-        model, loss = objective.train(model, 0, done * given.batch, now, optimiser=optimiser)
-        model, done = model.copy(), done + now
-    trained = time.thread_time() - began
-    *_, found = evaluate(objective, Snapshot("alone", 0.0, 0, done * given.batch, model))
-    assert found is not None
-    share = f"{found.accuracy:.2%}" if found.accuracy is not None else "none"
+    objective = Objective(workload, 1, args.seed)
+    model, optimiser = objective.initial, Optimiser(workload)
+    steps, step, loss = args.samples // args.batch, 0, 0.0
+    start = time.thread_time()
+    while step < steps:
+        num_steps = min(STEPS_PER_CALL, steps - step)
+        model, loss = objective.train(model, 0, step * args.batch, num_steps, optimiser=optimiser)
+        model, step = model.copy(), step + num_steps
+    cpu_time = time.thread_time() - start
+    *_, metrics = evaluate(objective, Snapshot("alone", 0.0, 0, step * args.batch, model))
+    assert metrics is not None
+    accuracy = f"{metrics.accuracy:.2%}" if metrics.accuracy is not None else "none"
     print(
-        f"{given.data} {given.model}: accuracy {share}, test loss {found.loss:.4f}, last batch {loss:.4f} after "
-        f"{done * given.batch:,} samples ({done * given.batch / len(objective.data.train_labels):.1f} epochs), "
-        f"{trained:.0f} s"
+        f"{args.data} {args.model}: accuracy {accuracy}, test loss {metrics.loss:.4f}, last batch {loss:.4f} after "
+        f"{step * args.batch:,} samples ({step * args.batch / len(objective.data.train_labels):.1f} epochs), "
+        f"{cpu_time:.0f} s"
     )
 
 

@@ -14,8 +14,8 @@ from typing import Any
 def make_parser(docstring: str | None, name: str) -> argparse.ArgumentParser:
     """Return a parser with the options that `Checkpoint` needs."""
     parser = argparse.ArgumentParser(description=docstring, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--output", type=Path, default=Path(f"results/{name}.jsonl"), help="delete it to start afresh")
-    parser.add_argument("--budget", type=float, default=math.inf, help="start no measurement after this many seconds")
+    parser.add_argument("--output", type=Path, default=Path(f"results/{name}.jsonl"), help="checkpoint file")
+    parser.add_argument("--budget", type=float, default=math.inf, help="seconds after which to stop measuring")
     return parser
 
 
@@ -29,10 +29,10 @@ class Checkpoint:
         self._results = {row["key"]: row["result"] for row in rows}
 
     def get(self, key: str, compute: Callable[[], Any]) -> Any:
-        """Return a stored result, or compute and store it. Exits if the time budget is used up."""
+        """Return a stored result, or compute and store it. Exits if the time budget is exhausted."""
         if key not in self._results:
             if (start := time.monotonic()) > self._deadline:
-                raise SystemExit("time budget used up; run the command again to resume")
+                raise SystemExit("time budget exhausted; run the command again to resume")
             result = self._results[key] = compute()
             with self._path.open("a") as file:
                 file.write(json.dumps({"key": key, "result": result, "seconds": time.monotonic() - start}) + "\n")

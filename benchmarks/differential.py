@@ -19,9 +19,9 @@ from testbed.calibration.differential import Case, generate_case
 from testbed.runner.differential import Measurement, measure_case
 
 UNLIMITED_QUEUE = 2_000_000_000
-"""Bytes; all traffic of a case fits."""
-SHORT, DILATION = 0.01, 100
-"""Cases under this many seconds are slowed down by this factor, so that microseconds per system call do not count."""
+"""Queue size in bytes that holds all traffic of a case."""
+MIN_DURATION, DILATION = 0.01, 100
+"""Duration in seconds below which a case is time-dilated to hide system call overhead, and the dilation factor."""
 
 
 def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case]]:
@@ -29,7 +29,7 @@ def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case
     if measured.virtual < measured.lower_bound or measured.sim < measured.lower_bound:
         return
     yield "queue overflow", replace(case, queue=UNLIMITED_QUEUE)
-    if case.ideal_time() < SHORT:
+    if case.ideal_time() < MIN_DURATION:
         dilated = replace(case, queue=UNLIMITED_QUEUE, rate=case.rate / DILATION, round_trip=case.round_trip * DILATION)
         yield "system-call time", dilated
     yield "CUBIC's slow-start exit", replace(case, queue=UNLIMITED_QUEUE, congestion="reno")

@@ -1,4 +1,4 @@
-"""Run a FedAvg round and an all-reduce with the unscaled resnet18 payload on every shipped network.
+"""Run a FedAvg round and an all-reduce with the unscaled resnet18 payload on every built-in network.
 
     python benchmarks/full_size.py [NETWORK ...]
 
@@ -25,23 +25,17 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import NOTICE
 from testbed.spec.run import RunSpec
 
-WITHOUT_RATES = ("aws13", "ibm10")
+DELAY_ONLY_NETWORKS = ("aws13", "ibm10")
 ALGORITHMS = ("fedavg", "allreduce")
-SHIPPED = sorted(path.stem for path in NETWORKS.glob("*.yaml"))
+BUILTIN_NETWORKS = sorted(path.stem for path in NETWORKS.glob("*.yaml"))
 
 
 def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -> RunSpec:
-    """Return a run with the resnet18 payload and steps of 200 ms on a shipped network."""
+    """Return a run with the resnet18 payload and steps of 200 ms on a built-in network."""
+    workload = {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.2, "payload": "resnet18", "scale": scale}
     experiment = {
-        "network": {"use": network, "rate": "1 Gbit/s"} if network in WITHOUT_RATES else network,
-        "workload": {
-            "data": "digits",
-            "model": "softmax",
-            "batch": 32,
-            "lr": 0.2,
-            "payload": "resnet18",
-            "scale": scale,
-        },
+        "network": {"use": network, "rate": "1 Gbit/s"} if network in DELAY_ONLY_NETWORKS else network,
+        "workload": workload,
         "compute": {"step": "200 ms"},
         "algorithms": [algorithm],
         "fidelity": {"flows": 1},
@@ -54,7 +48,7 @@ def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -
 
 
 def measure(run: RunSpec) -> dict[str, Any]:
-    """Return when the run's last round ended (None if it did not), and its resource record."""
+    """Return the completion time of the last round (None on timeout) and the resource counters."""
     with run_temporarily(run) as folder:
         end = max(row["time"] for row in read_rows(folder.table("links")))
         resources = read_json(folder.path / "fidelity.json").get("resources", {})
@@ -64,7 +58,7 @@ def measure(run: RunSpec) -> dict[str, Any]:
 def main() -> None:
     """Run both algorithms on all networks and print a table."""
     parser = make_parser(__doc__, "full-size")
-    parser.add_argument("networks", nargs="*", default=SHIPPED)
+    parser.add_argument("networks", nargs="*", default=BUILTIN_NETWORKS)
     options = parser.parse_args()
     checkpoint, failed = Checkpoint(options.output, options.budget), False
     print(f"{'':28}{'round (s)':>10}{'guest (GB)':>12}{'expected (GB)':>15}{'TCP peak (GB)':>15}  counters")
@@ -72,11 +66,11 @@ def main() -> None:
         for algorithm in ALGORITHMS:
             run = build_run(network, algorithm)
             result = checkpoint.get(f"{network} {algorithm} 1 1", partial(measure, run))
-            raised = {name: count for name, count in result["counters"].items() if count != 0}
-            failed |= bool(raised) or result["time"] is None
+            nonzero = {name: count for name, count in result["counters"].items() if count != 0}
+            failed |= bool(nonzero) or result["time"] is None
             print(
                 f"{network:18}{algorithm:10}{result['time'] or float('nan'):10.2f}{guest_size(run) * 2**20 / 1e9:12.1f}"
-                f"{expected_memory(run) / 1e9:15.1f}{result['peak_tcp_memory'] / 1e9:15.2f}  {raised or 'clean'}",
+                f"{expected_memory(run) / 1e9:15.1f}{result['peak_tcp_memory'] / 1e9:15.2f}  {nonzero or 'clean'}",
                 flush=True,
             )
     raise SystemExit(int(failed))

@@ -1,9 +1,9 @@
-"""How long `testbed report` takes for ten algorithms, five seeds and an hour each, and how big its page is.
+"""Measure the run time and output size of `testbed report` for ten algorithms and five one-hour runs each.
 
     python benchmarks/report.py [--algorithms 10] [--seeds 5] [--step 10 1]
 
-The runs are made up: 16 workers around a server, and in every `--step` seconds of the hour each sends and gets a
-model. Writing them takes longer than reading; only the report is timed, with all that a fresh process has to load.
+The runs are synthetic: 16 workers exchange a model with a parameter server every `--step` seconds. Only report
+generation is timed, including process startup. Writing the runs takes longer than that.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
 
 HOUR = 3600.0
 WORKERS = 16
-MODEL = 203_608
-"""bytes."""
+MODEL_BYTES = 203_608
+"""Model size in bytes."""
 
 
-def made_up(algorithm: int, seed: int, step: float) -> dict[str, pd.DataFrame]:
-    """The tables of one run; the higher an algorithm's number, the slower it learns."""
+def generate_tables(algorithm: int, seed: int, step: float) -> dict[str, pd.DataFrame]:
+    """Generate the tables of a synthetic run. Algorithms with a higher index converge more slowly."""
     rng = np.random.default_rng((algorithm, seed))
     times, rounds = np.arange(0, HOUR, 2.0), int(HOUR / step)
     score = 0.95 * (1 - np.exp(-times / (300 + 100 * algorithm + 20 * seed))) + rng.normal(0, 0.01, len(times))
     version, node = np.tile(np.arange(rounds), WORKERS), np.repeat([f"w{n + 1}" for n in range(WORKERS)], rounds)
     start = step * version
-    late = start + step * (0.6 + 0.1 * rng.random(len(start)))
-    model = {"version": version, "bytes": MODEL}
-    up = {"source": node, "target": "server", "tag": "trained", "sent": start + 0.4 * step, "arrived": late}
+    arrival = start + step * (0.6 + 0.1 * rng.random(len(start)))
+    model = {"version": version, "bytes": MODEL_BYTES}
+    up = {"source": node, "target": "server", "tag": "trained", "sent": start + 0.4 * step, "arrived": arrival}
     down = {"source": "server", "target": node, "tag": "model", "sent": start + 0.7 * step, "arrived": start + step}
     computing = {"node": node, "phase": "compute", "peer": "", "start": start, "end": start + 0.4 * step, "bytes": 0}
     waiting = {**computing, "phase": "recv", "peer": "server", "start": start + 0.4 * step, "end": start + step}
     ports = [f"{a}>{b}" for n in range(WORKERS) for a, b in ((f"site{n + 1}", "hub"), ("hub", f"site{n + 1}"))]
     seconds = np.repeat(np.arange(HOUR), len(ports))
-    link = {"time": seconds, "port": np.tile(ports, int(HOUR)), "bytes": MODEL, "packets": 140, "drops": 0}
+    link = {"time": seconds, "port": np.tile(ports, int(HOUR)), "bytes": MODEL_BYTES, "packets": 140, "drops": 0}
     return {
         "metrics": pd.DataFrame(
             {"time": times, "node": "server", "version": np.arange(len(times)), "samples": 320 * np.arange(len(times)),
@@ -58,8 +58,8 @@ def made_up(algorithm: int, seed: int, step: float) -> dict[str, pd.DataFrame]:
     }  # fmt: skip
 
 
-def write(results: Path, algorithm: int, seed: int, step: float) -> int:
-    """One finished run below `results`; returns its rows."""
+def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
+    """Write a finished run under `results` and return its number of rows."""
     channel, label = Channel(10e6, 0.01), f"algorithm{algorithm}"
     run = RunSpec(
         "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * WORKERS), Tcp(),
@@ -67,7 +67,7 @@ def write(results: Path, algorithm: int, seed: int, step: float) -> int:
     )  # fmt: skip
     folder = RunFolder.of(results, run)
     folder.begin(run, {})
-    tables = made_up(algorithm, seed, step)
+    tables = generate_tables(algorithm, seed, step)
     for name in TABLES:
         columns = schema(name).names
         frame = tables.get(name, pd.DataFrame(columns=columns)).reindex(columns=columns)
@@ -77,20 +77,20 @@ def write(results: Path, algorithm: int, seed: int, step: float) -> int:
 
 
 def main() -> None:
-    """Measure and print."""
-    parser = argparse.ArgumentParser(description="Seconds and megabytes of a report about long runs.")
+    """Time the report for each round duration."""
+    parser = argparse.ArgumentParser(description="Measure report generation time and size for long runs.")
     parser.add_argument("--algorithms", type=int, default=10)
     parser.add_argument("--seeds", type=int, default=5)
-    parser.add_argument("--step", type=float, nargs="+", default=[10.0, 1.0], help="seconds of a round")
-    asked = parser.parse_args()
-    for step in asked.step:
+    parser.add_argument("--step", type=float, nargs="+", default=[10.0, 1.0], help="round duration in seconds")
+    args = parser.parse_args()
+    for step in args.step:
         with tempfile.TemporaryDirectory() as folder:
-            pairs = [(one, seed) for one in range(asked.algorithms) for seed in range(1, asked.seeds + 1)]
-            rows = sum(write(Path(folder), one, seed, step) for one, seed in pairs)
-            began = time.perf_counter()
+            pairs = [(algorithm, seed) for algorithm in range(args.algorithms) for seed in range(1, args.seeds + 1)]
+            rows = sum(write_run(Path(folder), algorithm, seed, step) for algorithm, seed in pairs)
+            start = time.perf_counter()
             command = [sys.executable, "-m", "testbed", "report", f"{folder}/hour"]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-            seconds = time.perf_counter() - began
+            seconds = time.perf_counter() - start
             size = (Path(folder) / "hour" / "report.html").stat().st_size
         print(f"a round every {step:g} s: {rows:,} rows, {seconds:.1f} s, {size / 1e6:.1f} MB", flush=True)
 

@@ -1,12 +1,11 @@
-"""How many workers the sim engine carries: seconds, events and memory at 10, 100 and 1,000 of them.
+"""Measure the CPU time, event count and memory of the sim engine with 10, 100 and 1,000 workers.
 
     taskset -c 0 python benchmarks/scale.py [--workers 10 100 1000] [--algorithm fedavg gossip] [--no-gradients]
 
-FedAvg for 100 rounds, and an asynchronous gossip in which each worker takes 100 steps: a gradient, then the
-mean with a random peer's newest model. Softmax on Fashion-MNIST, mini-batches of 8, a star of equal links.
-Each row is a process of its own. Seconds are those of a processor, which other programs hardly change. Loading the data
-is in its memory, not in its seconds; nothing is evaluated or written. Without gradients only the network is simulated.
-Machines differ: compare ratios, and numbers of one call with each other.
+Runs 100 rounds of FedAvg, and 100 steps per worker of asynchronous gossip with a random peer. The workload is softmax
+regression on Fashion-MNIST with batch size 8, on a homogeneous star. Each row is measured in a new process. Data
+loading counts towards memory but not CPU time, and nothing is evaluated or written. With --no-gradients, only the
+network is simulated. Absolute times depend on the machine, so compare only ratios or results from one invocation.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
 
 ROUNDS = 100
-ENOUGH = 1e6
-"""virtual seconds in which the slowest run has long ended; once all lives have, the clock jumps there at once."""
+HORIZON = 1e6
+"""Virtual time limit in seconds, far beyond the slowest run. The clock skips to it once all nodes finish."""
 
 
 class FedAvg(Algorithm[NoHyper]):
-    """As in `algorithms/`, with one local step, but it stops."""
+    """FedAvg with one local step and a fixed number of rounds."""
 
     roles = ("server",)
 
@@ -55,7 +54,7 @@ class FedAvg(Algorithm[NoHyper]):
 
 
 class Gossip(Algorithm[NoHyper]):
-    """Nobody waits for anybody but for the answer of the peer that was asked."""
+    """Asynchronous gossip: each worker averages with a random peer after every step."""
 
     async def worker(self, node: Node) -> None:
         model = node.initial_model()
@@ -72,20 +71,20 @@ ALGORITHMS: dict[str, type[Algorithm[Any]]] = {"fedavg": FedAvg, "gossip": Gossi
 
 
 @dataclass(frozen=True)
-class Measured:
-    """One run."""
+class Measurement:
+    """Measurements of one run."""
 
     seconds: float
-    """of a processor."""
+    """CPU time in seconds."""
     events: int
     peak: int
-    """bytes of memory, with the data."""
+    """Peak memory in bytes, including the dataset."""
     round: float
-    """virtual seconds from one step of all workers to the next, on average."""
+    """Mean virtual time per round, in seconds."""
 
 
-def measure(name: str, workers: int, gradients: bool = True) -> Measured:
-    """Simulate once in this process, which must be a fresh one."""
+def measure(name: str, workers: int, gradients: bool = True) -> Measurement:
+    """Measure one simulation. Must be called in a new process."""
     pin_arithmetic()
     from testbed.engines.sim.simulate import simulate
     from testbed.workload.objective import Objective
@@ -94,57 +93,54 @@ def measure(name: str, workers: int, gradients: bool = True) -> Measured:
     run = RunSpec(
         "scale", AlgorithmChoice(name, name), 1, star([(channel, channel)] * workers), Tcp(),
         Workload("fashion-mnist", "softmax", batch=8, lr=0.01), Compute(0.020, jitter=Jitter("lognormal", 0.1)),
-        Horizon(ENOUGH, evaluate_every=1.0, target=0.8), engine="sim",
+        Horizon(HORIZON, evaluate_every=1.0, target=0.8), engine="sim",
     )  # fmt: skip
     objective = Objective(run.workload, workers, run.seed)
     if not gradients:
-        none = np.zeros_like(objective.initial)
-        objective.gradient = lambda *_: (none, 0.0)  # type: ignore[method-assign]
-    began = time.process_time()
-    left = simulate(run, lambda: ALGORITHMS[name](NoHyper()), objective, lambda snapshot: None)
-    seconds = time.process_time() - began
-    refuse_less_than_all(left.rows, run.network.workers)
-    last = max(row["arrived"] for row in left.rows["messages"])
-    return Measured(seconds, left.events, _peak(), last / ROUNDS)
+        zeros = np.zeros_like(objective.initial)
+        objective.gradient = lambda *_: (zeros, 0.0)  # type: ignore[method-assign]
+    start = time.process_time()
+    result = simulate(run, lambda: ALGORITHMS[name](NoHyper()), objective, lambda snapshot: None)
+    seconds = time.process_time() - start
+    assert_complete(result.rows, run.network.workers)
+    last = max(row["arrived"] for row in result.rows["messages"])
+    return Measurement(seconds, result.events, _read_peak_rss(), last / ROUNDS)
 
 
-def refuse_less_than_all(rows: dict[str, list[dict[str, Any]]], workers: tuple[str, ...]) -> None:
-    """AssertionError unless each worker took its steps, and each step's message and its answer arrived."""
+def assert_complete(rows: dict[str, list[dict[str, Any]]], workers: tuple[str, ...]) -> None:
+    """Assert that all workers completed their steps and that all messages arrived."""
     steps = Counter(span["node"] for span in rows["spans"] if span["phase"] == "compute")
     assert steps == dict.fromkeys(workers, ROUNDS), steps
     assert len(rows["messages"]) == 2 * ROUNDS * len(workers), len(rows["messages"])
 
 
-def _peak() -> int:
-    """The most memory that this process has had. Linux's getrusage would count the parent's with it."""
+def _read_peak_rss() -> int:
+    """Return the peak RSS in bytes. Unlike getrusage(2), VmHWM excludes memory used by the parent."""
     status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines())
     return 1024 * int(status["VmHWM"].split()[0])
 
 
 def main() -> None:
-    """Measure and print."""
-    parser = argparse.ArgumentParser(description="Seconds, events and memory of the sim engine by number of workers.")
-    parser.add_argument("--workers", type=int, nargs="+", default=[10, 100, 1000], metavar="N", help="2 or more each")
+    """Print one table per algorithm."""
+    parser = argparse.ArgumentParser(description="Measure how the sim engine scales with the number of workers.")
+    parser.add_argument("--workers", type=int, nargs="+", default=[10, 100, 1000], metavar="N", help="worker counts")
     parser.add_argument("--algorithm", nargs="+", choices=sorted(ALGORITHMS), default=sorted(ALGORITHMS))
-    parser.add_argument("--no-gradients", action="store_true", help="simulate the network alone")
-    asked = parser.parse_args()
-    if min(asked.workers) < 2:
-        parser.error("a gossip needs 2 workers or more")
-    for name in asked.algorithm:
-        titles = ("seconds", "events", "events/s", "peak MB", "a round")
-        widths = (8, 9, 9, 8, 8)
-        heads = " ".join(f"{title:>{width}}" for title, width in zip(titles, widths, strict=True))
-        print(f"{name:8} {heads}  {'x the row before':>16}")
-        before = 0.0
-        for workers in asked.workers:
-            with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as fresh:
-                found = fresh.submit(measure, name, workers, not asked.no_gradients).result()
-            times = f"{found.seconds / before:16.1f}" if before else " " * 16
+    parser.add_argument("--no-gradients", action="store_true", help="simulate only the network")
+    args = parser.parse_args()
+    if min(args.workers) < 2:
+        parser.error("--workers must be at least 2")
+    for name in args.algorithm:
+        print(f"{name:8} {'seconds':>8} {'events':>9} {'events/s':>9} {'peak MB':>8} {'round':>8}  {'growth':>16}")
+        previous = 0.0
+        for workers in args.workers:
+            with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+                result = pool.submit(measure, name, workers, not args.no_gradients).result()
+            growth = f"{result.seconds / previous:16.1f}" if previous else " " * 16
             print(
-                f"{workers:8,} {found.seconds:8.2f} {found.events:9,} {found.events / found.seconds:9,.0f} "
-                f"{found.peak / 1e6:8.0f} {found.round:7.4f}s  {times}".rstrip(), flush=True,
+                f"{workers:8,} {result.seconds:8.2f} {result.events:9,} {result.events / result.seconds:9,.0f} "
+                f"{result.peak / 1e6:8.0f} {result.round:7.4f}s  {growth}".rstrip(), flush=True,
             )  # fmt: skip
-            before = found.seconds
+            previous = result.seconds
 
 
 if __name__ == "__main__":

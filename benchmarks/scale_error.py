@@ -22,7 +22,7 @@ from testbed.spec.run import RunSpec
 
 ROUNDS = 2
 VERDICTS = {(True, True): "warned", (False, False): "within 10%", (True, False): "MISSED", (False, True): "false alarm"}
-"""By whether the measured and the estimated error exceed the tolerance."""
+"""Verdicts, keyed by whether the (measured, estimated) errors exceed the tolerance."""
 
 
 def record_messages(run: RunSpec) -> list[dict[str, Any]]:
@@ -49,8 +49,7 @@ def main() -> None:
         verdict = estimate.unknown or VERDICTS[measured.magnitude > TOLERANCE, estimate.magnitude > TOLERANCE]
         print(
             f"{network:16}{algorithm:10}1/{divisor:<6}{measured.elapsed:+10.0%}{estimate.elapsed:+10.0%}"
-            f"{measured.transfer:+10.0%}{estimate.transfer:+10.0%}  "
-            f"{verdict}",
+            f"{measured.transfer:+10.0%}{estimate.transfer:+10.0%}  {verdict}",
             flush=True,
         )
 

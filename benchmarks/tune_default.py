@@ -2,9 +2,9 @@
 
     python benchmarks/tune_default.py [--jobs N] [--results DIR]
 
-Every algorithm tries 12 configurations on the sim engine, with two seeds that the experiment does not use, and is
-evaluated on 10 % of the training data, which is held out. The shortest mean time to target wins; the final accuracy
-breaks ties. Writes all trials to experiments/default-tuning.csv, the best of each first. Finished trials are kept.
+Each algorithm gets 12 configurations on the sim engine, with two seeds that the experiment does not use and a 10%
+validation split. Trials are ranked by mean time to target, then by final accuracy, and written to
+experiments/default-tuning.csv. Finished trials are reused.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from testbed.spec.run import AlgorithmChoice, RunSpec
 SEEDS, VALIDATION = (1001, 1002), 0.1
 RATES = (0.005, 0.01, 0.02, 0.04)
 FINE_RATES = (0.005, 0.007, 0.01, 0.014, 0.02, 0.028, 0.04, 0.056, 0.08, 0.11, 0.16, 0.22)
-"""For algorithms whose only hyperparameter is the learning rate."""
+"""Finer grid for algorithms whose only hyperparameter is the learning rate."""
 SEARCH_SPACES: dict[str, tuple[tuple[float, ...], list[dict[str, Any]]]] = {
     "nbsync": ((0.01, 0.02, 0.04, 0.08), [{}, {"normalise": True}, {"normalise": True, "server_lr": 0.5}]),
     "fedavg": ((0.01, 0.02, 0.04, 0.08), [{"local_steps": steps} for steps in (2, 5, 10)]),

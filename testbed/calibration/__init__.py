@@ -1,5 +1,5 @@
-"""Calibration of the sim engine: the same runs on both engines, and probes of what a flow model gets wrong.
+"""Calibration of the sim engine against emulation, using paired runs and probes of the flow model's weak points.
 
-This package defines what to run. The engines carry the runs out, `testbed.analysis.measures.calibration` compares them,
-and `testbed.record.calibration` stores the result.
+This package defines the runs. `testbed.analysis.measures.calibration` compares their results, and
+`testbed.record.calibration` stores the comparison.
 """

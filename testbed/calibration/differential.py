@@ -10,28 +10,26 @@ from random import Random
 
 from testbed.calibration.plan import FOLDER
 from testbed.network import presets
-from testbed.network.model import Channel, Network, Tcp
+from testbed.network.model import FRAME, SEGMENT, Channel, Network, Tcp
 from testbed.network.routes import site_paths
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, RunSpec, Workload
 
 MAX_TRAFFIC = 2e9
-"""Bytes per case, counted once for every link that they cross."""
-SEGMENT, FRAME = 1448, 1514
-"""Bytes of payload in a full TCP segment, and of its Ethernet frame."""
+"""Maximum bytes per case, counted once per link traversed."""
 INITIAL_WINDOW = 10 * SEGMENT
-"""Bytes (RFC 6928)."""
+"""TCP initial window in bytes (RFC 6928)."""
 
 
 @dataclass(frozen=True)
 class Case:
-    """Two phases of equal messages on a network of equal links."""
+    """A test case: two phases of equal-sized messages over identical links."""
 
     seed: int
     topology: str
-    """star, ring or mesh."""
+    """Topology name: star, ring or mesh."""
     pattern: str
-    """server, neighbour or all-to-all; see `testbed.calibration.probes.transfers`."""
+    """Traffic pattern: server, neighbour or all-to-all. See `testbed.calibration.probes.transfers`."""
     workers: int
     rate: float
     """Link rate in bit/s."""
@@ -52,7 +50,7 @@ class Case:
         return preset(self.workers, presets.UNSHAPED, (channel, channel))
 
     def build_run(self, engine: str) -> RunSpec:
-        """Return the run on an engine. It ends when all messages have arrived."""
+        """Build the run for `engine`. It ends when all messages have arrived."""
         probe = AlgorithmChoice("transfers", "transfers", {"pattern": self.pattern}, str(FOLDER / "transfers.py"))
         timeout = 600 + 20 * self.ideal_time()
         return RunSpec(
@@ -70,7 +68,7 @@ class Case:
         else:
             pairs = pairwise([*workers, workers[0]]) if self.pattern == "neighbour" else permutations(workers, 2)
             phases = [list(pairs)] * 2
-        site = {host: network.site_of(host).name for host in network.hosts}
+        site = {host: network.get_site(host).name for host in network.hosts}
         return [[list(pairwise(paths[site[a]][site[b]])) for a, b in phase] for phase in phases]
 
     def traffic(self) -> int:
@@ -78,16 +76,16 @@ class Case:
         return self.size * sum(max(1, len(path)) for phase in self.route_messages() for path in phase)
 
     def lower_bound(self) -> float:
-        """Return the seconds that no transport can beat.
+        """Return a lower bound on the completion time for any transport, in seconds.
 
-        The busiest link must carry all its bytes, and the longest path is crossed twice in succession.
+        The busiest link must transmit all its bytes, and the longest path is traversed twice in succession.
         """
         paths = [path for phase in self.route_messages() for path in phase]
         busiest = max(Counter(link for path in paths for link in path).values())
         # A token bucket releases its burst (a frame plus 10 microseconds) and one GSO packet ahead of time.
-        early = self._serialise(11 * SEGMENT) + 10e-6
-        longest = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._serialise(self.size) - early)
-        return max(longest, self._serialise(busiest * self.size) - early)
+        burst_time = self._serialise(11 * SEGMENT) + 10e-6
+        longest = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._serialise(self.size) - burst_time)
+        return max(longest, self._serialise(busiest * self.size) - burst_time)
 
     def ideal_time(self) -> float:
         """Return an upper bound in seconds for an ideal TCP, which doubles its window until the path is full.

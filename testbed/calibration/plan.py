@@ -1,4 +1,4 @@
-"""The runs of a calibration: the experiment's own with its first seed, and the probes on its network."""
+"""Selection of calibration runs: the experiment's first seed, plus probes on its network."""
 
 from __future__ import annotations
 
@@ -12,70 +12,71 @@ from testbed.network.routes import bottleneck, round_trip
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 FOLDER = Path(__file__).parent / "probes"
-PROBE_FILES = {"both_ways": "bidirectional.py", "into_one": "incast.py"}
+PROBE_FILES = {"both_ways": "bidirectional.py", "into_one": "incast.py", "one_by_one": "sequential.py"}
 """Source file of each probe, by the name stored in results."""
 MAX_BYTES = 20_000_000
-"""per probe; more would cost the virtual engine seconds and show nothing new."""
+"""Maximum bytes per probe. Larger probes slow down emulation without adding information."""
 MAX_MESSAGES = 10
-"""from each sender; by then every congestion window has reached its full size."""
+"""Maximum messages per sender, which is enough for the congestion window to open fully."""
 MARGIN = 10.0
-"""How many times as long as at full rate a probe may take, because of queues, slow starts and losses."""
+"""Ratio of a probe's timeout to its line-rate duration, allowing for queueing, slow start and loss."""
 
 
 def first_seed(runs: Sequence[RunSpec]) -> list[RunSpec]:
-    """Return the runs to compare: every algorithm once. Another seed draws other batches, not another network."""
+    """Return the runs of the first seed. Other seeds change the mini-batches but not the network."""
     return [run for run in runs if run.seed == runs[0].seed]
 
 
 def probes(run: RunSpec, model_bytes: int) -> list[RunSpec]:
-    """Return the probes on a run's network, with messages of `model_bytes`; none if only one host takes part."""
+    """Build probes for a run's network, with messages of `model_bytes`. A single-host network has none."""
     runs: list[RunSpec] = []
     pair = slowest_pair(run.network)
     if pair is not None:
-        count = _messages(model_bytes, 2)
-        there, back = (bottleneck(run.network, *ends) for ends in (pair, pair[::-1]))
-        seconds = _seconds(run.network, pair, count * model_bytes, min(there or 1e9, back or 1e9))
-        network = _placed(run.network, left=pair[0], right=pair[1])
+        count = _count_messages(model_bytes, 2)
+        rate = min(bottleneck(run.network, *hosts) or 1e9 for hosts in (pair, pair[::-1]))
+        timeout = _compute_timeout(run.network, pair, count * model_bytes, rate)
+        network = _place_roles(run.network, left=pair[0], right=pair[1])
         for label, pull in (("both-ways-push", False), ("both-ways-pull", True)):
-            choice = _choice("both_ways", label, messages=count, pull=pull)
-            runs.append(_probe(run, choice, network, seconds))
+            choice = select_probe("both_ways", label, messages=count, pull=pull)
+            runs.append(_build_run(run, choice, network, timeout))
     sink = run.network.server or run.network.workers[0]
     senders = [worker for worker in run.network.workers if worker != sink]
     if senders:
-        count = _messages(model_bytes, len(senders))
+        count = _count_messages(model_bytes, len(senders))
         rates = [bottleneck(run.network, worker, sink) or 1e9 for worker in senders]
-        far = max(((worker, sink) for worker in senders), key=lambda ends: round_trip(run.network, *ends))
-        seconds = _seconds(run.network, far, count * model_bytes * len(senders), min(rates))
-        choice = _choice("into_one", "into-one", messages=count, idle=sink if sink in run.network.workers else "")
-        runs.append(_probe(run, choice, _placed(run.network, sink=sink), seconds))
+        farthest = max(((worker, sink) for worker in senders), key=lambda hosts: round_trip(run.network, *hosts))
+        timeout = _compute_timeout(run.network, farthest, count * model_bytes * len(senders), min(rates))
+        choice = select_probe("into_one", "into-one", messages=count, idle=sink if sink in run.network.workers else "")
+        runs.append(_build_run(run, choice, _place_roles(run.network, sink=sink), timeout))
     return runs
 
 
 def slowest_pair(network: Network) -> tuple[str, str] | None:
-    """Return the two participating hosts with the slowest bottleneck between them; of several pairs, the nearest."""
+    """Return the participating host pair with the lowest bottleneck bandwidth, breaking ties by lowest RTT."""
     hosts = sorted({*network.workers, *([network.server] if network.server else [])}, key=network.hosts.index)
     pairs = list(permutations(hosts, 2))
     rate = {pair: bottleneck(network, *pair) or float("inf") for pair in pairs}
     return min(pairs, key=lambda pair: (rate[pair], round_trip(network, *pair)), default=None)
 
 
-def _messages(model_bytes: int, senders: int) -> int:
+def _count_messages(model_bytes: int, senders: int) -> int:
     return max(1, min(MAX_MESSAGES, MAX_BYTES // (model_bytes * senders)))
 
 
-def _seconds(network: Network, pair: tuple[str, str], size: int, rate: float) -> float:
-    """Return far more time than the probe needs: its bytes at the rate, and round trips for a hundred windows."""
+def _compute_timeout(network: Network, pair: tuple[str, str], size: int, rate: float) -> float:
+    """Return a generous timeout in seconds, covering the transmission time and 100 RTTs."""
     return MARGIN * (size * 8 / rate + 10 * round_trip(network, *pair) + 1.0)
 
 
-def _placed(network: Network, **roles: str) -> Network:
+def _place_roles(network: Network, **roles: str) -> Network:
     return replace(network, roles=tuple(Placement(role, (host,)) for role, host in roles.items()))
 
 
-def _choice(name: str, label: str, **hyper: object) -> AlgorithmChoice:
+def select_probe(name: str, label: str, **hyper: object) -> AlgorithmChoice:
+    """Return the algorithm entry of the probe `name`, a key of `PROBE_FILES`."""
     return AlgorithmChoice(name, label, hyper, str(FOLDER / PROBE_FILES[name]))
 
 
-def _probe(run: RunSpec, choice: AlgorithmChoice, network: Network, seconds: float) -> RunSpec:
-    horizon = replace(run.horizon, time=seconds, evaluate_every=seconds)
+def _build_run(run: RunSpec, choice: AlgorithmChoice, network: Network, timeout: float) -> RunSpec:
+    horizon = replace(run.horizon, time=timeout, evaluate_every=timeout)
     return replace(run, experiment=run.engine, algorithm=choice, network=network, horizon=horizon, failures=())

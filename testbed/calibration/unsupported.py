@@ -1,6 +1,6 @@
-"""Settings of a network's file that the sim engine's model ignores.
+"""Detection of network settings that the sim engine does not model.
 
-The engine stores them with each run, so that results show what their model left out.
+The engine stores their labels with each run, so that reports can list them.
 """
 
 from __future__ import annotations
@@ -13,25 +13,25 @@ from testbed.network.routes import site_paths
 from testbed.spec.run import RunSpec
 
 KEY = "left_out"
-"""in the `env.json` of a simulated run."""
+"""Key of the unsupported settings in the `env.json` of a simulated run."""
 LOSS = "loss"
 BBR = "what losses do to bbr"
-"""except for the time until a lost segment arrives"""
+"""Stored label for BBR's response to loss, of which only the retransmission delay is modelled."""
 
 
 def left_out(run: RunSpec) -> list[str]:
-    """Return settings that have no effect on a simulated run, named as in its file: ["jitter", "red"]."""
+    """Return the labels of the settings that a simulated run ignores, such as ["jitter", "red"]."""
     if not run.sim.slow_start:
         return asked_for(run)
-    about_losses = [BBR] if run.tcp.congestion == "bbr" else []
-    return [omission for setting in asked_for(run) for omission in (about_losses if setting == LOSS else [setting])]
+    loss_labels = [BBR] if run.tcp.congestion == "bbr" else []
+    return [label for setting in asked_for(run) for label in (loss_labels if setting == LOSS else [setting])]
 
 
 def asked_for(run: RunSpec) -> list[str]:
-    """Return the settings of the run's network that the first version of the model ignored."""
+    """Return the labels of the run's settings that a flow model without congestion windows ignores."""
     links = [channel for link in run.network.links for channel in (link.forward, link.backward)]
     channels = links + [site.lan for site in run.network.sites]
-    # Not `run.changes`, of which there may be a hundred thousand.
+    # Avoid expanding `run.changes`, which can have 100,000 entries.
     events = [event for event in run.events if event.numbers.get("at", 0.0) < run.horizon.time]
     losses = [channel.loss for channel in channels] + [event.numbers.get("loss", 0.0) for event in events]
     disciplines = {channel.discipline for channel in channels if channel.rate is not None} - {"fifo"}
@@ -41,15 +41,15 @@ def asked_for(run: RunSpec) -> list[str]:
         **dict.fromkeys(sorted(disciplines), True),
         "tcp buffer": run.tcp.buffer is not None,
         "ways round a cut link": run.network.forwarding == "sdn"
-        and any(_detour(run.network, event) for event in events),
+        and any(_can_reroute(run.network, event) for event in events),
     }
     return [setting for setting, is_used in used.items() if is_used]
 
 
-def _detour(network: Network, event: Event) -> bool:
-    """Whether the event cuts a link whose ends stay connected over other links."""
+def _can_reroute(network: Network, event: Event) -> bool:
+    """Return whether the event takes down a link whose endpoints remain connected by another path."""
     if event.numbers.get("loss") != 1 and "flap" not in event.numbers:
         return False
-    cut = {frozenset(ends) for ends in event.links}
-    rest = replace(network, links=tuple(link for link in network.links if frozenset((link.a, link.b)) not in cut))
-    return any(b in site_paths(rest)[a] for a, b in event.links)
+    down = {frozenset(pair) for pair in event.links}
+    remaining = replace(network, links=tuple(link for link in network.links if frozenset((link.a, link.b)) not in down))
+    return any(b in site_paths(remaining)[a] for a, b in event.links)

@@ -1,6 +1,6 @@
-"""Build a running Mininet network from a plan.
+"""Construction of a running Mininet network from a plan.
 
-The result keeps Mininet's own API: `net.get`, `net.links`, `node.cmd`, `net.pingAll`, the command line.
+The network supports the standard Mininet API, including `net.get`, `net.links`, `node.cmd`, `net.pingAll` and the CLI.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST = 254, 4, 0, 1
 _NDA_DST, _NDA_LLADDR = 1, 2
 _NUD_PERMANENT = 0x80
 _UP_TIMEOUT = 30.0
-"""seconds; the kernel updates the state of new interfaces once a second."""
+"""Timeout in seconds for interfaces to come up. The kernel updates their state once per second."""
 _UP_POLL_INTERVAL = 0.05
 _MAX_BACKLOG = 1_000_000
-"""Packets. All interfaces share one backlog, and on a virtual clock many links deliver at the same instant."""
+"""CPU backlog limit in packets. All interfaces share it, and in virtual time many links deliver simultaneously."""
 
 
 class NlMininet(Mininet):  # type: ignore[misc]
-    """Mininet with routers as well as hosts: `hosts` are the endpoints, `routers` forward between them."""
+    """A Mininet network with routers in addition to hosts."""
 
     def __init__(self) -> None:
         self.routers: list[NlNode] = []
         self.fabric: Any = None
-        """A `testbed.emulation.sdn.fabric.Fabric` if the routers are switches, else None."""
+        """The `testbed.emulation.sdn.fabric.Fabric` of an SDN network, otherwise None."""
         super().__init__(build=False, link=NlLink, host=NlHost, controller=None)
 
     def add_router(self, router: NlNode) -> None:
@@ -54,7 +54,7 @@ class NlMininet(Mininet):  # type: ignore[misc]
         return int(super().__len__()) + len(self.routers)
 
     def stop(self) -> None:
-        """Stop all nodes. Links need no removal of their own: the kernel deletes them with their namespaces."""
+        """Stop all nodes. The kernel deletes the links along with their namespaces."""
         self.links.clear()
         super().stop()
         for router in self.routers:
@@ -65,11 +65,17 @@ class NlMininet(Mininet):  # type: ignore[misc]
 
 
 def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> NlMininet:
-    """Build and start the network of `plan`: every interface passes packets, nothing is shaped yet.
+    """Build and start an unshaped network. On failure, everything created so far is removed.
 
-    `namespaces` maps hosts to descriptors of network namespaces that exist already; the host takes ownership of its
-    descriptor. Needs permission to create network namespaces. Raises OSError that names what the kernel refused, and
-    TimeoutError if interfaces do not come up; whatever was created by then is removed.
+    Requires permission to create network namespaces.
+
+    Args:
+        plan: Network to build.
+        namespaces: File descriptors of existing network namespaces, by host. The hosts take ownership of them.
+
+    Raises:
+        OSError: If the kernel rejects a request.
+        TimeoutError: If an interface does not come up.
     """
     net = NlMininet()
     try:
@@ -77,8 +83,8 @@ def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> N
         for host in plan.hosts:
             net.addHost(host.name, ip=None, namespace=namespaces.get(host.name))
         _write_sysctls(net, plan)
-        for wire in plan.wires:
-            net.addLink(wire.a.node, wire.b.node, cls=NlLink, wire=wire)
+        for veth in plan.wires:
+            net.addLink(veth.a.node, veth.b.node, cls=NlLink, wire=veth)
         _flush(net)
         _add_neighbours_and_routes(net, plan)
         _limit_segments(net, plan)
@@ -109,18 +115,18 @@ def widen_tcp_memory() -> None:
 
 
 def address(host: NlNode) -> str:
-    """The IPv4 address of a node."""
+    """Return the IPv4 address of a node."""
     return str(host.IP())
 
 
 def namespace_fd(node: NlNode) -> int:
-    """A descriptor of the node's network namespace, for setns. The node owns it, so do not close it."""
+    """Return the node's network namespace descriptor, for setns(2). The caller must not close it."""
     return node.namespace
 
 
 def _add_routers(net: NlMininet, plan: Plan) -> None:
     if plan.switched is not None:
-        from testbed.emulation.sdn.fabric import Fabric, NlSwitch  # imported late: few networks need it
+        from testbed.emulation.sdn.fabric import Fabric, NlSwitch  # lazy import: only SDN networks need it
 
         net.fabric = Fabric(plan)
     for router in plan.routers:
@@ -134,65 +140,67 @@ def _flush(net: NlMininet) -> None:
 
 
 def _write_sysctls(net: NlMininet, plan: Plan) -> None:
-    """Write the sysctls. Must run before interfaces are created, because these copy the defaults."""
-    routers = [router for router in net.routers if router.addressed]
+    """Write the sysctls. Call this before creating interfaces, which inherit the defaults."""
+    routers = [router for router in net.routers if router.has_ip]
     for setting in plan.sysctls:
         for node in (net.hosts if setting.hosts else []) + (routers if setting.routers else []):
             try:
                 node.write_sysctl(setting.key, setting.value)
             except PermissionError:
-                if not setting.convenient:
+                if not setting.optional:
                     raise
 
 
 def _add_neighbours_and_routes(net: NlMininet, plan: Plan) -> None:
-    for wire in plan.wires:
-        for near, far in ((wire.a, wire.b), (wire.b, wire.a)):
-            if net.get(near.node).addressed:
-                _add_neighbour(net.get(near.node), near, far)
-    own = {router.name: router.address for router in plan.routers}
+    for veth in plan.wires:
+        for local, peer in ((veth.a, veth.b), (veth.b, veth.a)):
+            if net.get(local.node).has_ip:
+                _add_neighbour(net.get(local.node), local, peer)
+    addresses = {router.name: router.address for router in plan.routers}
     for router in plan.routers:
-        if net.get(router.name).addressed:
+        if net.get(router.name).has_ip:
             add_address(net.get(router.name), LOOPBACK, router.address, 32)
     for route in plan.routes:
-        _add_route(net.get(route.node), route.prefix, route.bits, route.gateway, own[route.node])
+        _add_route(net.get(route.node), route.prefix, route.bits, route.gateway, addresses[route.node])
     for host in plan.hosts:
         _add_route(net.get(host.name), "0.0.0.0", 0, host.gateway, host.address)
 
 
-def _add_neighbour(node: NlNode, near: End, far: End) -> None:
-    body = struct.pack("=BxxxiHBB", socket.AF_INET, near.index, _NUD_PERMANENT, 0, 0)
-    body += attribute(_NDA_DST, socket.inet_aton(far.address))
-    body += attribute(_NDA_LLADDR, bytes.fromhex(far.mac.replace(":", "")))
-    what = f"{node.name}: neighbour {far.address} on {near.interface}"
-    node.netlink.post(netlink.NEWNEIGH, netlink.CREATE | netlink.REPLACE, body, what)
+def _add_neighbour(node: NlNode, local: End, peer: End) -> None:
+    body = struct.pack("=BxxxiHBB", socket.AF_INET, local.index, _NUD_PERMANENT, 0, 0)
+    body += attribute(_NDA_DST, socket.inet_aton(peer.address))
+    body += attribute(_NDA_LLADDR, bytes.fromhex(peer.mac.replace(":", "")))
+    label = f"{node.name}: neighbour {peer.address} on {local.interface}"
+    node.netlink.post(netlink.NEWNEIGH, netlink.CREATE | netlink.REPLACE, body, label)
 
 
-def _add_route(node: NlNode, prefix: str, bits: int, gateway: str, source: str) -> None:
-    """Queue a route. The node's own packets leave with the address `source`, which others can reach."""
-    body = struct.pack("=8BI", socket.AF_INET, bits, 0, 0, _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST, 0)
-    if bits:
+def _add_route(node: NlNode, prefix: str, prefix_length: int, gateway: str, source: str) -> None:
+    """Queue a route with `source` as the preferred source address for locally generated packets."""
+    body = struct.pack(
+        "=8BI", socket.AF_INET, prefix_length, 0, 0, _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST, 0
+    )
+    if prefix_length:
         body += attribute(_RTA_DST, socket.inet_aton(prefix))
     body += attribute(_RTA_GATEWAY, socket.inet_aton(gateway))
     body += attribute(_RTA_PREFSRC, socket.inet_aton(source))
-    what = f"{node.name}: route {prefix}/{bits} via {gateway}"
-    node.netlink.post(netlink.NEWROUTE, netlink.CREATE | netlink.EXCL, body, what)
+    label = f"{node.name}: route {prefix}/{prefix_length} via {gateway}"
+    node.netlink.post(netlink.NEWROUTE, netlink.CREATE | netlink.EXCL, body, label)
 
 
 def _limit_segments(net: NlMininet, plan: Plan) -> None:
     hosts = {host.name for host in plan.hosts}
-    for wire in plan.wires:
-        for end in (wire.a, wire.b):
+    for veth in plan.wires:
+        for end in (veth.a, veth.b):
             if end.node in hosts:
                 net.get(end.node).nameToIntf[end.interface].limit_segments(plan.segments)
 
 
 def _wait_until_up(net: NlMininet) -> None:
-    """Wait for every interface: one that is up silently drops all packets until the kernel has seen the carrier."""
+    """Wait until all interfaces are operational. They silently drop packets until the kernel detects the carrier."""
     deadline = time.monotonic() + _UP_TIMEOUT
-    waiting = list({node.netlink: node for node in net.values()}.values())  # switches share a namespace
-    while waiting := [node for node in waiting if not all(operating(node).values())]:
+    pending = list({node.netlink: node for node in net.values()}.values())  # switches share a namespace
+    while pending := [node for node in pending if not all(operating(node).values())]:
         if time.monotonic() > deadline:
-            names = ", ".join(str(node) for node in waiting)
+            names = ", ".join(str(node) for node in pending)
             raise TimeoutError(f"interfaces still down after {_UP_TIMEOUT:.0f} s on {names}")
         time.sleep(_UP_POLL_INTERVAL)

@@ -1,6 +1,6 @@
-"""Check a network against its plan before training: every round trip, and the goodput of every bottleneck port.
+"""Pre-training check of a network against its plan: all RTTs, and the goodput of each bottleneck port.
 
-TCP does not fill a path with loss or jitter, so there only the round trip is compared.
+TCP cannot saturate a path with loss or jitter, so only the RTT of such paths is checked.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from testbed.spec.serialisation import to_plain
 
 @dataclass(frozen=True)
 class ProbeSettings:
-    """How thoroughly a network is measured. The defaults suit a guest, where no measurement competes for a CPU."""
+    """Measurement settings. The defaults suit virtual time, where there is no CPU contention."""
 
     echoes: int = 1
-    """per pair of hosts; the median is used."""
+    """Number of pings per host pair. The median RTT is used."""
     max_seconds: float = math.inf
-    """longest measured part of each transfer."""
+    """Maximum measurement interval of a transfer."""
     attempts: int = 1
-    """at most, for each transfer and for the round trips, until they are within the tolerance."""
+    """Maximum number of attempts to obtain a measurement within tolerance."""
 
 
 DEFAULT_SETTINGS = ProbeSettings()
@@ -40,12 +40,14 @@ def measure(
     on_probe: Callable[[], None] = lambda: None,
     settings: ProbeSettings = DEFAULT_SETTINGS,
 ) -> tuple[dict[str, Any], list[Disagreement]]:
-    """Measure the network; return the content of `fidelity.json` and the disagreements with the plan.
+    """Measure a network and compare it with its plan.
 
-    The content is the measurements, the tolerances and a sentence for each disagreement. `seed` chooses which ports are
-    measured if there are many. `on_probe` is called before each transfer.
+    `seed` selects the sampled ports of a large network. `on_probe` is called before each transfer.
+
+    Returns:
+        The contents of `fidelity.json`, and the measurements that are out of tolerance.
     """
-    trips = probe.round_trips(net, plan, least=settings.echoes)
+    rtts = probe.round_trips(net, plan, min_samples=settings.echoes)
     flows = []
     for pair in probe.bottleneck_pairs(plan, tolerance.flows, seed):
         for _ in range(settings.attempts):
@@ -54,16 +56,16 @@ def measure(
             if not probe.disagreements((), (flow,), tolerance):
                 break
         flows.append(flow)
-    for _ in range(settings.attempts - 1):  # by now, other programs that were starting up have settled
-        if not probe.disagreements(trips, (), tolerance):
+    for _ in range(settings.attempts - 1):  # retry last, after other processes have finished starting
+        if not probe.disagreements(rtts, (), tolerance):
             break
         on_probe()
-        trips = probe.round_trips(net, plan, least=settings.echoes)
-    faults = probe.disagreements(trips, tuple(flows), tolerance)
+        rtts = probe.round_trips(net, plan, min_samples=settings.echoes)
+    mismatches = probe.disagreements(rtts, tuple(flows), tolerance)
     record = {
-        "round_trips": to_plain(trips),
+        "round_trips": to_plain(rtts),
         "goodputs": to_plain(flows),
         "tolerance": to_plain(tolerance),
-        "degraded": [str(fault) for fault in faults],
+        "degraded": [str(mismatch) for mismatch in mismatches],
     }
-    return record, faults
+    return record, mismatches

@@ -17,7 +17,7 @@ from testbed.emulation.netlink import attribute, attributes, number, text
 from testbed.emulation.nodes import NlNode
 from testbed.network.plan import FIRST_INDEX, PREFIX, Wire
 
-_UP = 1
+_IFF_UP = 1
 _IFLA_ADDRESS, _IFLA_NAME, _IFLA_OPERSTATE, _IFLA_LINKINFO, _IFLA_NET_NS_FD = 1, 3, 16, 18, 28
 _IFLA_GSO_MAX_SEGS = 40
 _INFO_KIND, _INFO_DATA, _VETH_PEER = 1, 2, 1
@@ -26,11 +26,11 @@ _OPER_UP = 6
 LOOPBACK = 1
 """The interface index of `lo` in every namespace."""
 _free_index = count(FIRST_INDEX + 10_000_000)
-"""Interface indices for links that are not in a plan."""
+"""Interface index allocator for links added outside a plan."""
 
 
 class NlIntf(Intf):  # type: ignore[misc]
-    """An interface with an index chosen in advance. Addresses are queued on the node's netlink socket."""
+    """An interface with a preassigned index, configured through the node's netlink socket."""
 
     index: int
     link: Any
@@ -47,8 +47,8 @@ class NlIntf(Intf):  # type: ignore[misc]
     def setIP(self, ipstr: str, prefixLen: int | None = None) -> None:
         """Add an IPv4 address."""
         if "/" in ipstr:
-            ipstr, bits = ipstr.split("/")
-            prefixLen = int(bits)
+            ipstr, prefix_length = ipstr.split("/")
+            prefixLen = int(prefix_length)
         if prefixLen is None:
             raise ValueError(f"{self.name}: no prefix length for {ipstr}")
         self.ip, self.prefixLen = ipstr, prefixLen
@@ -57,29 +57,29 @@ class NlIntf(Intf):  # type: ignore[misc]
     def setMAC(self, macstr: str) -> None:
         """Change the MAC address."""
         self.mac = macstr
-        body = netlink.link(self.index) + attribute(_IFLA_ADDRESS, _mac(macstr))
+        body = netlink.link(self.index) + attribute(_IFLA_ADDRESS, _pack_mac(macstr))
         self._change(body, f"hardware address {macstr}")
 
     def isUp(self, setUp: bool = False) -> bool:
-        """Whether the interface passes packets; with `setUp`, bring it up first."""
+        """Return whether the interface is operational, or bring it up if `setUp` is true."""
         if setUp:
-            self._change(netlink.link(self.index, _UP, _UP), "up")
+            self._change(netlink.link(self.index, _IFF_UP, _IFF_UP), "up")
             return True
         return operating(self.node).get(self.index, False)
 
     def limit_segments(self, segments: int) -> None:
-        """Limit segmentation offload to `segments` packets at a time."""
+        """Set the maximum number of segments per GSO packet."""
         self._change(netlink.link(self.index) + number(_IFLA_GSO_MAX_SEGS, segments), f"{segments} segments")
 
-    def _change(self, body: bytes, what: str) -> None:
-        self.node.netlink.post(netlink.NEWLINK, 0, body, f"{self.node.name} {self.name}: {what}")
+    def _change(self, body: bytes, label: str) -> None:
+        self.node.netlink.post(netlink.NEWLINK, 0, body, f"{self.node.name} {self.name}: {label}")
 
     def updateIP(self) -> str | None:
-        """Return the IP address. Mininet asks the kernel here, but nothing else changes it."""
+        """Return the cached IP address. It is never changed externally, so no kernel query is needed."""
         return None if self.ip is None else str(self.ip)
 
     def updateMAC(self) -> str | None:
-        """Return the MAC address. Mininet asks the kernel here, but nothing else changes it."""
+        """Return the cached MAC address. It is never changed externally, so no kernel query is needed."""
         return None if self.mac is None else str(self.mac)
 
     def updateAddr(self) -> tuple[str | None, str | None]:
@@ -87,12 +87,12 @@ class NlIntf(Intf):  # type: ignore[misc]
         return self.updateIP(), self.updateMAC()
 
     def delete(self) -> None:
-        """Delete the pair from the kernel, unless deleting the other end has already done so."""
+        """Delete the veth pair, unless it was already deleted through its peer."""
         if self.link is not None:
             self.node.netlink.flush()
             if self.index in operating(self.node):
-                what = f"{self.node.name} {self.name}: delete"
-                self.node.netlink.post(netlink.DELLINK, 0, netlink.link(self.index), what)
+                label = f"{self.node.name} {self.name}: delete"
+                self.node.netlink.post(netlink.DELLINK, 0, netlink.link(self.index), label)
                 self.node.netlink.flush()
         self.node.delIntf(self)
         self.link = None
@@ -104,18 +104,18 @@ class NlIntf(Intf):  # type: ignore[misc]
 
 
 class NlLink(Link):  # type: ignore[misc]
-    """A veth pair, created by one message with each end already in its own namespace."""
+    """A veth pair, created directly in its two namespaces by a single netlink request."""
 
     def __init__(self, node1: Any, node2: Any, wire: Wire | None = None, **params: Any) -> None:
-        """`wire` gives names, indices and addresses; otherwise the first two are generated, with no addresses."""
+        """Create the link as specified by `wire`, or with generated names and indices and no addresses."""
         params["intf"] = NlIntf
         ends: list[dict[str, Any]] = [dict(params.pop(f"params{n}", None) or {}) for n in (1, 2)]
         if wire is not None:
             params |= {"intfName1": wire.a.interface, "intfName2": wire.b.interface}
             params |= {"addr1": wire.a.mac, "addr2": wire.b.mac}
             ends = [
-                {**given, "index": end.index, "ip": f"{end.address}/{PREFIX}" if node.addressed else None}
-                for given, node, end in zip(ends, (node1, node2), (wire.a, wire.b), strict=True)
+                {**options, "index": end.index, "ip": f"{end.address}/{PREFIX}" if node.has_ip else None}
+                for options, node, end in zip(ends, (node1, node2), (wire.a, wire.b), strict=True)
             ]
         for end in ends:
             end.setdefault("index", next(_free_index))
@@ -125,29 +125,29 @@ class NlLink(Link):  # type: ignore[misc]
     def makeIntfPair(
         self, name1: str, name2: str, mac1: str, mac2: str, node1: NlNode, node2: NlNode, **_: Any
     ) -> None:
-        """Called by the parent's constructor. The pair exists when this returns."""
-        first, second = self._indices
-        peer = netlink.link(second) + text(_IFLA_NAME, name2) + attribute(_IFLA_ADDRESS, _mac(mac2))
+        """Create the veth pair synchronously. Called by the base class constructor."""
+        index1, index2 = self._indices
+        peer = netlink.link(index2) + text(_IFLA_NAME, name2) + attribute(_IFLA_ADDRESS, _pack_mac(mac2))
         peer += number(_IFLA_NET_NS_FD, node2.namespace)
-        kind = text(_INFO_KIND, "veth") + attribute(_INFO_DATA, attribute(_VETH_PEER, peer))
-        body = netlink.link(first) + text(_IFLA_NAME, name1) + attribute(_IFLA_ADDRESS, _mac(mac1))
-        body += attribute(_IFLA_LINKINFO, kind)
-        what = f"link {node1.name} {name1} to {node2.name} {name2}"
-        node1.netlink.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, body, what)
+        link_info = text(_INFO_KIND, "veth") + attribute(_INFO_DATA, attribute(_VETH_PEER, peer))
+        body = netlink.link(index1) + text(_IFLA_NAME, name1) + attribute(_IFLA_ADDRESS, _pack_mac(mac1))
+        body += attribute(_IFLA_LINKINFO, link_info)
+        label = f"link {node1.name} {name1} to {node2.name} {name2}"
+        node1.netlink.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, body, label)
         node1.netlink.flush()
 
 
-def add_address(node: NlNode, index: int, address: str, bits: int) -> None:
+def add_address(node: NlNode, index: int, address: str, prefix_length: int) -> None:
     """Queue an IPv4 address for interface `index`."""
     packed = socket.inet_aton(address)
-    body = struct.pack("=BBBBI", socket.AF_INET, bits, 0, 0, index)
+    body = struct.pack("=BBBBI", socket.AF_INET, prefix_length, 0, 0, index)
     body += attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
-    what = f"{node.name}: address {address}/{bits}"
-    node.netlink.post(netlink.NEWADDR, netlink.CREATE | netlink.REPLACE, body, what)
+    label = f"{node.name}: address {address}/{prefix_length}"
+    node.netlink.post(netlink.NEWADDR, netlink.CREATE | netlink.REPLACE, body, label)
 
 
 def operating(node: NlNode) -> dict[int, bool]:
-    """Whether each interface, by index, passes packets. One that is only `up` drops them until the kernel says so."""
+    """Return whether each interface is operational (IF_OPER_UP), by index. IFF_UP alone does not imply this."""
     states = {}
     for body in node.netlink.dump(netlink.GETLINK, netlink.link(0), f"{node.name}: interfaces"):
         (index,) = struct.unpack_from("=i", body, 4)
@@ -156,5 +156,5 @@ def operating(node: NlNode) -> dict[int, bool]:
     return states
 
 
-def _mac(address: str) -> bytes:
+def _pack_mac(address: str) -> bytes:
     return bytes.fromhex(address.replace(":", ""))

@@ -1,4 +1,4 @@
-"""Mininet's command line on a network built from a plan."""
+"""The interactive Mininet CLI for a planned network."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
 
-def serve_prompt(plain: dict[str, Any]) -> None:
-    """Build and shape the network, then run Mininet's prompt until the end of input or `exit`."""
-    plan = from_plain(Plan, plain)
+def serve_prompt(plan_data: dict[str, Any]) -> None:
+    """Build and shape the network, then run the Mininet CLI until EOF or `exit`."""
+    plan = from_plain(Plan, plan_data)
     net = build(plan)
     shape(net, plan)
-    _take_console()
+    _attach_console()
     CLI(net)
     net.stop()
 
 
-def _take_console() -> None:
-    """Make the console this process's terminal, so that ^C reaches commands started at the prompt."""
+def _attach_console() -> None:
+    """Attach to the console, so that Ctrl-C reaches commands started from the CLI."""
     console = os.open("/dev/console", os.O_RDWR)
-    for descriptor in range(3):
-        os.dup2(console, descriptor)
+    for fd in range(3):
+        os.dup2(console, fd)

@@ -2,7 +2,7 @@
 
 Mininet imports distutils only to compare two version numbers of Open vSwitch. Python 3.12 no longer has it, and
 setuptools' replacement is slow to import. Mininet also raises resource limits at startup, which makes every program
-it spawns close sixteen thousand descriptors.
+it spawns close about 16,000 file descriptors.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ class _Version(tuple[int, ...]):
         return super().__new__(cls, (int(part) for part in text.split(".")))
 
 
-def _load() -> None:
+def _import_mininet() -> None:
     if "mininet.node" in sys.modules:
         return
     names = ("distutils", "distutils.version")
-    before = {name: sys.modules.get(name) for name in names}
+    saved_modules = {name: sys.modules.get(name) for name in names}
     package, version = (types.ModuleType(name) for name in names)
     version.StrictVersion = _Version  # type: ignore[attr-defined]
     package.version = version  # type: ignore[attr-defined]
@@ -31,14 +31,14 @@ def _load() -> None:
     try:
         import mininet.node  # noqa: F401
     finally:
-        for name, module in before.items():
+        for name, module in saved_modules.items():
             if module is None:
                 del sys.modules[name]
             else:
                 sys.modules[name] = module
 
 
-_load()
+_import_mininet()
 
 import mininet.net  # noqa: E402
 from mininet.cli import CLI  # noqa: E402
@@ -47,7 +47,7 @@ from mininet.net import Mininet  # noqa: E402
 from mininet.node import Node  # noqa: E402
 
 mininet.net.fixLimits = lambda: None
-# At the prompt, a node's name can only be the first word of a command if it consists of these characters.
+# The CLI recognises a node name at the start of a command only if it consists of these characters.
 CLI.identchars = string.ascii_letters + string.digits + "_-."
 
 __all__ = ["CLI", "Intf", "Link", "Mininet", "Node"]

@@ -1,7 +1,7 @@
-"""Network namespaces held open by file descriptors, so that a node needs no process of its own.
+"""Linux namespace and mount helpers.
 
-A thread is in one network namespace at a time. Sockets it opens there and processes it spawns
-there stay there when the thread returns.
+Network namespaces are held open by file descriptors, so nodes need no dedicated process. Sockets and child processes
+remain in the namespace in which they were created, even after the thread leaves it.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ _MS_RDONLY, _MS_REMOUNT = 0x1, 0x20
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def _checked(result: int, what: str) -> None:
+def _check_errno(result: int, action: str) -> None:
     if result:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
+        code = ctypes.get_errno()
+        raise OSError(code, f"{action}: {os.strerror(code)}")
 
 
-def enter(descriptor: int) -> None:
-    """Move the calling thread into the network namespace that `descriptor` holds."""
-    _checked(_libc.setns(descriptor, CLONE_NEWNET), "entering a network namespace")
+def enter(fd: int) -> None:
+    """Move the calling thread into the network namespace referred to by `fd`."""
+    _check_errno(_libc.setns(fd, CLONE_NEWNET), "entering a network namespace")
 
 
 def current() -> int:
@@ -37,49 +37,49 @@ def current() -> int:
 
 
 def create() -> int:
-    """Create a network namespace and return a descriptor of it. The thread stays in its own."""
-    home = current()
+    """Create a network namespace and return its descriptor, leaving the caller's namespace unchanged."""
+    original = current()
     try:
-        _checked(_libc.unshare(CLONE_NEWNET), "creating a network namespace")
+        _check_errno(_libc.unshare(CLONE_NEWNET), "creating a network namespace")
         try:
             return current()
         finally:
-            enter(home)
+            enter(original)
     finally:
-        os.close(home)
+        os.close(original)
 
 
 def name_host(name: str) -> None:
-    """Give the calling process a host name of its own, which its children have, too."""
-    _checked(_libc.unshare(CLONE_NEWUTS), "separating the host's name")
+    """Move the calling process into a new UTS namespace and set its hostname."""
+    _check_errno(_libc.unshare(CLONE_NEWUTS), "creating a UTS namespace")
     socket.sethostname(name)
 
 
 def bind(source: str, target: str) -> None:
-    """Let `source`, with all that is mounted in it, also appear in the place of `target`, which exists."""
+    """Recursively bind-mount `source` on the existing path `target`."""
     mount(source, target, flags=_MS_BIND | _MS_REC)
 
 
 def bind_read_only(source: str, target: str) -> None:
-    """Bind-mount `source` on `target`, which exists, without its submounts and without write access."""
+    """Bind-mount `source` read-only and non-recursively on the existing path `target`."""
     mount(source, target, flags=_MS_BIND)
     mount("", target, flags=_MS_BIND | _MS_REMOUNT | _MS_RDONLY)
 
 
-def mount(source: str, target: str, kind: str = "", options: str = "", flags: int = 0) -> None:
-    """Mount a file system of a kind; `target` exists."""
-    result = _libc.mount(source.encode(), target.encode(), kind.encode(), flags, options.encode() or None)
-    _checked(result, f"mounting {source} on {target}")
+def mount(source: str, target: str, fstype: str = "", options: str = "", flags: int = 0) -> None:
+    """Mount a filesystem on the existing path `target`."""
+    result = _libc.mount(source.encode(), target.encode(), fstype.encode(), flags, options.encode() or None)
+    _check_errno(result, f"mounting {source} on {target}")
 
 
 def separate() -> None:
-    """Give the calling process a host name, messages and mounts of its own."""
-    _checked(_libc.unshare(_CLONE_NEWNS | CLONE_NEWUTS | _CLONE_NEWIPC), "separating a process")
+    """Move the calling process into new mount, UTS and IPC namespaces, with private mount propagation."""
+    _check_errno(_libc.unshare(_CLONE_NEWNS | CLONE_NEWUTS | _CLONE_NEWIPC), "creating mount, UTS and IPC namespaces")
     mount("", "/", flags=_MS_REC | _MS_PRIVATE)
 
 
 def change_root(folder: str) -> None:
-    """Let a mounted folder take the place of everything, for the calling process and whoever joins it."""
+    """Make the mount point `folder` the root of the current mount namespace."""
     os.chdir(folder)
     mount(".", "/", flags=_MS_MOVE)
     os.chroot(".")
@@ -87,21 +87,21 @@ def change_root(folder: str) -> None:
 
 
 def join(namespace: str) -> None:
-    """Move the calling process into a namespace of any kind, given by its file. Other mounts lead to their root."""
-    descriptor = os.open(namespace, os.O_RDONLY)
+    """Enter a namespace of any type, given its path. Entering a mount namespace also changes the root directory."""
+    fd = os.open(namespace, os.O_RDONLY)
     try:
-        _checked(_libc.setns(descriptor, 0), f"entering {namespace}")
+        _check_errno(_libc.setns(fd, 0), f"entering {namespace}")
     finally:
-        os.close(descriptor)
+        os.close(fd)
 
 
 @contextmanager
 def forking_apart(namespace: str = "") -> Iterator[None]:
-    """Let the processes that the body forks be numbered apart: in a namespace given by its file, or in a new one."""
+    """Fork children into the PID namespace at the given path, or into a new one, within this context."""
     if namespace:
         join(namespace)
     else:
-        _checked(_libc.unshare(_CLONE_NEWPID), "separating processes")
+        _check_errno(_libc.unshare(_CLONE_NEWPID), "creating a PID namespace")
     try:
         yield
     finally:
@@ -109,21 +109,21 @@ def forking_apart(namespace: str = "") -> Iterator[None]:
 
 
 @contextmanager
-def inside(descriptor: int) -> Iterator[None]:
-    """Run the body in the network namespace that `descriptor` holds, then return to the previous one."""
-    home = current()
+def inside(fd: int) -> Iterator[None]:
+    """Temporarily enter the network namespace referred to by `fd`."""
+    original = current()
     try:
-        enter(descriptor)
+        enter(fd)
         try:
             yield
         finally:
-            enter(home)
+            enter(original)
     finally:
-        os.close(home)
+        os.close(original)
 
 
 def connect(source: int, target: int, address: tuple[str, int], timeout: float) -> tuple[socket.socket, socket.socket]:
-    """Connect two namespaces by TCP; return the sending and the receiving socket, neither of which blocks."""
+    """Open a TCP connection between two namespaces and return the non-blocking (sender, receiver) sockets."""
     with inside(target):
         listener = socket.create_server(address)
     with listener:

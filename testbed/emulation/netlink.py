@@ -1,8 +1,7 @@
-"""A minimal rtnetlink client, which configures the network without starting programs such as `ip` or `tc`.
+"""A minimal rtnetlink client that configures the network without spawning `ip` or `tc`.
 
-Requests are queued and sent in batches. Only the last of a batch asks for an acknowledgement, but the kernel
-still reports each one that fails. Integers are in native byte order unless stated otherwise, as the protocol
-requires.
+Requests are queued and sent in batches. Only the last request of a batch sets NLM_F_ACK, since the kernel reports
+errors regardless. Integers are in host byte order unless stated otherwise.
 """
 
 from __future__ import annotations
@@ -29,31 +28,31 @@ _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 _NESTED = 0x8000
 _SOL_NETLINK, _CAP_ACK, _EXT_ACK = 270, 10, 11
-_BATCH = 32_768
-"""bytes; well below a socket's send buffer."""
+_MAX_BATCH_SIZE = 32_768
+"""Maximum batch size in bytes, well below the socket's send buffer."""
 _RECEIVE_BUFFER = 1 << 16
-"""bytes; twice the largest datagram that the kernel sends in a dump."""
+"""Receive buffer size in bytes: twice the largest datagram of a dump."""
 _TIMEOUT = 10.0
-"""seconds; the kernel answers at once, so a timeout is a fault."""
+"""Socket timeout in seconds. The kernel replies immediately, so a timeout indicates an error."""
 
 
 def attribute(kind: int, payload: bytes) -> bytes:
-    """Return an encoded attribute, padded to four bytes."""
+    """Encode an attribute (struct rtattr), padded to four bytes."""
     return _ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
 
 
 def number(kind: int, value: int) -> bytes:
-    """Return an attribute that holds a 32-bit integer."""
+    """Encode a 32-bit unsigned integer attribute."""
     return attribute(kind, struct.pack("=I", value & 0xFFFFFFFF))
 
 
 def text(kind: int, value: str) -> bytes:
-    """Return an attribute that holds a zero-terminated string."""
+    """Encode a null-terminated string attribute."""
     return attribute(kind, value.encode() + b"\0")
 
 
 def attributes(data: bytes) -> dict[int, bytes]:
-    """Return the attributes in `data` by kind; the last of a kind wins."""
+    """Parse attributes into payloads by type. If a type repeats, the last one wins."""
     result: dict[int, bytes] = {}
     while len(data) >= 4:
         length, kind = _ATTRIBUTE.unpack_from(data)
@@ -65,17 +64,17 @@ def attributes(data: bytes) -> dict[int, bytes]:
 
 
 def link(index: int, flags: int = 0, change: int = 0) -> bytes:
-    """Return the fixed header of a message about an interface (struct ifinfomsg)."""
+    """Encode the header of a link message (struct ifinfomsg)."""
     return struct.pack("=BxHiII", socket.AF_UNSPEC, 0, index, flags, change)
 
 
 def traffic(index: int, handle: int = 0, parent: int = 0) -> bytes:
-    """Return the fixed header of a message about a queueing discipline or class (struct tcmsg)."""
+    """Encode the header of a qdisc or class message (struct tcmsg)."""
     return struct.pack("=BxxxiIII", socket.AF_UNSPEC, index, handle, parent, 0)
 
 
 class Netlink:
-    """A NETLINK_ROUTE socket. It belongs to the namespace it was opened in for as long as it lives."""
+    """A NETLINK_ROUTE socket bound to one network namespace."""
 
     def __init__(self, namespace: int) -> None:
         with inside(namespace):
@@ -90,20 +89,21 @@ class Netlink:
         """Close the socket."""
         self._socket.close()
 
-    def post(self, kind: int, flags: int, body: bytes, what: str) -> None:
-        """Queue a request; `what` names it in the error that `flush` may raise."""
-        self._queue.append((kind, flags, body, what))
+    def post(self, kind: int, flags: int, body: bytes, label: str) -> None:
+        """Queue a request. `label` identifies it in errors raised by `flush`."""
+        self._queue.append((kind, flags, body, label))
 
     def flush(self) -> None:
-        """Send the queued requests and wait until the kernel has carried them out.
+        """Send the queued requests and wait for the kernel to process them.
 
-        Raises OSError naming the first request that failed; the later ones have been tried too.
+        Raises:
+            OSError: For the first failed request. Subsequent requests are still attempted.
         """
         queue, self._queue = self._queue, []
         failure: OSError | None = None
         while queue:
             size, count = 0, 0
-            while count < len(queue) and (count == 0 or size + len(queue[count][2]) < _BATCH):
+            while count < len(queue) and (count == 0 or size + len(queue[count][2]) < _MAX_BATCH_SIZE):
                 size += _HEADER.size + len(queue[count][2])
                 count += 1
             error = self._exchange(queue[:count])
@@ -113,44 +113,43 @@ class Netlink:
             raise failure
 
     def _exchange(self, batch: list[tuple[int, int, bytes, str]]) -> OSError | None:
-        names: dict[int, str] = {}
+        labels: dict[int, str] = {}
         packet = b""
-        for position, (kind, flags, body, what) in enumerate(batch, start=1):
-            last = position == len(batch)
-            packet += self._message(kind, flags | REQUEST | (ACK if last else 0), body)
-            names[self._sequence] = what
-        final = self._sequence
+        for position, (kind, flags, body, label) in enumerate(batch, start=1):
+            is_last = position == len(batch)
+            packet += self._pack_message(kind, flags | REQUEST | (ACK if is_last else 0), body)
+            labels[self._sequence] = label
+        last_sequence = self._sequence
         self._socket.send(packet)
         failure: OSError | None = None
         while True:
             for kind, sequence, flags, body in self._receive():
-                if kind != _ERROR or sequence not in names:
+                if kind != _ERROR or sequence not in labels:
                     continue
-                failure = failure or _error(body, flags, names[sequence])
-                if sequence == final:
+                failure = failure or _parse_error(body, flags, labels[sequence])
+                if sequence == last_sequence:
                     return failure
 
-    def dump(self, kind: int, body: bytes, what: str) -> list[bytes]:
+    def dump(self, kind: int, body: bytes, label: str) -> list[bytes]:
         """Send a dump request and return the bodies of all messages in the reply."""
         self.flush()
-        self._socket.send(self._message(kind, REQUEST | DUMP, body))
+        self._socket.send(self._pack_message(kind, REQUEST | DUMP, body))
         request = self._sequence
         bodies: list[bytes] = []
         while True:
-            # Always read to the end: leftover messages would be taken for the reply to the next request.
-            for answer, sequence, flags, content in self._receive():
+            # Drain the reply, so that it cannot be mistaken for the reply to the next request.
+            for reply_type, sequence, flags, content in self._receive():
                 if sequence != request:
                     continue
-                if answer == _DONE:
+                if reply_type == _DONE:
                     return bodies
-                if answer == _ERROR:
-                    error = _error(content, flags, what)
-                    if error:
+                if reply_type == _ERROR:
+                    if error := _parse_error(content, flags, label):
                         raise error
-                elif answer != _NOOP:
+                elif reply_type != _NOOP:
                     bodies.append(content)
 
-    def _message(self, kind: int, flags: int, body: bytes) -> bytes:
+    def _pack_message(self, kind: int, flags: int, body: bytes) -> bytes:
         self._sequence += 1
         padding = bytes(-len(body) % 4)
         return _HEADER.pack(_HEADER.size + len(body), kind, flags, self._sequence, 0) + body + padding
@@ -163,12 +162,12 @@ class Netlink:
             data = data[(length + 3) & ~3 :]
 
 
-def _error(body: bytes, flags: int, what: str) -> OSError | None:
-    """Return the error in an acknowledgement, with the kernel's own message if there is one; None on success."""
+def _parse_error(body: bytes, flags: int, label: str) -> OSError | None:
+    """Parse an NLMSG_ERROR body, including any extended ACK message. Return None on success."""
     (code,) = struct.unpack_from("=i", body)
     if code == 0:
         return None
-    # An acknowledgement holds the error, the header of the request, then the attributes.
+    # Layout: error code, request header, attributes.
     message = attributes(body[4 + _HEADER.size :]).get(1, b"") if flags & 0x200 else b""
     detail = f" ({message.rstrip(bytes(1)).decode(errors='replace')})" if message else ""
-    return OSError(-code, f"{what}: {os.strerror(-code)}{detail}")
+    return OSError(-code, f"{label}: {os.strerror(-code)}{detail}")

@@ -1,8 +1,7 @@
-"""Mininet nodes that need no process each.
+"""Lightweight, API-compatible Mininet nodes without a dedicated process.
 
-They keep the API of their Mininet base class. A node is a network namespace held open by a
-descriptor. Its shell starts on first use, because a shell costs a hundred times as much as the rest
-of a node.
+A node is a network namespace held open by a file descriptor. Its shell starts lazily, because it costs about 100 times
+as much as the rest of the node.
 """
 
 from __future__ import annotations
@@ -20,27 +19,27 @@ from testbed.emulation.mininet_compat import Node
 from testbed.emulation.netlink import Netlink
 
 _LOOPBACK = 1
-_UP = 1
+_IFF_UP = 1
 _PROMPT = chr(127)
 
 
 class NlNode(Node):  # type: ignore[misc]
-    """A Mininet node that is a network namespace, with a shell only on demand."""
+    """A Mininet node backed by a network namespace, with a lazily started shell."""
 
-    addressed = True
-    """Whether interfaces have addresses."""
+    has_ip = True
+    """Whether the node's interfaces have IP addresses."""
     isSetup = True  # skips Mininet's search for mnexec and ifconfig, which only a shell would need
     shell: Any
 
     def startShell(self, mnopts: Any = None) -> None:
-        """Create the namespace, unless the node was given one. Called by Mininet's constructor; no shell starts yet."""
-        given = self.params.get("namespace")
-        self.namespace = namespaces.create() if given is None else given
+        """Create or adopt the namespace without starting a shell. Called by the base class constructor."""
+        existing = self.params.get("namespace")
+        self.namespace = namespaces.create() if existing is None else existing
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(netlink.NEWLINK, 0, netlink.link(_LOOPBACK, _UP, _UP), f"{self.name}: lo up")
+        self.netlink.post(netlink.NEWLINK, 0, netlink.link(_LOOPBACK, _IFF_UP, _IFF_UP), f"{self.name}: lo up")
 
     def mountPrivateDirs(self) -> None:
-        """Refuse private directories: they need a mount namespace, which these nodes lack."""
+        """Reject private directories, which would require a mount namespace."""
         if self.privateDirs:
             raise ValueError(f"{self.name}: private directories are not supported: nodes have no mount namespace")
 
@@ -49,7 +48,7 @@ class NlNode(Node):  # type: ignore[misc]
 
     @property
     def pid(self) -> int:
-        """The shell's process id. Reading it starts the shell."""
+        """PID of the shell, which is started if necessary."""
         self.ensure_shell()
         return int(self.shell.pid)
 
@@ -82,26 +81,26 @@ class NlNode(Node):  # type: ignore[misc]
         self.waitOutput()
 
     def _popen(self, cmd: list[str], **params: Any) -> subprocess.Popen[Any]:
-        """Start a process in the node's namespace, in a session of its own so that ^C does not reach it."""
+        """Start a process in the node's namespace, in a new session to shield it from Ctrl-C."""
         params.setdefault("start_new_session", True)
         with namespaces.inside(self.namespace):
             return subprocess.Popen(cmd, **params)
 
     def popen(self, *args: Any, **kwargs: Any) -> Any:
-        """As in Mininet, but without running the command through mnexec."""
+        """Start a process like `Node.popen`, but without mnexec."""
         self.netlink.flush()
         kwargs.setdefault("mncmd", [])
         os.environ.setdefault("SHELL", "/bin/bash")  # Mininet reads it for shell=True
         return super().popen(*args, **kwargs)
 
     def cmd(self, *args: Any, **kwargs: Any) -> Any:
-        """As in Mininet, after the queued netlink requests have taken effect."""
+        """Flush pending netlink requests, then run a command and return its output."""
         self.ensure_shell()
         self.netlink.flush()
         return super().cmd(*args, **kwargs)
 
     def sendCmd(self, *args: Any, **kwargs: Any) -> None:
-        """As in Mininet, after the queued netlink requests have taken effect."""
+        """Flush pending netlink requests, then start a command without waiting for it."""
         self.ensure_shell()
         self.netlink.flush()
         super().sendCmd(*args, **kwargs)
@@ -113,22 +112,25 @@ class NlNode(Node):  # type: ignore[misc]
             self.setParam(results, setter, **{name: params.get(name)})
         return results
 
-    def end_shell(self) -> None:
-        """End the shell and everything that runs in it."""
+    def stop_shell(self) -> None:
+        """Terminate the shell and its children."""
         super().terminate()
 
     def terminate(self) -> None:
-        """End the shell and release the namespace. Safe to call twice."""
-        self.end_shell()
+        """Terminate the shell and release the namespace. Idempotent."""
+        self.stop_shell()
         if self.namespace >= 0:
             self.netlink.close()
             os.close(self.namespace)
             self.namespace = -1
 
     def write_sysctl(self, key: str, value: str) -> None:
-        """Set a sysctl in the node's namespace and read it back. Raises OSError naming the key if the value differs.
+        """Set a sysctl in the node's namespace and verify it.
 
-        A failed write alone is no error: in some containers sysctls are read-only but already have the value.
+        A failed write is ignored if the value is already correct, since sysctls are read-only in some containers.
+
+        Raises:
+            OSError: If the value read back differs.
         """
         path, write_error = f"/proc/sys/{key}", None
         with namespaces.inside(self.namespace):

@@ -16,85 +16,85 @@ _ECHO_REQUEST, _ECHO_REPLY = 8, 0
 _SOL_RAW, _ICMP_FILTER = 255, 1
 _SO_TIMESTAMPNS = 35
 _HEADER = struct.Struct("!BBHHHQ")
-"""Type, code, checksum, identifier, sequence, then the probe's number as payload."""
-_GRACE = 0.5
-"""seconds beyond the expected round trip after which an echo counts as lost."""
+"""Echo message: type, code, checksum, identifier, sequence number, and the probe ID as payload."""
+_GRACE_PERIOD = 0.5
+"""Time beyond the expected RTT after which a ping counts as lost, in seconds."""
 PACKET = 14 + 20 + _HEADER.size
-"""bytes of an echo on the wire."""
+"""Size of an echo frame in bytes."""
 
 
 @dataclass
 class Probe:
-    """Echo requests from one host to another, and the round trips measured."""
+    """RTT measurements for one host pair."""
 
     expectation: Expectation
-    number: int
+    probe_id: int
     samples: list[float] = field(default_factory=list)
-    """seconds."""
+    """Measured RTTs in seconds."""
 
 
 class Echoes:
-    """One raw ICMP socket per host, closed on leaving the context."""
+    """A context manager that owns one raw ICMP socket per host."""
 
     def __init__(self, net: Any, hosts: tuple[str, ...]) -> None:
         self._sockets: dict[str, socket.socket] = {}
         self._addresses = {name: net.get(name).IP() for name in hosts}
         self._poll = select.poll()
-        self._by_descriptor: dict[int, socket.socket] = {}
+        self._by_fd: dict[int, socket.socket] = {}
         for name in hosts:
             with inside(net.get(name).namespace):
-                raw = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
-            raw.setblocking(False)
-            raw.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", ~(1 << _ECHO_REPLY) & 0xFFFFFFFF))
-            raw.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
-            self._sockets[name] = self._by_descriptor[raw.fileno()] = raw
-            self._poll.register(raw, select.POLLIN)
+                sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+            sock.setblocking(False)
+            sock.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", ~(1 << _ECHO_REPLY) & 0xFFFFFFFF))
+            sock.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+            self._sockets[name] = self._by_fd[sock.fileno()] = sock
+            self._poll.register(sock, select.POLLIN)
 
     def __enter__(self) -> Echoes:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for raw in self._sockets.values():
-            raw.close()
+        for sock in self._sockets.values():
+            sock.close()
 
     def exchange(self, probes: list[Probe]) -> list[Probe]:
-        """Send one echo per probe, all at once, and add a sample for each reply. Return the probes without a reply."""
-        sent: dict[int, int] = {}
-        waiting = {probe.number: probe for probe in probes}
-        longest = 0.0
+        """Send one echo request per probe concurrently, record the RTTs and return the unanswered probes."""
+        sent_at: dict[int, int] = {}
+        pending = {probe.probe_id: probe for probe in probes}
+        max_rtt = 0.0
         for probe in probes:
             expected = probe.expectation
-            packet = _request(probe.number)
-            sent[probe.number] = time.clock_gettime_ns(time.CLOCK_REALTIME)
+            packet = _build_request(probe.probe_id)
+            sent_at[probe.probe_id] = time.clock_gettime_ns(time.CLOCK_REALTIME)
             self._sockets[expected.source].sendto(packet, (self._addresses[expected.target], 0))
-            longest = max(longest, expected.round_trip + 8 * expected.jitter)
-        deadline = time.monotonic() + longest + _GRACE
-        while waiting and (left := deadline - time.monotonic()) > 0:
-            for descriptor, _ in self._poll.poll(left * 1000):
-                number, arrived = _answer(self._by_descriptor[descriptor])
-                if number in waiting:
-                    waiting.pop(number).samples.append((arrived - sent[number]) / 1e9)
-        return list(waiting.values())
+            max_rtt = max(max_rtt, expected.round_trip + 8 * expected.jitter)
+        deadline = time.monotonic() + max_rtt + _GRACE_PERIOD
+        while pending and (timeout := deadline - time.monotonic()) > 0:
+            for fd, _ in self._poll.poll(timeout * 1000):
+                probe_id, received_at = _receive_reply(self._by_fd[fd])
+                if probe_id in pending:
+                    pending.pop(probe_id).samples.append((received_at - sent_at[probe_id]) / 1e9)
+        return list(pending.values())
 
 
-def _request(number: int) -> bytes:
-    """Return an echo request. The checksum is the complement of the sum of its 16-bit words (RFC 1071)."""
-    packet = _HEADER.pack(_ECHO_REQUEST, 0, 0, 1, 1, number)
+def _build_request(probe_id: int) -> bytes:
+    """Build an echo request with its Internet checksum (RFC 1071)."""
+    packet = _HEADER.pack(_ECHO_REQUEST, 0, 0, 1, 1, probe_id)
     total = sum(struct.unpack(f"!{len(packet) // 2}H", packet))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
-    return _HEADER.pack(_ECHO_REQUEST, 0, ~total & 0xFFFF, 1, 1, number)
+    return _HEADER.pack(_ECHO_REQUEST, 0, ~total & 0xFFFF, 1, 1, probe_id)
 
 
-def _answer(raw: socket.socket) -> tuple[int, int]:
-    """Receive a reply: its probe number, and when the kernel received it, in nanoseconds of the real-time clock."""
-    packet, ancillary, _, _ = raw.recvmsg(256, 64)
-    begin = (packet[0] & 0xF) * 4
-    if len(packet) < begin + _HEADER.size:
+def _receive_reply(sock: socket.socket) -> tuple[int, int]:
+    """Receive a reply and return its probe ID and kernel timestamp (CLOCK_REALTIME, in nanoseconds)."""
+    packet, ancillary, _, _ = sock.recvmsg(256, 64)
+    offset = (packet[0] & 0xF) * 4
+    if len(packet) < offset + _HEADER.size:
         return -1, 0
-    number = _HEADER.unpack_from(packet, begin)[-1]
+    probe_id = _HEADER.unpack_from(packet, offset)[-1]
     for level, kind, data in ancillary:
         if level == socket.SOL_SOCKET and kind == _SO_TIMESTAMPNS:
             seconds, nanoseconds = struct.unpack("=qq", data[:16])
-            return number, seconds * 1_000_000_000 + nanoseconds
+            return probe_id, seconds * 1_000_000_000 + nanoseconds
     raise OSError("the kernel delivered an ICMP echo reply without a receive timestamp")

@@ -1,6 +1,6 @@
-"""Measure a built network before training: round-trip times, and the goodput of bulk transfers.
+"""RTT and goodput measurements on a running network.
 
-Every wait here has a deadline. Results are plain dataclasses, stored with a run's results.
+All waits have timeouts. The result dataclasses are stored with each run.
 """
 
 from __future__ import annotations
@@ -20,29 +20,26 @@ from typing import Any
 
 from testbed.emulation.namespaces import connect, inside
 from testbed.emulation.ping import PACKET, Echoes, Probe
-from testbed.network.model import Channel
+from testbed.network.model import FRAME, SEGMENT, Channel
 from testbed.network.plan import Expectation, Plan
 from testbed.spec.run import Fidelity
 
-SEGMENT, FRAME = 1448, 1514
-"""bytes: the payload of a full TCP segment with timestamps, and its Ethernet frame."""
-_CONCURRENT = FRAME // (2 * PACKET)
-"""echoes in flight at once; with their replies they add up to less than one full frame, so none has to queue."""
+_MAX_PINGS = FRAME // (2 * PACKET)
+"""Maximum pings in flight. Requests and replies total less than one full frame, which avoids queueing."""
 _JITTER_SAMPLES = 30
 _PORT = 50_001
 DEFAULT = Fidelity()
-_CHUNK = 256 * 1024
-_WARM_UP = 3
-"""windows sent before the measurement; slow start is over after two."""
-_MEASURED = 3_000_000
-"""bytes; large, because the measurement starts and ends on the boundary of a whole bundle of packets."""
-_TAIL = 20 * SEGMENT
-"""bytes sent after the measured part, because the very last ones may be delayed by a round trip."""
+_CHUNK_SIZE = 256 * 1024
+_WARMUP_WINDOWS = 3
+"""Windows sent before measuring. Slow start ends after two."""
+_MEASURED_BYTES = 3_000_000
+"""Bytes measured per transfer, large enough to hide the granularity of GSO packets."""
+_TAIL_BYTES = 20 * SEGMENT
+"""Bytes sent after the measured interval, since the tail of a transfer may be delayed by one RTT."""
 _PACING_MARGIN = 0.1
-"""The most by which a sender is faster than the link, as a share: it keeps the link full and its queue short."""
+"""Maximum fraction by which the pacing rate exceeds the link rate, to saturate it with a short queue."""
 _MAX_IN_FLIGHT = 300_000_000
-"""bytes; the largest bandwidth-delay product that is filled. Sockets need twice as much, which the smallest guest
-provides."""
+"""Largest measurable bandwidth-delay product in bytes. Sockets need twice this, which fits the smallest guest."""
 _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_MAX_PACING_RATE, _TCP_WINDOW_CLAMP = 32, 33, 47, 10
 
 
@@ -54,66 +51,64 @@ class RoundTrip:
     target: str
     expected: float
     measured: float | None
-    """Mean where there is jitter, else median; None if no echo was answered."""
+    """Mean RTT on paths with jitter, otherwise the median; None if there was no reply."""
     uncertainty: float
-    """Standard error of the mean that the configured jitter accounts for."""
+    """Standard error of the mean due to the configured jitter."""
     samples: int
 
 
 @dataclass(frozen=True)
 class Goodput:
-    """Steady-state payload rate of one bulk transfer, in bit/s.
+    """Steady-state goodput of one bulk transfer, in bit/s.
 
-    The transfer keeps the link full without ever filling its queue, so it shows the capacity of the link and
-    not how a congestion control uses it.
+    The transfer saturates the link without overflowing its queue, so the result is independent of congestion control.
     """
 
     source: str
     target: str
     bottleneck: str | None
     expected: float | None
-    """None if nothing on the path is shaped, or if loss, jitter or the queue discipline slows TCP down."""
+    """Expected goodput; None if the path is unshaped, or if loss, jitter or the qdisc limits TCP."""
     measured: float | None
-    """None if nothing was sent, because the path's bandwidth-delay product exceeds the memory for sockets, or if the
-    transfer timed out because of losses."""
+    """Measured goodput; None if the bandwidth-delay product exceeds socket memory or loss caused a timeout."""
     bytes: int
-    """Size of the whole transfer, including the warm-up."""
+    """Total transfer size, including the warm-up."""
 
 
-def round_trips(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, least: int = 1) -> tuple[RoundTrip, ...]:
-    """Measure the round trip of every ordered pair of hosts.
+def round_trips(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_samples: int = 1) -> tuple[RoundTrip, ...]:
+    """Measure the RTT of every ordered host pair.
 
-    The result is the median of `least` echoes, or where there is jitter the mean of `samples`.
+    Each result is the median of `min_samples` pings, or the mean of `samples` pings on paths with jitter.
     """
-    probes = [Probe(expectation, number) for number, expectation in enumerate(_rounds(plan))]
+    probes = [Probe(expectation, index) for index, expectation in enumerate(_interleave_paths(plan))]
     lossy = any(port.channel.loss > 0 for port in plan.ports)
     rates = [port.channel.rate for port in plan.ports if port.channel.rate is not None]
     pause = FRAME * 8 / min(rates) if rates else 0.0
-    with Echoes(net, tuple(host.name for host in plan.hosts)) as echoes:
-        for number in range(samples):
-            pending = [probe for probe in probes if probe.expectation.jitter > 0 or number < least]
+    with Echoes(net, tuple(host.name for host in plan.hosts)) as pinger:
+        for index in range(samples):
+            pending = [probe for probe in probes if probe.expectation.jitter > 0 or index < min_samples]
             for _ in range(20 if lossy else 2):
-                pending = _sweep(echoes, pending, pause)
-    return tuple(_round_trip(probe) for probe in probes)
+                pending = _ping_all(pinger, pending, pause)
+    return tuple(_summarise_rtt(probe) for probe in probes)
 
 
-def _rounds(plan: Plan) -> list[Expectation]:
-    """Return the expectations in an order in which consecutive echoes have different endpoints."""
-    rank = {host.name: number for number, host in enumerate(plan.hosts)}
+def _interleave_paths(plan: Plan) -> list[Expectation]:
+    """Order the paths so that consecutive pings have different endpoints."""
+    rank = {host.name: index for index, host in enumerate(plan.hosts)}
     return sorted(plan.expectations, key=lambda e: ((rank[e.target] - rank[e.source]) % len(rank), rank[e.source]))
 
 
-def _sweep(echoes: Echoes, probes: list[Probe], pause: float) -> list[Probe]:
-    """Send one echo per probe, a few at a time. Return the probes without a reply."""
+def _ping_all(pinger: Echoes, probes: list[Probe], pause: float) -> list[Probe]:
+    """Ping each path once, in small batches, and return the unanswered probes."""
     lost = []
-    for first in range(0, len(probes), _CONCURRENT):
-        lost += echoes.exchange(probes[first : first + _CONCURRENT])
-        # Let the links drain, so that the next echoes find them idle too.
+    for start in range(0, len(probes), _MAX_PINGS):
+        lost += pinger.exchange(probes[start : start + _MAX_PINGS])
+        # Let the links drain before the next batch.
         time.sleep(pause)
     return lost
 
 
-def _round_trip(probe: Probe) -> RoundTrip:
+def _summarise_rtt(probe: Probe) -> RoundTrip:
     expected, samples = probe.expectation, probe.samples
     count = len(samples)
     measured = sum(samples) / count if expected.jitter and count else sorted(samples)[count // 2] if count else None
@@ -124,11 +119,14 @@ def _round_trip(probe: Probe) -> RoundTrip:
 def goodput(
     net: Any, plan: Plan, source: str, target: str, size: int | None = None, max_seconds: float = math.inf
 ) -> Goodput:
-    """Run one TCP transfer of `size` bytes and measure the second half of it.
+    """Run a TCP transfer of `size` bytes and measure the goodput of its second half.
 
-    Without a size, three windows warm the connection up, then 3 MB are measured, or what the link carries in
-    `max_seconds` if that is less. Raises TimeoutError if it takes more than five times as long as it should. On a path
-    that one flow cannot fill, a timeout leaves the goodput unmeasured instead. Raises KeyError for an unknown pair.
+    If `size` is None, warm up for three windows and then measure for 3 MB or `max_seconds`, whichever is shorter.
+
+    Raises:
+        TimeoutError: If the transfer takes over five times as long as expected. On paths that a single flow cannot
+            saturate, `measured` is None instead.
+        KeyError: If the host pair is unknown.
     """
     expected = {(e.source, e.target): e for e in plan.expectations}[source, target]
     rate = expected.rate or 1e9
@@ -137,22 +135,22 @@ def goodput(
     if bdp > _MAX_IN_FLIGHT:
         return Goodput(source, target, expected.bottleneck, ideal, None, 0)
     bottleneck = {port.name: port.channel for port in plan.ports}.get(expected.bottleneck or "", Channel())
-    queue = bottleneck.queue or _CHUNK
-    window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK)) * SEGMENT / FRAME)
-    mark = _WARM_UP * window if size is None else size // 2
-    size = mark + round(min(_MEASURED, rate / 8 * max_seconds)) if size is None else size
+    queue = bottleneck.queue or _CHUNK_SIZE
+    window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK_SIZE)) * SEGMENT / FRAME)
+    warmup = _WARMUP_WINDOWS * window if size is None else size // 2
+    size = warmup + round(min(_MEASURED_BYTES, rate / 8 * max_seconds)) if size is None else size
     timeout = 30 + 20 * expected.round_trip + 5 * size * 8 / rate
-    if expected.loss or expected.jitter or bottleneck.discipline != "fifo":  # one flow cannot fill these
+    if expected.loss or expected.jitter or bottleneck.discipline != "fifo":  # a single flow cannot saturate the path
         ideal = None
     endpoint = net.get(target).IP(), _PORT
     with _allow_window(net.get(target).namespace, plan, window):
         sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
     with sender, receiver:
-        # While the window opens, whatever exceeds the link's rate accumulates in its queue.
+        # While the window opens, traffic above the link rate accumulates in the queue.
         margin = min(_PACING_MARGIN, queue / 4 / bdp) if bdp else _PACING_MARGIN
-        _fix_window(sender, receiver, rate * SEGMENT / FRAME * (1 + margin), window)
+        _clamp_window(sender, receiver, rate * SEGMENT / FRAME * (1 + margin), window)
         try:
-            measured = _transfer(sender, receiver, mark, size, time.monotonic() + timeout)
+            measured = _transfer(sender, receiver, warmup, size, time.monotonic() + timeout)
         except TimeoutError:
             if ideal is not None:
                 raise
@@ -160,24 +158,24 @@ def goodput(
     return Goodput(source, target, expected.bottleneck, ideal, measured, size)
 
 
-def bottleneck_pairs(plan: Plan, most: int | None = None, seed: int = 0) -> tuple[Expectation, ...]:
-    """Return one pair of hosts for each port that is a bottleneck: the goodput of the pair shows the port's rate.
+def bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[Expectation, ...]:
+    """Select one host pair per bottleneck port, whose goodput measures that port's rate.
 
-    A transfer takes a second of processor time per gigabyte, so `most` limits the number of pairs in a large network.
-    The pairs are then sorted by bandwidth-delay product and split into `most` equal parts, with one drawn from each.
+    Transfers cost about one CPU second per GB. If there are more than `limit` pairs, a sample of that size is drawn,
+    stratified by bandwidth-delay product.
     """
-    first: dict[str, Expectation] = {}
+    by_port: dict[str, Expectation] = {}
     for expectation in plan.expectations:
         if expectation.bottleneck is not None:
-            first.setdefault(expectation.bottleneck, expectation)
-    pairs = sorted(first.values(), key=lambda e: (e.rate or 0) * e.round_trip)
-    if most is None or len(pairs) <= most:
+            by_port.setdefault(expectation.bottleneck, expectation)
+    pairs = sorted(by_port.values(), key=lambda e: (e.rate or 0) * e.round_trip)
+    if limit is None or len(pairs) <= limit:
         return tuple(pairs)
-    if most == 0:
+    if limit == 0:
         return ()
-    cuts = [round(part * len(pairs) / most) for part in range(most + 1)]
+    bounds = [round(i * len(pairs) / limit) for i in range(limit + 1)]
     rng = Random(seed)
-    return tuple(rng.choice(pairs[begin:end]) for begin, end in pairwise(cuts))
+    return tuple(rng.choice(pairs[start:end]) for start, end in pairwise(bounds))
 
 
 @contextmanager
@@ -201,37 +199,37 @@ def _allow_window(namespace: int, plan: Plan, window: int) -> Iterator[None]:
             setting.write_text(" ".join(limits))
 
 
-def _fix_window(sender: socket.socket, receiver: socket.socket, rate: float, window: int) -> None:
-    """Hold the window at `window` bytes, which fill the link but not its queue, and pace the sender at `rate` bit/s."""
+def _clamp_window(sender: socket.socket, receiver: socket.socket, rate: float, window: int) -> None:
+    """Clamp the window to `window` bytes and pace the sender at `rate` bit/s."""
     receiver.setsockopt(socket.IPPROTO_TCP, _TCP_WINDOW_CLAMP, window)
-    # The kernel doubles both sizes. Half of the receive buffer is the window; whatever the send buffer has beyond the
-    # window only costs memory.
+    # The kernel doubles both sizes. The window is half the receive buffer, and send buffer space beyond the window only
+    # wastes memory.
     with suppress(PermissionError):  # without privileges, autotuning grows the buffers a little more slowly
-        receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, window + 2 * _CHUNK)
-        sender.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, window * 3 // 4 + 2 * _CHUNK)
+        receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, window + 2 * _CHUNK_SIZE)
+        sender.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, window * 3 // 4 + 2 * _CHUNK_SIZE)
     sender.setsockopt(socket.SOL_SOCKET, _SO_MAX_PACING_RATE, struct.pack("=Q", round(rate / 8)))
-    # Without losses, Reno is nothing but slow start up to the window.
+    # Without loss, Reno stays in slow start until it reaches the clamp.
     sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
 
 
-def _transfer(sender: socket.socket, receiver: socket.socket, mark: int, size: int, deadline: float) -> float:
-    """Send a little more than `size` bytes and return the rate, in bit/s, at which bytes `mark` to `size` arrived."""
-    content, buffer = memoryview(bytes(_CHUNK)), bytearray(2 * _CHUNK)
-    sent, received, total = 0, 0, size + _TAIL
-    passed: list[tuple[float, int]] = []
+def _transfer(sender: socket.socket, receiver: socket.socket, warmup: int, size: int, deadline: float) -> float:
+    """Send `size` bytes plus a tail, and return the goodput between offsets `warmup` and `size` in bit/s."""
+    payload, buffer = memoryview(bytes(_CHUNK_SIZE)), bytearray(2 * _CHUNK_SIZE)
+    sent, received, total = 0, 0, size + _TAIL_BYTES
+    checkpoints: list[tuple[float, int]] = []
     poll = select.poll()
     poll.register(sender, select.POLLOUT)
     poll.register(receiver, select.POLLIN)
     while received < total:
-        goal = (mark, size, total)[len(passed)]
-        # A large low-water mark keeps the reader from being woken by every packet.
-        receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, min(_CHUNK, goal - received))
-        left = deadline - time.monotonic()
-        if left <= 0:
+        next_offset = (warmup, size, total)[len(checkpoints)]
+        # A large low-water mark avoids a wakeup per packet.
+        receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, min(_CHUNK_SIZE, next_offset - received))
+        timeout = deadline - time.monotonic()
+        if timeout <= 0:
             raise TimeoutError(f"timed out after {received} of {size} bytes")
-        for descriptor, _ in poll.poll(left * 1000):
-            if descriptor == sender.fileno():
-                sent += _send(sender, content[: total - sent])
+        for fd, _ in poll.poll(timeout * 1000):
+            if fd == sender.fileno():
+                sent += _send(sender, payload[: total - sent])
                 if sent == total:
                     poll.unregister(sender)
                 continue
@@ -239,16 +237,16 @@ def _transfer(sender: socket.socket, receiver: socket.socket, mark: int, size: i
             if count == 0:
                 raise ConnectionError(f"connection closed after {received} of {size} bytes")
             received += count
-            if received >= goal:
-                passed.append((time.monotonic(), received))
-    (begin, first), (end, last) = passed[:2]
-    return (last - first) * 8 / (end - begin)
+            if received >= next_offset:
+                checkpoints.append((time.monotonic(), received))
+    (start, first), (end, last) = checkpoints[:2]
+    return (last - first) * 8 / (end - start)
 
 
-def _send(sender: socket.socket, content: memoryview) -> int:
-    """Return how many bytes the kernel accepted. Under memory pressure it may refuse even if the socket is writable."""
+def _send(sender: socket.socket, payload: memoryview) -> int:
+    """Send data and return the number of bytes accepted, which can be 0 under memory pressure."""
     try:
-        return sender.send(content)
+        return sender.send(payload)
     except BlockingIOError:
         time.sleep(0.001)
         return 0
@@ -260,26 +258,26 @@ class Disagreement:
 
     source: str
     target: str
-    what: str
+    metric: str
     measured: str
     expected: str
 
     def __str__(self) -> str:
-        return f"{self.source} to {self.target}: {self.what} {self.measured}, expected {self.expected}"
+        return f"{self.source} to {self.target}: {self.metric} {self.measured}, expected {self.expected}"
 
 
 def disagreements(
-    trips: tuple[RoundTrip, ...], goodputs: tuple[Goodput, ...], tolerance: Fidelity = DEFAULT
+    rtts: tuple[RoundTrip, ...], goodputs: tuple[Goodput, ...], tolerance: Fidelity = DEFAULT
 ) -> list[Disagreement]:
-    """Return the measurements outside the tolerance, to which jitter adds four standard errors for round trips."""
+    """Return the measurements that are out of tolerance. Jitter widens the RTT tolerance by four standard errors."""
     result = []
-    for trip in trips:
-        expected = f"{trip.expected * 1e3:.3f} ms"
-        if trip.measured is None:
-            result.append(Disagreement(trip.source, trip.target, "round trip", "no answer", expected))
-        elif abs(trip.measured - trip.expected) > tolerance.round_trip + 4 * trip.uncertainty:
-            measured = f"{trip.measured * 1e3:.3f} ms"
-            result.append(Disagreement(trip.source, trip.target, "round trip", measured, expected))
+    for rtt in rtts:
+        expected = f"{rtt.expected * 1e3:.3f} ms"
+        if rtt.measured is None:
+            result.append(Disagreement(rtt.source, rtt.target, "RTT", "no reply", expected))
+        elif abs(rtt.measured - rtt.expected) > tolerance.round_trip + 4 * rtt.uncertainty:
+            measured = f"{rtt.measured * 1e3:.3f} ms"
+            result.append(Disagreement(rtt.source, rtt.target, "RTT", measured, expected))
     for flow in goodputs:
         if flow.expected is None or flow.measured is None:
             continue
@@ -289,8 +287,8 @@ def disagreements(
     return result
 
 
-def listed(faults: Sequence[Disagreement]) -> str:
-    """Format disagreements as a table, one per line."""
-    rows = [("from", "to", "what", "measured", "expected"), *(astuple(fault) for fault in faults)]
+def listed(mismatches: Sequence[Disagreement]) -> str:
+    """Format mismatches as a table."""
+    rows = [("from", "to", "metric", "measured", "expected"), *(astuple(mismatch) for mismatch in mismatches)]
     widths = [max(len(row[column]) for row in rows) for column in range(5)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)

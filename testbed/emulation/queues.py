@@ -1,6 +1,6 @@
-"""The queue disciplines that a file can choose for a port with a rate, encoded as netlink messages.
+"""Netlink options of the queueing disciplines available on rate-limited ports.
 
-Settings are sent and read back under the same names. `limit` is always in bytes.
+Settings have the same names when written and read back. `limit` is always in bytes.
 """
 
 from __future__ import annotations
@@ -14,107 +14,111 @@ from functools import cache
 from testbed.emulation.netlink import attribute, attributes, number
 from testbed.network.model import Channel
 
-_PACKET = 1000
-"""bytes; the average packet size that RED assumes."""
+_AVPKT = 1000
+"""Average packet size assumed by RED, in bytes."""
 _MAX_DROP_PROBABILITY = 0.02
-"""with which RED drops a packet when the average queue reaches the upper threshold."""
+"""RED drop probability when the average queue size reaches the maximum threshold."""
 
 _RED_PARAMETERS, _RED_STAB, _RED_MAX_P = 1, 2, 3
 _TARGET, _LIMIT, _INTERVAL, _ECN, _FLOWS, _QUANTUM, _, _BATCH, _MEMORY = range(1, 10)
-_LARGEST = 1 << 31
-"""bytes; the largest limit that the kernel accepts. TCP has at most half as much in flight."""
+_MAX_LIMIT = 1 << 31
+"""Largest queue limit that the kernel accepts, in bytes. This is twice the maximum TCP window."""
 
 
 @dataclass(frozen=True)
 class Discipline:
-    """One kind of queue discipline."""
+    """Encoder and decoder for one queueing discipline."""
 
     kind: str
-    """the kernel's name for it."""
+    """Kernel name of the qdisc."""
     settings: Callable[[Channel], dict[str, int]]
     write: Callable[[Channel], bytes]
-    """encodes the options of the message that creates or changes it."""
+    """Function that encodes the TCA_OPTIONS payload."""
     read: Callable[[bytes], dict[str, int]]
-    """decodes the settings from the options in a reply."""
-    holds: bool = True
-    """whether it holds packets itself; otherwise a `fifo` below it does, and enforces the limit."""
+    """Function that decodes settings from a TCA_OPTIONS payload."""
+    is_leaf: bool = True
+    """Whether the qdisc stores packets itself. If not, a child FIFO stores them and enforces the limit."""
 
 
-def _limit(channel: Channel) -> int:
+def _get_limit(channel: Channel) -> int:
     assert channel.queue is not None
-    return min(channel.queue, _LARGEST)
+    return min(channel.queue, _MAX_LIMIT)
 
 
-def _red_settings(channel: Channel) -> dict[str, int]:
-    """Return thresholds at a sixth and at half of the queue; below the first, nothing is dropped.
+def _get_red_settings(channel: Channel) -> dict[str, int]:
+    """Return RED settings, with thresholds at 1/6 and 1/2 of the queue size.
 
-    The limit is 0, because with a limit of its own RED would empty the queue below it at every change.
+    The limit is 0, because a non-zero limit makes RED flush its child qdisc on every change.
     """
-    limit = _limit(channel)
-    return {"limit": 0, "min": max(_PACKET, limit // 6), "max": max(2 * _PACKET, limit // 2)}
+    limit = _get_limit(channel)
+    return {"limit": 0, "min": max(_AVPKT, limit // 6), "max": max(2 * _AVPKT, limit // 2)}
 
 
-def _red(channel: Channel) -> bytes:
-    """Floyd and Jacobson, "Random Early Detection Gateways for Congestion Avoidance", 1993."""
-    settings = _red_settings(channel)
+def _encode_red(channel: Channel) -> bytes:
+    """Encode RED options.
+
+    See Floyd and Jacobson, "Random Early Detection Gateways for Congestion Avoidance", 1993.
+    """
+    settings = _get_red_settings(channel)
     low, high = settings["min"], settings["max"]
     # The kernel keeps the average in 32 bits, shifted by the weight.
-    weight = min(_weight(low, math.ceil((2 * low + high) / (3 * _PACKET))), 31 - high.bit_length())
+    weight = min(_compute_wlog(low, math.ceil((2 * low + high) / (3 * _AVPKT))), 31 - high.bit_length())
     assert channel.rate is not None
-    scale, decay = _idle_decay(weight, 8 * _PACKET / channel.rate)
+    scale, decay = _build_decay_table(weight, 8 * _AVPKT / channel.rate)
     parameters = struct.pack("=3I4B", settings["limit"], low, high, weight, 0, scale, 0)
-    chance = struct.pack("=I", round(_MAX_DROP_PROBABILITY * 2**32))
-    return (
-        attribute(_RED_PARAMETERS, parameters) + attribute(_RED_STAB, decay) + attribute(_RED_MAX_P, chance)
-    )  # fmt: skip
+    max_p = struct.pack("=I", round(_MAX_DROP_PROBABILITY * 2**32))
+    return attribute(_RED_PARAMETERS, parameters) + attribute(_RED_STAB, decay) + attribute(_RED_MAX_P, max_p)
 
 
-def _weight(low: int, burst: int) -> int:
-    """Return -log2 of a packet's weight in the average, such that `burst` packets at once keep it below `low` bytes."""
+def _compute_wlog(low: int, burst: int) -> int:
+    """Return -log2 of the EWMA weight for which a burst of `burst` packets keeps the average below `low` bytes."""
     for power in range(1, 31):
-        share = 2.0**-power
-        if burst + 1 - low / _PACKET <= (1 - (1 - share) ** burst) / share:
+        weight = 2.0**-power
+        if burst + 1 - low / _AVPKT <= (1 - (1 - weight) ** burst) / weight:
             return power
     return 31
 
 
 @cache
-def _idle_decay(weight: int, packet: float) -> tuple[int, bytes]:
-    """Return the scale and the table by which the average decays while the queue is idle.
+def _build_decay_table(weight: int, packet_time: float) -> tuple[int, bytes]:
+    """Return the scale and lookup table for the decay of the average queue size during idle periods.
 
-    Entries are numbers of halvings, by microseconds >> scale. `packet` is the time that a packet takes, in seconds.
+    The table maps `idle microseconds >> scale` to a number of halvings. `packet_time` is the transmission time of one
+    packet in seconds.
     """
-    per_us = -math.log2(1 - 2.0**-weight) / (packet * 1e6)
+    per_us = -math.log2(1 - 2.0**-weight) / (packet_time * 1e6)
     scale = max(0, math.ceil(math.log2(max(1.0, 31 / per_us / 255))))
     return scale, bytes(min(31, int((slot << scale) * per_us)) for slot in range(256))
 
 
-def _read_red(options: bytes) -> dict[str, int]:
+def _decode_red(options: bytes) -> dict[str, int]:
     limit, low, high = struct.unpack_from("=3I", attributes(options)[_RED_PARAMETERS])
     return {"limit": limit, "min": low, "max": high}
 
 
-def _codel(channel: Channel) -> bytes:
-    """Nichols and Jacobson, "Controlling Queue Delay", 2012; RFC 8290. Default delays, and the limit in bytes.
+def _encode_fq_codel(channel: Channel) -> bytes:
+    """Encode fq_codel options with the default target and interval and a byte limit.
 
-    When full, it drops one bundle at a time. By default it would drop half of the queue, up to 64 bundles, which saves
-    processor time, but then a queue that is made smaller would lose packets it already holds.
+    See Nichols and Jacobson, "Controlling Queue Delay", 2012, and RFC 8290.
 
-    Kernels other than the guests' count the memory of packets instead of their bytes: there, 60 kB hold 39 kB of single
-    packets, and nearly 60 kB of packets in bundles.
+    The drop batch size is 1. The default (half the queue, up to 64 GSO packets) saves CPU time, but would drop queued
+    packets when the limit is reduced.
+
+    Unlike the guest kernel, stock kernels account for packet memory rather than length. A 60 kB limit then holds 39 kB
+    of individual packets, or nearly 60 kB of GSO packets.
     """
-    return number(_LIMIT, 1_000_000) + number(_ECN, 0) + number(_BATCH, 1) + number(_MEMORY, _limit(channel))
+    return number(_LIMIT, 1_000_000) + number(_ECN, 0) + number(_BATCH, 1) + number(_MEMORY, _get_limit(channel))
 
 
 DISCIPLINES = {
     "fifo": Discipline(
-        "bfifo", lambda channel: {"limit": _limit(channel)}, lambda channel: struct.pack("=I", _limit(channel)),
+        "bfifo", lambda channel: {"limit": _get_limit(channel)}, lambda channel: struct.pack("=I", _get_limit(channel)),
         lambda options: {"limit": struct.unpack_from("=I", options)[0]},
     ),
-    "red": Discipline("red", _red_settings, _red, _read_red, holds=False),
+    "red": Discipline("red", _get_red_settings, _encode_red, _decode_red, is_leaf=False),
     "fq_codel": Discipline(
-        "fq_codel", lambda channel: {"limit": _limit(channel)}, _codel,
+        "fq_codel", lambda channel: {"limit": _get_limit(channel)}, _encode_fq_codel,
         lambda options: {"limit": struct.unpack("=I", attributes(options)[_MEMORY])[0]},
     ),
 }  # fmt: skip
-"""By their names in files."""
+"""Queueing disciplines by configuration name."""

@@ -1,4 +1,4 @@
-"""Shape the ports of a network: apply settings, read them back, change them in place, and read counters."""
+"""Traffic shaping: applying, verifying and changing port settings, and reading counters."""
 
 from __future__ import annotations
 
@@ -25,111 +25,116 @@ class ShapingError(RuntimeError):
 
 @dataclass(frozen=True)
 class PortCounters:
-    """Traffic sent from a port since it was shaped."""
+    """Egress counters of a port since shaping was applied."""
 
     bytes: int
-    """of Ethernet frames, without preamble, checksum and interframe gap."""
+    """Bytes of Ethernet frames, excluding preamble, FCS and interframe gap."""
     packets: int
     drops: int
-    """Bundles of packets dropped by the queue; `Plan.segments` is the most packets in one."""
+    """GSO packets dropped by the queue, each of up to `Plan.segments` segments."""
     lost: int
-    """Bundles lost at random, as configured."""
+    """GSO packets dropped by the configured random loss."""
     backlog: int
-    """bytes in the queue now."""
+    """Current queue size in bytes."""
 
 
 def shape(net: Any, plan: Plan) -> None:
-    """Apply every port's channel and read it back.
+    """Configure and verify the qdiscs of all ports.
 
-    Raises OSError that names what the kernel refused, and ShapingError if a setting differs afterwards.
+    Raises:
+        OSError: If the kernel rejects a request.
+        ShapingError: If a setting reads back differently.
     """
     for port in plan.ports:
-        for part in qdisc.parts(port, port.channel):
-            _post(net.get(port.node), port, part, _NEW)
-    for node in _nodes(net, plan):
+        for obj in qdisc.parts(port, port.channel):
+            _post(net.get(port.node), port, obj, _NEW)
+    for node in _list_nodes(net, plan):
         node.netlink.flush()
     verify(net, plan)
 
 
 def verify(net: Any, plan: Plan) -> None:
-    """Compare every setting of every port with the plan. Raises ShapingError for the first that differs."""
-    settings = {node.netlink: _settings(node) for node in _nodes(net, plan)}
+    """Check the kernel's settings of all ports against the plan.
+
+    Raises:
+        ShapingError: On the first mismatch.
+    """
+    settings = {node.netlink: _read_settings(node) for node in _list_nodes(net, plan)}
     for port in plan.ports:
-        _compare(port, qdisc.parts(port, port.channel), settings[net.get(port.node).netlink])
+        _verify_port(port, qdisc.parts(port, port.channel), settings[net.get(port.node).netlink])
 
 
 def change(net: Any, port: Port, channel: Channel) -> None:
-    """Apply `channel` to the port while packets are in flight, and read it back. No packet is lost.
+    """Reconfigure and verify a live port without dropping packets.
 
-    A channel with a rate must have its queue size filled in. Only settings that differ are changed, and qdiscs are
-    never removed: if a port loses its rate, it gets an unlimited one. `port.channel` stays as planned, so `verify`
-    fails from then on.
+    A rate-limited channel must have its queue size resolved. Only differing settings are written, and qdiscs are never
+    deleted: removing a limit sets an effectively unlimited rate. `port.channel` is not updated, so `verify` fails
+    afterwards.
 
-    In a guest a new rate takes effect at once. Any other kernel first accounts for the last bundle at the old rate, so
-    a link that gets faster may stall for as long as that bundle takes. On a slow link TCP makes bundles of two packets,
-    which take 0.24 s at 100 kbit/s; the maximum is ten packets. With such a kernel, fq_codel also drops whatever no
-    longer fits a smaller queue.
+    The guest kernel applies a new rate immediately. Stock kernels first charge the last GSO packet at the old rate, so
+    a link may stall for that long after a rate increase. GSO packets have up to ten segments, and two on slow links
+    (0.24 s at 100 kbit/s). On stock kernels, fq_codel also drops packets in excess of a reduced limit.
     """
     node = net.get(port.node)
-    current, parts = _settings(node, port), qdisc.parts(port, channel)
+    current, objects = _read_settings(node, port), qdisc.parts(port, channel)
     if channel.rate is None and (port.index, qdisc.CLASS) in current:
-        parts.append(qdisc.unlimited_class(port))
+        objects.append(qdisc.unlimited_class(port))
     rate_changed = False
-    for part in parts:
-        kind, settings = current.get((port.index, part.handle), ("", {}))
-        if kind != part.kind:
-            _post(node, port, part, _NEW)
-        elif settings != part.settings or rate_changed:
-            _post(node, port, part, 0)
-            # Queues below the class may depend on the rate in ways that their settings do not show.
-            rate_changed |= part.handle == qdisc.CLASS
+    for obj in objects:
+        kind, settings = current.get((port.index, obj.handle), ("", {}))
+        if kind != obj.kind:
+            _post(node, port, obj, _NEW)
+        elif settings != obj.settings or rate_changed:
+            _post(node, port, obj, 0)
+            # Child qdiscs may have rate-dependent parameters that cannot be read back.
+            rate_changed |= obj.handle == qdisc.CLASS
     node.netlink.flush()
-    _compare(port, parts, _settings(node, port))
+    _verify_port(port, objects, _read_settings(node, port))
 
 
 def change_link(net: Any, plan: Plan, link: Link) -> list[tuple[Port, Channel]]:
-    """Give both directions of a link the properties of `link` at the same moment, and return them."""
+    """Reconfigure both directions of a link and return the ports with their new channels."""
     changed = []
     for port in plan.ports:
         if port.wan and port.name in (f"{link.a}>{link.b}", f"{link.b}>{link.a}"):
             channel = link.channel(port.name.partition(">")[0])
             change(net, port, channel)
             if net.fabric is not None:
-                net.fabric.set_port_state(port, channel.loss < 1)  # a cut link loses everything
+                net.fabric.set_port_state(port, channel.loss < 1)  # 100% loss means the link is down
             changed.append((port, channel))
     return changed
 
 
 def port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
     """Return counters by port name. All ports must have been shaped."""
-    counters = {node.netlink: _counters(node) for node in _nodes(net, plan)}
+    counters = {node.netlink: _read_counters(node) for node in _list_nodes(net, plan)}
     result = {}
     for port in plan.ports:
         queues = counters[net.get(port.node).netlink]
-        outer = queues[port.index, qdisc.NETEM if port.delayed else qdisc.HTB]
-        inner = queues.get((port.index, qdisc.QUEUE), Counters(0, 0, 0, 0))
-        # The drops of the outer qdisc include those of the queue below it.
-        lost = outer.drops - inner.drops
-        result[port.name] = PortCounters(outer.bytes, outer.packets, inner.drops, lost, inner.backlog)
+        root = queues[port.index, qdisc.NETEM if port.delayed else qdisc.HTB]
+        leaf = queues.get((port.index, qdisc.QUEUE), Counters(0, 0, 0, 0))
+        # A parent's drop count includes that of its children.
+        lost = root.drops - leaf.drops
+        result[port.name] = PortCounters(root.bytes, root.packets, leaf.drops, lost, leaf.backlog)
     return result
 
 
-def _nodes(net: Any, plan: Plan) -> list[NlNode]:
-    """Return the nodes with ports, one per namespace: switches share one, and a reply covers all of it."""
+def _list_nodes(net: Any, plan: Plan) -> list[NlNode]:
+    """Return one node per namespace with shaped ports, since a dump covers a whole namespace."""
     nodes = [net.get(name) for name in dict.fromkeys(port.node for port in plan.ports)]
     return list({node.netlink: node for node in nodes}.values())
 
 
-def _post(node: NlNode, port: Port, part: Part, flags: int) -> None:
+def _post(node: NlNode, port: Port, obj: Part, flags: int) -> None:
     """Queue the message that creates a qdisc or class, or, without flags, changes it in place."""
-    what = f"{port.node} {port.interface}: {part.kind}"
-    node.netlink.post(part.request, flags, part.body, what + " class" * (part.handle == qdisc.CLASS))
+    label = f"{port.node} {port.interface}: {obj.kind}"
+    node.netlink.post(obj.request, flags, obj.body, label + " class" * (obj.handle == qdisc.CLASS))
 
 
 _Settings = dict[tuple[int, int], tuple[str, dict[str, int]]]
 
 
-def _settings(node: NlNode, port: Port | None = None) -> _Settings:
+def _read_settings(node: NlNode, port: Port | None = None) -> _Settings:
     """Return kind and settings of all qdiscs and classes of a node, or of one port, by interface index and handle."""
     result: _Settings = {}
     for body in node.netlink.dump(netlink.GETQDISC, traffic(0), f"{node.name}: queues"):
@@ -144,7 +149,7 @@ def _settings(node: NlNode, port: Port | None = None) -> _Settings:
     return result
 
 
-def _counters(node: NlNode) -> dict[tuple[int, int], Counters]:
+def _read_counters(node: NlNode) -> dict[tuple[int, int], Counters]:
     result = {}
     for body in node.netlink.dump(netlink.GETQDISC, traffic(0), f"{node.name}: counters"):
         index, handle, _, _, counters = qdisc.read(body)
@@ -152,11 +157,11 @@ def _counters(node: NlNode) -> dict[tuple[int, int], Counters]:
     return result
 
 
-def _compare(port: Port, parts: list[Part], actual: _Settings) -> None:
-    for part in parts:
-        kind, settings = actual.get((port.index, part.handle), ("none", {}))
-        if kind != part.kind:
-            raise ShapingError(port.node, port.interface, f"queue {part.handle >> 16}:", part.kind, kind)
-        for name, value in part.settings.items():
+def _verify_port(port: Port, objects: list[Part], actual: _Settings) -> None:
+    for obj in objects:
+        kind, settings = actual.get((port.index, obj.handle), ("none", {}))
+        if kind != obj.kind:
+            raise ShapingError(port.node, port.interface, f"qdisc {obj.handle >> 16}:", obj.kind, kind)
+        for name, value in obj.settings.items():
             if settings.get(name) != value:
-                raise ShapingError(port.node, port.interface, f"{part.kind} {name}", value, settings.get(name))
+                raise ShapingError(port.node, port.interface, f"{obj.kind} {name}", value, settings.get(name))

@@ -33,7 +33,7 @@ under TCP memory pressure."""
 LOW_MEMORY = 32 * 2**20
 """Available bytes below which packet allocations may fail, which the kernel does not log."""
 FULL_READ_INTERVAL = 10
-"""Samples between reads of the cumulative counters, which miss nothing in between."""
+"""Number of samples between reads of the cumulative counters."""
 
 _HOST_COUNTERS = {
     "TcpExt:TCPMemoryPressures": "tcp_memory_pressure",
@@ -82,8 +82,11 @@ class ResourceMonitor:
         """Return a description of the limits that were hit, or an empty string if there are none."""
         counters = self.counters()
         labels = LIMITS | PRUNING if counters["tcp_memory_pressure"] else LIMITS
-        hit = ", ".join(f"{label}: {counters[name]}" for name, label in labels.items() if counters[name])
-        return hit and f"the emulator ran out of a resource that all hosts share ({hit}), so timings are unreliable"
+        exceeded = ", ".join(f"{label}: {counters[name]}" for name, label in labels.items() if counters[name])
+        return (
+            exceeded
+            and f"the emulator ran out of a resource that all hosts share ({exceeded}), so timings are unreliable"
+        )
 
     def record(self) -> dict[str, Any]:
         """Return the `resources` entry of `fidelity.json`."""
@@ -123,17 +126,17 @@ class _KernelLog:
     """Counts memory failures in new kernel log records, if this process may read them."""
 
     def __init__(self) -> None:
-        self._descriptor: int | None = None
+        self._fd: int | None = None
         self._counts: dict[str, int] = {}
         with suppress(OSError):
-            self._descriptor = os.open("/dev/kmsg", os.O_RDONLY | os.O_NONBLOCK)
-            os.lseek(self._descriptor, 0, os.SEEK_END)
+            self._fd = os.open("/dev/kmsg", os.O_RDONLY | os.O_NONBLOCK)
+            os.lseek(self._fd, 0, os.SEEK_END)
             self._counts = dict.fromkeys(_LOG_PATTERNS, 0)
 
     def count_events(self) -> dict[str, int]:
-        while self._descriptor is not None:
+        while self._fd is not None:
             try:
-                record = os.read(self._descriptor, 8192)
+                record = os.read(self._fd, 8192)
             except BrokenPipeError:  # records were overwritten; the next read returns the oldest one left
                 continue
             except BlockingIOError:
@@ -145,13 +148,13 @@ class _KernelLog:
         return self._counts
 
     def close(self) -> None:
-        if self._descriptor is not None:
-            os.close(self._descriptor)
-            self._descriptor = None
+        if self._fd is not None:
+            os.close(self._fd)
+            self._fd = None
 
 
 def _read_rows(name: str) -> list[list[str]]:
-    """Return the words of each line of a file in /proc.
+    """Return the fields of each line of a file in /proc.
 
     A buffered `open` would issue an ioctl that fails, and failing system calls advance a guest's clock.
     """

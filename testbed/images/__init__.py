@@ -1,1 +1,1 @@
-"""Container images as folders: what a container sees as its root, unpacked once and without a daemon."""
+"""Unpacking and caching of container root filesystems, without a container runtime."""

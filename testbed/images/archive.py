@@ -1,7 +1,7 @@
-"""An image as `docker save` and OCI tools write it: an archive, or a folder with the same files.
+"""Reader for `docker save` archives and OCI image layouts, as tar files or directories.
 
-They come in two forms. In Docker's, `manifest.json` names an image's configuration and its layers. In that of the Open
-Container Initiative, `index.json` leads to them by their digests. Newer versions of Docker write both.
+In the Docker format, `manifest.json` lists the image configuration and layers. In an OCI layout, `index.json`
+references manifests by digest. Recent Docker versions write both.
 """
 
 from __future__ import annotations
@@ -21,40 +21,44 @@ from testbed.images.errors import ImageFault
 
 DOCKER, OCI = "manifest.json", "index.json"
 SYSTEM, PROCESSOR = "linux", "amd64"
-"""of the guests."""
+"""Platform of the guests."""
 HOW = "docker save NAME -o image.tar"
 
 
 @dataclass(frozen=True)
 class Description:
-    """What an image's configuration says."""
+    """The relevant fields of an image configuration."""
 
     layers: tuple[str, ...]
-    """Digests of the layers' archives before they were compressed, the lowest first."""
+    """DiffIDs (digests of the uncompressed layers), base layer first."""
     environment: Mapping[str, str]
 
 
 class Files:
-    """The files of an archive or a folder."""
+    """Uniform read access to the files in a tar archive or directory."""
 
-    def __init__(self, place: Path) -> None:
-        self.place = place
-        self._archive = None if place.is_dir() else tarfile.open(place, "r:")  # noqa: SIM115 `close` closes it
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._archive = None if path.is_dir() else tarfile.open(path, "r:")  # noqa: SIM115 released by close()
 
     @cached_property
     def _members(self) -> dict[str, tarfile.TarInfo]:
-        """The archive's members by normalised name: `tar -C folder .` prefixes every name with "./"."""
+        """Archive members by normalised name, since `tar -C dir .` prefixes every name with "./"."""
         return {_normalise(member.name): member for member in self._archive or ()}
 
     def open(self, name: str) -> IO[bytes]:
-        """Open a file. KeyError if there is none."""
+        """Open a file for reading.
+
+        Raises:
+            KeyError: If the file does not exist.
+        """
         if self._archive is not None:
-            found = self._archive.extractfile(self._members[_normalise(name)])  # follows links within the archive
+            file = self._archive.extractfile(self._members[_normalise(name)])  # follows links within the archive
         else:
-            found = (self.place / name).open("rb") if (self.place / name).is_file() else None
-        if found is None:
+            file = (self.path / name).open("rb") if (self.path / name).is_file() else None
+        if file is None:
             raise KeyError(name)
-        return found
+        return file
 
     def json(self, name: str) -> Any:
         with self.open(name) as file:
@@ -78,17 +82,17 @@ def _normalise(name: str) -> str:
 
 @dataclass(frozen=True)
 class Saved:
-    """An image in files."""
+    """An open image archive or layout directory."""
 
     files: Files
     description: Description
     layers: Sequence[str]
-    """Names of the layers' files, the lowest first."""
+    """File names of the layers, base layer first."""
     identity: str
-    """The digest of its configuration, which is its ID in Docker's classic image store."""
+    """Digest of the configuration, which is the image ID in Docker's classic image store."""
 
     def list_ids(self) -> list[str]:
-        """Return the IDs that a daemon may know the image by. The containerd store uses a digest from the OCI index."""
+        """Return the possible Docker IDs of the image. The containerd store uses a digest from the OCI index."""
         try:
             (descriptor,) = {entry["digest"] for entry in self.files.json(OCI)["manifests"]}
         except (KeyError, TypeError, ValueError):
@@ -97,86 +101,94 @@ class Saved:
 
 
 @contextmanager
-def saved(place: Path) -> Iterator[Saved]:
-    """Open an archive or a folder that holds one image; ImageFault if it does not."""
+def saved(path: Path) -> Iterator[Saved]:
+    """Open an image archive or layout directory.
+
+    Raises:
+        ImageError: If the path is unreadable or does not contain exactly one valid image.
+    """
     try:
-        files = Files(place)
+        files = Files(path)
     except FileNotFoundError:
-        raise ImageFault(f"there is no image {place}; write one with: {HOW}") from None
+        raise ImageFault(f"image {path} not found; create one with: {HOW}") from None
     except OSError as error:
-        raise ImageFault(f"the image {place} cannot be read: {error.strerror}") from None
+        raise ImageFault(f"cannot read image {path}: {error.strerror}") from None
     except tarfile.TarError:
-        packed = place.suffix in (".gz", ".tgz", ".zst", ".xz", ".bz2")
-        remedy = "decompress it first" if packed else f"write one with: {HOW}"
-        raise ImageFault(f"{place} is no archive of an image; {remedy}") from None
+        compressed = path.suffix in (".gz", ".tgz", ".zst", ".xz", ".bz2")
+        hint = "decompress it first" if compressed else f"create one with: {HOW}"
+        raise ImageFault(f"{path} is not an image archive; {hint}") from None
     try:
         try:
-            found = _of_docker(files) if files.has(DOCKER) else _of_oci(files)
-        except KeyError as missing:
-            raise ImageFault(f"{place} is no whole image: it has no {missing.args[0]}; write one with: {HOW}") from None
+            image = _read_docker(files) if files.has(DOCKER) else _read_oci(files)
+        except KeyError as key_error:
+            raise ImageFault(f"invalid image {path}: missing {key_error.args[0]}; create one with: {HOW}") from None
         except (tarfile.TarError, EOFError, RecursionError) as error:
-            raise ImageFault(f"{place} is truncated or damaged ({error}); write it again with: {HOW}") from None
+            raise ImageFault(f"{path} is truncated or corrupt ({error}); recreate it with: {HOW}") from None
         except OSError as error:
-            raise ImageFault(f"the image {place} cannot be read: {error.strerror or error}") from None
+            raise ImageFault(f"cannot read image {path}: {error.strerror or error}") from None
         except (TypeError, ValueError, AttributeError) as error:
-            raise ImageFault(f"{place} is no whole image: {error}; write one with: {HOW}") from None
-        yield found
+            raise ImageFault(f"invalid image {path}: {error}; create one with: {HOW}") from None
+        yield image
     finally:
         files.close()
 
 
 def described(
-    name: object, system: str, processor: str, layers: Sequence[str], environment: Sequence[str] | None
+    name: object, os_name: str, arch: str, layers: Sequence[str], environment: Sequence[str] | None
 ) -> Description:
-    """Return what the configuration of the image `name` says; ImageFault if guests cannot run it."""
-    if (system, processor) != (SYSTEM, PROCESSOR):
-        raise ImageFault(f"the image {name} is for {system} on {processor}; get the one for {SYSTEM}/{PROCESSOR}")
+    """Build the configuration of image `name` from its raw fields.
+
+    Raises:
+        ImageError: If the image is for an unsupported platform.
+    """
+    if (os_name, arch) != (SYSTEM, PROCESSOR):
+        raise ImageFault(f"image {name} has unsupported platform {os_name}/{arch}; use {SYSTEM}/{PROCESSOR}")
     pairs = (variable.partition("=") for variable in environment or ())
     return Description(tuple(layers), {name: value for name, _, value in pairs})
 
 
-def _of_docker(files: Files) -> Saved:
+def _read_docker(files: Files) -> Saved:
     images = files.json(DOCKER)
     if len(images) != 1:
         names = ", ".join(tag for image in images for tag in image["RepoTags"] or ())
-        raise ImageFault(f"{files.place} holds {len(images)} images ({names}); save one alone")
-    return _configured(files, images[0]["Config"], images[0]["Layers"])
+        raise ImageFault(f"{files.path} contains {len(images)} images ({names}); save only one")
+    return _read_image(files, images[0]["Config"], images[0]["Layers"])
 
 
-def _of_oci(files: Files) -> Saved:
-    found = {_blob(each): each for each in _manifests(files, files.json(OCI))}
-    if len(found) != 1:
-        raise ImageFault(f"{files.place} holds {len(found)} images for {SYSTEM}/{PROCESSOR}; save one alone")
-    manifest = files.json(next(iter(found)))
-    return _configured(files, _blob(manifest["config"]), [_blob(layer) for layer in manifest["layers"]])
+def _read_oci(files: Files) -> Saved:
+    manifests = {_locate_blob(entry): entry for entry in _find_manifests(files, files.json(OCI))}
+    if len(manifests) != 1:
+        raise ImageFault(f"{files.path} contains {len(manifests)} images for {SYSTEM}/{PROCESSOR}; save only one")
+    manifest = files.json(next(iter(manifests)))
+    return _read_image(files, _locate_blob(manifest["config"]), [_locate_blob(layer) for layer in manifest["layers"]])
 
 
-def _manifests(files: Files, index: Any) -> Iterator[Any]:
-    """Yield the descriptors of all images that guests may run. An index may lead to others."""
+def _find_manifests(files: Files, index: Any) -> Iterator[Any]:
+    """Yield the manifest descriptors for the guest platform, recursing into nested indexes."""
     for entry in index["manifests"]:
         platform = entry.get("platform") or {"os": SYSTEM, "architecture": PROCESSOR}
-        if (platform["os"], platform["architecture"]) != (SYSTEM, PROCESSOR) or not files.has(_blob(entry)):
-            continue  # of the images for several processors, only one may have been saved
-        content = files.json(_blob(entry))
+        if (platform["os"], platform["architecture"]) != (SYSTEM, PROCESSOR) or not files.has(_locate_blob(entry)):
+            continue  # a multi-platform index may reference blobs that were not saved
+        content = files.json(_locate_blob(entry))
         if "manifests" in content:
-            yield from _manifests(files, content)
+            yield from _find_manifests(files, content)
         else:
             yield entry
 
 
-def _blob(descriptor: Any) -> str:
+def _locate_blob(descriptor: Any) -> str:
     return f"blobs/{descriptor['digest'].replace(':', '/')}"
 
 
-def _configured(files: Files, configuration: str, layers: Sequence[str]) -> Saved:
-    with files.open(configuration) as file:
-        written = file.read()
-    content = json.loads(written)
+def _read_image(files: Files, config_name: str, layers: Sequence[str]) -> Saved:
+    with files.open(config_name) as file:
+        raw = file.read()
+    content = json.loads(raw)
     environment = (content.get("config") or {}).get("Env")
     digests = content["rootfs"]["diff_ids"]
-    description = described(files.place, content["os"], content["architecture"], digests, environment)
-    if len(description.layers) != len(layers):
-        raise ValueError(f"{len(layers)} layers instead of {len(description.layers)}")
+    config = described(files.path, content["os"], content["architecture"], digests, environment)
+    if len(config.layers) != len(layers):
+        raise ValueError(f"expected {len(config.layers)} layers, got {len(layers)}")
     for name in layers:
-        files.open(name).close()  # an archive may end between two members
-    return Saved(files, description, layers, f"sha256:{hashlib.sha256(written).hexdigest()}")
+        files.open(name).close()  # detects truncation at a member boundary
+    return Saved(files, config, layers, f"sha256:{hashlib.sha256(raw).hexdigest()}")

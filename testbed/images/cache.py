@@ -1,11 +1,10 @@
-"""Unpacked images in the user's cache folder, each once.
+"""Per-user cache of unpacked images.
 
-`<cache>/wan-testbed/images/<key>` is the root of an image. It appears there in one move, when it is whole.
+Each root filesystem is unpacked into a staging directory and atomically renamed to `<cache>/wan-testbed/images/<key>`.
 """
 
 from __future__ import annotations
 
-import fcntl
 import gzip
 import hashlib
 import os
@@ -15,127 +14,118 @@ import tarfile
 import tempfile
 import zlib
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
 from testbed.images.archive import Saved
 from testbed.images.errors import ImageFault
 from testbed.images.layers import AT_ONCE, Readable, add_layer
+from testbed.locks import lock_file
 from testbed.paths import cache_folder
 
 Progress = Callable[[float], None]
-"""Is called with the part that is done, from 0 to 1."""
+"""Callback that receives the completed fraction, from 0 to 1."""
 GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
-"""The first bytes of what they have compressed."""
+"""Magic numbers of the supported compression formats."""
 
 
 def images_folder() -> Path:
-    """Return the folder of all images. Only its owner enters it, since some folders of images are open to everybody."""
+    """Create and return the cache directory. It has mode 0700, because images contain world-writable directories."""
     folder = cache_folder() / "images"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     return folder
 
 
 def root_of(layers: Sequence[str]) -> Path:
-    """Return where an image of these layers is unpacked, or will be."""
+    """Return the cache path of the root filesystem with the given DiffIDs. The path need not exist."""
     return images_folder() / hashlib.sha256(" ".join(layers).encode()).hexdigest()[:32]
 
 
 def unpack(image: Saved, name: str, progress: Progress) -> None:
-    """Unpack an image that is not there yet; ImageFault, which calls it `name`, if that cannot be done."""
+    """Unpack an image into the cache, unless it is already cached.
+
+    Raises:
+        ImageError: If unpacking fails. The message refers to the image as `name`.
+    """
     root = root_of(image.description.layers)
-    with _locked(root.with_suffix(".lock")):
-        if root.is_dir():  # another command has unpacked it meanwhile
+    with lock_file(root.with_suffix(".lock")):
+        if root.is_dir():  # unpacked concurrently by another process
             return
-        unfinished = root.with_suffix(".part")
-        shutil.rmtree(unfinished, ignore_errors=True)  # of a command that was killed
+        staging = root.with_suffix(".part")
+        shutil.rmtree(staging, ignore_errors=True)  # may remain from a killed process
         try:
-            unfinished.mkdir()
-            _add_layers(image, unfinished, progress)
-            unfinished.rename(root)
+            staging.mkdir()
+            _apply_layers(image, staging, progress)
+            staging.rename(root)
         except (OSError, EOFError, zlib.error, tarfile.TarError) as error:
-            raise ImageFault(f"{name} cannot be unpacked to {images_folder()}: {error}") from None
+            raise ImageFault(f"cannot unpack {name} to {images_folder()}: {error}") from None
         finally:
-            shutil.rmtree(unfinished, ignore_errors=True)
+            shutil.rmtree(staging, ignore_errors=True)
 
 
 def half_unpacked() -> Iterator[Path]:
-    """Yield what killed commands have left. No other command unpacks that image until the next one is asked for."""
-    for unfinished in (cache_folder() / "images").glob("*.part"):
-        with open(unfinished.with_suffix(".lock"), "w") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                continue
-            yield unfinished
+    """Yield orphaned staging directories, holding the lock of each until the iterator advances."""
+    for staging in (cache_folder() / "images").glob("*.part"):
+        with suppress(BlockingIOError), lock_file(staging.with_suffix(".lock"), blocking=False):
+            yield staging
 
 
-@contextmanager
-def _locked(path: Path) -> Iterator[None]:
-    with open(path, "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
-
-
-def _add_layers(image: Saved, root: Path, progress: Progress) -> None:
-    sizes = [_size(image, name) for name in image.layers]
-    before = 0
+def _apply_layers(image: Saved, root: Path, progress: Progress) -> None:
+    sizes = [_get_size(image, name) for name in image.layers]
+    offset = 0
     for name, digest, size in zip(image.layers, image.description.layers, sizes, strict=True):
-        with image.files.open(name) as packed, _decompressed(packed) as archive:
-            layer = _Layer(archive)
+        with image.files.open(name) as blob, _decompress(blob) as archive:
+            layer = _HashingReader(archive)
             for _ in add_layer(root, layer):
-                progress((before + packed.tell()) / sum(sizes))
-            while layer.read(AT_ONCE):  # what fills up the archive belongs to its digest
+                progress((offset + blob.tell()) / sum(sizes))
+            while layer.read(AT_ONCE):  # the digest includes the trailing padding
                 pass
         if layer.digest != digest:
-            raise tarfile.ReadError(f"the layer {name} is damaged")
-        before += size
+            raise tarfile.ReadError(f"layer {name} is corrupt (digest mismatch)")
+        offset += size
 
 
-def _size(image: Saved, name: str) -> int:
+def _get_size(image: Saved, name: str) -> int:
     with image.files.open(name) as file:
         return file.seek(0, os.SEEK_END)
 
 
-class _Layer:
-    """A layer's archive, and the digest of what has been read of it."""
+class _HashingReader:
+    """A stream wrapper that hashes all bytes read."""
 
     def __init__(self, archive: Readable) -> None:
-        self._archive, self._sum = archive, hashlib.sha256()
+        self._archive, self._hash = archive, hashlib.sha256()
 
     def read(self, size: int) -> bytes:
         data = self._archive.read(size)
-        self._sum.update(data)
+        self._hash.update(data)
         return data
 
     @property
     def digest(self) -> str:
-        return f"sha256:{self._sum.hexdigest()}"
+        return f"sha256:{self._hash.hexdigest()}"
 
 
 @contextmanager
-def _decompressed(file: IO[bytes]) -> Iterator[Readable]:
-    start = file.read(4)
+def _decompress(file: IO[bytes]) -> Iterator[Readable]:
+    magic = file.read(4)
     file.seek(0)
-    if start.startswith(GZIP):
-        with gzip.open(file) as plain:
-            yield plain
-    elif start == ZSTD:
-        with _from_zstd(file) as plain:
-            yield plain
+    if magic.startswith((GZIP, ZSTD)):
+        with _decompress_zstd(file) if magic == ZSTD else gzip.open(file) as stream:
+            yield stream
     else:
         yield file
 
 
 @contextmanager
-def _from_zstd(file: IO[bytes]) -> Iterator[Readable]:
-    """Decompress with the program of that name, as Python cannot."""
+def _decompress_zstd(file: IO[bytes]) -> Iterator[Readable]:
+    """Decompress with the `zstd` program, since the standard library lacks support for the format."""
     if shutil.which("zstd") is None:
-        raise tarfile.CompressionError("a layer is compressed with zstd; install that program")
-    with tempfile.TemporaryFile(dir=images_folder()) as copy:  # the layer may lie in the middle of an archive
+        raise tarfile.CompressionError("a layer is zstd-compressed, but zstd was not found; install zstd")
+    with tempfile.TemporaryFile(dir=images_folder()) as copy:  # the layer may be embedded in a larger archive
         shutil.copyfileobj(file, copy, AT_ONCE)
         copy.seek(0)
-        with subprocess.Popen(["zstd", "--decompress", "--stdout"], stdin=copy, stdout=subprocess.PIPE) as program:
-            assert program.stdout is not None
-            yield program.stdout
+        with subprocess.Popen(["zstd", "--decompress", "--stdout"], stdin=copy, stdout=subprocess.PIPE) as process:
+            assert process.stdout is not None
+            yield process.stdout

@@ -1,4 +1,4 @@
-"""Why an image cannot be used."""
+"""Exceptions for container images."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from testbed.errors import UserError
 
 
 class ImageFault(UserError):
-    """The message names the image, says what is wrong with it, and how to fix it."""
+    """A container image is missing, invalid or unsupported."""

@@ -1,4 +1,4 @@
-"""Find the image that an experiment file names, and unpack it: `unpacked("./pytorch.tar")`."""
+"""Resolution of image references to unpacked root filesystems."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from testbed.images.archive import Description, saved
 from testbed.images.cache import Progress, root_of, unpack
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-"""of an image that sets none, as with Docker."""
+"""Docker's default PATH for images that do not set one."""
 
 
 @dataclass(frozen=True)
@@ -23,24 +23,29 @@ class Image:
 
 
 def unpacked(name: str, progress: Progress = lambda done: None) -> Image:
-    """Return an image, which is unpacked if it is not there yet; ImageFault if it cannot be had.
+    """Return an image from the cache, unpacking it first if necessary.
 
-    `name` is the absolute path of an archive or a folder, or the image's name in the Docker daemon.
+    Args:
+        name: Absolute path of an archive or layout directory, or a Docker image name.
+        progress: Callback that receives the completed fraction.
+
+    Raises:
+        ImageError: If the image cannot be found or unpacked.
     """
     if name.startswith("/"):
         with saved(Path(name)) as image:
             if not root_of(image.description.layers).is_dir():
                 unpack(image, name, progress)
-            return _image(name, image.description)
+            return _make_image(name, image.description)
     from testbed.images.docker_export import asked, description_of, handed_out
 
-    with asked(name) as found:
-        description = description_of(name, found)
-        if not root_of(description.layers).is_dir():
-            with handed_out(found, lambda done: progress(done / 2)) as image:
+    with asked(name) as docker_image:
+        config = description_of(name, docker_image)
+        if not root_of(config.layers).is_dir():
+            with handed_out(docker_image, lambda done: progress(done / 2)) as image:
                 unpack(image, name, lambda done: progress((1 + done) / 2))
-        return _image(name, description)
+        return _make_image(name, config)
 
 
-def _image(name: str, description: Description) -> Image:
-    return Image(name, root_of(description.layers), {"PATH": PATH, **description.environment})
+def _make_image(name: str, config: Description) -> Image:
+    return Image(name, root_of(config.layers), {"PATH": PATH, **config.environment})

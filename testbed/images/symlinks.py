@@ -1,6 +1,6 @@
-"""Paths in an image's folder: links lead from its root, as in a container, and never out of it.
+"""Path resolution confined to a root filesystem, as under chroot(2).
 
-With an empty root they are paths of this machine.
+An empty root resolves paths on the host.
 """
 
 from __future__ import annotations
@@ -8,42 +8,43 @@ from __future__ import annotations
 import os
 
 MOST_LINKS = 40
-"""followed for one path, as in Linux."""
+"""Maximum number of symbolic links followed per path, as in Linux."""
 
 
 def inside(root: str, path: str) -> str:
-    """Return where a path of the image is on this machine, all links followed. Parts of it need not exist.
+    """Resolve `path` within `root`, following symbolic links, and return the host path. It need not exist.
 
-    OSError if links lead in a circle.
+    Raises:
+        OSError: If there is a symbolic link loop.
     """
-    here, links = root, 0
-    waiting = path.split("/")[::-1]
-    while waiting:
-        part = waiting.pop()
+    resolved, num_links = root, 0
+    pending = path.split("/")[::-1]
+    while pending:
+        part = pending.pop()
         if part in ("", "."):
             continue
         if part == "..":
-            here = root if here == root else os.path.dirname(here)
+            resolved = root if resolved == root else os.path.dirname(resolved)
             continue
         try:
-            target = os.readlink(f"{here}/{part}")
-        except OSError:  # it is no link, or not there
-            here = f"{here}/{part}"
+            target = os.readlink(f"{resolved}/{part}")
+        except OSError:  # missing, or not a symbolic link
+            resolved = f"{resolved}/{part}"
             continue
-        links += 1
-        if links > MOST_LINKS:
-            raise OSError(f"{path}: its links lead in a circle")
+        num_links += 1
+        if num_links > MOST_LINKS:
+            raise OSError(f"{path}: too many levels of symbolic links")
         if target.startswith("/"):
-            here = root
-        waiting += target.split("/")[::-1]
-    return here
+            resolved = root
+        pending += target.split("/")[::-1]
+    return resolved
 
 
 def which(root: str, program: str, path: str) -> str | None:
-    """Return the path in the image of a program, given by its path there or by a name to be found in `path`."""
+    """Return the in-image path of an executable, or None. Names without a slash are searched for in `path`."""
     folders = [""] if "/" in program else path.split(":")
     for file in (os.path.join(folder, program) for folder in folders):
-        found = inside(root, file)
-        if os.path.isfile(found) and os.access(found, os.X_OK):
+        resolved = inside(root, file)
+        if os.path.isfile(resolved) and os.access(resolved, os.X_OK):
             return file
     return None

@@ -1,8 +1,7 @@
-"""Links that change during a run: combine effects with a start and an end into the state of each link over time.
+"""Link state over time, computed from possibly overlapping effects.
 
-Pure functions. Effects may overlap: a link is what the file says, with all effects that are active at the moment
-applied, those of traces before all others, and then the earliest first. So an effect that ends undoes its own change
-and no other. A link that is cut stays so, whatever else happens to it meanwhile.
+The state of a link is its configuration with all active effects applied: traces first, then the rest by start time.
+When an effect ends, only its change is reverted. No effect can bring up a link that another has taken down.
 """
 
 from __future__ import annotations
@@ -18,25 +17,27 @@ class Effect:
     """A temporary or permanent change of a link. None leaves a value unchanged."""
 
     start: float
-    """seconds since training began."""
+    """Start time in seconds since the start of training."""
     end: float
-    """infinite if the change is permanent."""
+    """End time; infinite for a permanent change."""
     a: str
     b: str
     slow: float = 1.0
-    """the rate is divided by this."""
+    """Divisor applied to the rate."""
     rate: float | None = None
     delay: float | None = None
     loss: float | None = None
-    """1 cuts the link."""
+    """Packet loss probability; 1 takes the link down."""
     order: float = 1.0
-    """Effects of a lower one are applied first: 0 for steps of a trace, whose rate others slow down or replace."""
+    """Application order, lowest first. Traces use 0, so that other effects scale or override their rate."""
 
     def on(self, link: Link) -> Link:
         """Return the link with this effect applied in both directions."""
-        return replace(link, forward=self._channel(link.forward), backward=self._channel(link.backward))
+        return replace(
+            link, forward=self._apply_to_channel(link.forward), backward=self._apply_to_channel(link.backward)
+        )
 
-    def _channel(self, channel: Channel) -> Channel:
+    def _apply_to_channel(self, channel: Channel) -> Channel:
         values = {name: value for name in ("rate", "delay", "loss") if (value := getattr(self, name)) is not None}
         if channel.loss == 1:
             values["loss"] = 1.0
@@ -45,44 +46,46 @@ class Effect:
 
 
 def timeline(network: Network, effects: Sequence[Effect], horizon: float) -> tuple[Change, ...]:
-    """Return every change of a link before the horizon, in order of time and then of the network's links."""
+    """Return all link changes before `horizon`, sorted by time and then by link."""
     changes: list[Change] = []
     for link in network.links:
-        own = [effect for effect in effects if {effect.a, effect.b} == {link.a, link.b}]
-        changes += _of_link(link, sorted(own, key=lambda effect: (effect.order, effect.start)), horizon)
+        link_effects = [effect for effect in effects if {effect.a, effect.b} == {link.a, link.b}]
+        changes += _compute_link_changes(
+            link, sorted(link_effects, key=lambda effect: (effect.order, effect.start)), horizon
+        )
     return tuple(sorted(changes, key=lambda change: change.time))
 
 
-def _of_link(link: Link, effects: Sequence[Effect], horizon: float) -> list[Change]:
-    """Return the changes of one link. `effects` are applied in this order."""
+def _compute_link_changes(link: Link, effects: Sequence[Effect], horizon: float) -> list[Change]:
+    """Return the changes of one link, applying `effects` in the given order."""
     boundaries: dict[float, list[int]] = {}
-    for number, effect in enumerate(effects):
-        for moment in (effect.start, effect.end):
-            if moment < horizon:
-                boundaries.setdefault(moment, []).append(number)
+    for index, effect in enumerate(effects):
+        for boundary in (effect.start, effect.end):
+            if boundary < horizon:
+                boundaries.setdefault(boundary, []).append(index)
     changes, current, active = [], link, set[int]()
     for time in sorted(boundaries):
         active |= set(boundaries[time])
-        active = {number for number in active if effects[number].end > time}
-        changed = link
-        for number in sorted(active):
-            changed = effects[number].on(changed)
-        if changed != current:
-            changes.append(Change(time, changed))
-            current = changed
+        active = {index for index in active if effects[index].end > time}
+        updated = link
+        for index in sorted(active):
+            updated = effects[index].on(updated)
+        if updated != current:
+            changes.append(Change(time, updated))
+            current = updated
     return changes
 
 
 def with_peak_links(network: Network, changes: Sequence[Change]) -> Network:
-    """Return the network with every link at its highest rate and longest delay, for the size of socket buffers."""
+    """Return the network with every link at its peak rate and delay, for sizing socket buffers."""
 
-    def peak(old: Channel, new: Channel) -> Channel:
+    def merge_peak(old: Channel, new: Channel) -> Channel:
         rates = [channel.rate for channel in (old, new) if channel.rate is not None]
         return replace(old, rate=max(rates, default=None), delay=max(old.delay, new.delay))
 
     links = {(link.a, link.b): link for link in network.links}
     for change in changes:
-        ends, new = (change.link.a, change.link.b), change.link
-        old = links[ends]
-        links[ends] = Link(*ends, peak(old.forward, new.forward), peak(old.backward, new.backward))
+        key, new = (change.link.a, change.link.b), change.link
+        old = links[key]
+        links[key] = Link(*key, merge_peak(old.forward, new.forward), merge_peak(old.backward, new.backward))
     return replace(network, links=tuple(links.values()))

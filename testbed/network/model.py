@@ -1,7 +1,7 @@
-"""The network as data: sites, hosts, links and the properties of each direction of a link.
+"""Data model of a network: sites, hosts, links and channels.
 
-Nothing here touches the system or depends on Mininet. Rates are in bit/s, times in seconds, sizes in bytes,
-probabilities from 0 to 1. Every delay is one-way.
+Rates are in bit/s, times in seconds, sizes in bytes and probabilities in [0, 1]. Delays are one-way. This module has no
+side effects and does not depend on Mininet.
 """
 
 from __future__ import annotations
@@ -9,10 +9,12 @@ from __future__ import annotations
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 
+SEGMENT, FRAME = 1448, 1514
+"""Payload of a full TCP segment with timestamps, and the size of its Ethernet frame, in bytes."""
 SMALLEST_QUEUE = 30_000
-"""bytes; twenty full frames. A smaller queue could not keep its link busy."""
-INTERFACE_QUEUE = 1000 * 1514
-"""bytes; the thousand frames that an interface of Linux queues (txqueuelen)."""
+"""Minimum default queue size in bytes (20 frames). A smaller queue cannot keep its link saturated."""
+INTERFACE_QUEUE = 1000 * FRAME
+"""Size in bytes of the default Linux transmit queue (txqueuelen 1000)."""
 
 
 @dataclass(frozen=True)
@@ -20,17 +22,17 @@ class Channel:
     """One direction of a link."""
 
     rate: float | None = None
-    """bit/s on the wire (Ethernet frames); None leaves the direction unshaped."""
+    """Bandwidth in bit/s, including Ethernet headers; None if unshaped."""
     delay: float = 0.0
-    """seconds, one way."""
+    """One-way delay in seconds."""
     queue: int | None = None
-    """size in bytes; None means the bandwidth-delay product, or `INTERFACE_QUEUE` on a local network."""
+    """Queue size in bytes. Defaults to the bandwidth-delay product, but at least `INTERFACE_QUEUE` on a LAN."""
     loss: float = 0.0
-    """probability that a packet is lost."""
+    """Packet loss probability."""
     jitter: float = 0.0
-    """seconds; the standard deviation of a normal jitter around `delay`."""
+    """Standard deviation of the normally distributed delay, in seconds."""
     discipline: str = "fifo"
-    """what a queue drops: `fifo` arrivals when it is full, `red` some before that, `fq_codel` what has waited long."""
+    """Queueing discipline: `fifo` (tail drop), `red` or `fq_codel`."""
 
 
 @dataclass(frozen=True)
@@ -40,9 +42,9 @@ class Link:
     a: str
     b: str
     forward: Channel
-    """from `a` to `b`."""
+    """Channel from `a` to `b`."""
     backward: Channel
-    """from `b` to `a`."""
+    """Channel from `b` to `a`."""
 
     @property
     def round_trip(self) -> float:
@@ -51,62 +53,61 @@ class Link:
 
     @property
     def lacks_rate(self) -> bool:
-        """Whether one direction or both have no rate."""
+        """Whether either direction is unshaped."""
         return None in (self.forward.rate, self.backward.rate)
 
     def channel(self, source: str) -> Channel:
-        """Return the direction that starts at site `source`, with its queue size filled in."""
+        """Return the outgoing channel of site `source`, with its queue size resolved."""
         channel = self.forward if source == self.a else self.backward
         if channel.rate is None or channel.queue is not None:
             return channel
-        product = channel.rate * self.round_trip / 8
-        return replace(channel, queue=max(SMALLEST_QUEUE, round(product)))
+        bdp = channel.rate * self.round_trip / 8
+        return replace(channel, queue=max(SMALLEST_QUEUE, round(bdp)))
 
     @property
     def ports(self) -> dict[str, Channel]:
-        """Both directions by their names in records, such as "site1>hub"; the one from `a` to `b` comes first."""
+        """Both channels by port name, such as "site1>hub", with the forward channel first."""
         return {f"{self.a}>{self.b}": self.channel(self.a), f"{self.b}>{self.a}": self.channel(self.b)}
 
 
 @dataclass(frozen=True)
 class Change:
-    """A link's new state from some moment on."""
+    """A scheduled change of a link's state."""
 
     time: float
-    """seconds since training began."""
+    """Time in seconds since the start of training."""
     link: Link
-    """Joins the same sites. A queue size that the file does not set follows the new rate and delay."""
+    """New state of the link. Default queue sizes track the new rate and delay."""
 
 
 @dataclass(frozen=True)
 class Site:
-    """A place with a router and hosts on its local network."""
+    """A router and the hosts on its LAN."""
 
     name: str
     hosts: tuple[str, ...]
     lan: Channel = Channel()
-    """Each direction between a host and the site's router."""
+    """Channel between each host and the router, in both directions."""
 
     @property
     def port(self) -> Channel:
-        """The local channel, with its queue size filled in.
+        """The LAN channel, with its queue size resolved.
 
-        The bandwidth-delay product alone is too small on a local network: with a round trip of 0.1 ms it is less than
-        one connection sends in a burst.
+        The bandwidth-delay product alone is too small on a LAN: at an RTT of 0.1 ms, it is less than one TCP burst.
         """
         if self.lan.rate is None or self.lan.queue is not None:
             return self.lan
-        product = self.lan.rate * 2 * self.lan.delay / 8
-        return replace(self.lan, queue=max(INTERFACE_QUEUE, round(product)))
+        bdp = self.lan.rate * 2 * self.lan.delay / 8
+        return replace(self.lan, queue=max(INTERFACE_QUEUE, round(bdp)))
 
 
 @dataclass(frozen=True)
 class Placement:
-    """Where a role other than `worker` runs."""
+    """Placement of a non-worker role."""
 
     role: str
     hosts: tuple[str, ...]
-    """One node of the role on each, in rank order. A host may carry several roles."""
+    """Host of each node of the role, in rank order. Roles may share a host."""
 
 
 @dataclass(frozen=True)
@@ -117,18 +118,18 @@ class Network:
     sites: tuple[Site, ...]
     links: tuple[Link, ...]
     workers: tuple[str, ...]
-    """Hosts that train, in rank order."""
+    """Worker hosts in rank order."""
     server: str | None = None
-    """The host of the server role; None if the network has no such host."""
+    """Host of the parameter server, if any."""
     roles: tuple[Placement, ...] = ()
-    """Where other roles run, if the file says so."""
+    """Explicit placements of non-worker roles."""
     routes: str = "least-delay"
-    """How paths are chosen: `least-delay`, or `fewest-links`, which prefers the least delay among equals."""
+    """Routing policy: `least-delay`, or `fewest-links` with ties broken by delay."""
     forwarding: str = "routed"
-    """Who forwards packets: `routed`, Linux routers with static routes, or `sdn`, Open vSwitch with a controller."""
+    """Data plane: `routed` (Linux routers with static routes) or `sdn` (Open vSwitch with a controller)."""
 
     def __hash__(self) -> int:
-        """Return a hash computed only once: routes are cached by network, and a mesh has thousands of links."""
+        """Return the cached hash. Networks are keys of the route cache, and a mesh has thousands of links."""
         return self._hash
 
     @cached_property
@@ -137,13 +138,14 @@ class Network:
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        """Every host, in file order."""
+        """All hosts in definition order."""
         return tuple(host for site in self.sites for host in site.hosts)
 
-    def hosts_of(self, role: str) -> tuple[str, ...]:
-        """Return the hosts of a role other than `worker`: as placed, else the server's host, else the first worker's.
+    def get_hosts(self, role: str) -> tuple[str, ...]:
+        """Return the hosts of a non-worker role.
 
-        A server shares a worker's host only if the file says so; if it has no host, the tuple is empty.
+        Without an explicit placement, this is the server host or, if there is none, the first worker. The `server` role
+        never falls back to a worker, so its result may be empty.
         """
         for placement in self.roles:
             if placement.role == role:
@@ -153,23 +155,29 @@ class Network:
         return () if role == "server" else self.workers[:1]
 
     def hosts_in_sites(self, role: str) -> tuple[str, ...]:
-        """Return the hosts of a role of which every site with workers has one.
+        """Return the hosts of a role that has one node in every site with workers.
 
-        As placed, else the server's host in its own site, and the first worker's in others.
+        Without an explicit placement, each site uses the server host if it contains it, and its first worker otherwise.
         """
         if any(placement.role == role for placement in self.roles):
-            return self.hosts_of(role)
-        chosen = {self.site_of(worker).name: worker for worker in reversed(self.workers)}
-        if self.server is not None and (site := self.site_of(self.server).name) in chosen:
-            chosen[site] = self.server
-        return tuple(chosen[site.name] for site in self.sites if site.name in chosen)
+            return self.get_hosts(role)
+        host_by_site = {self.get_site(worker).name: worker for worker in reversed(self.workers)}
+        if self.server is not None and (site := self.get_site(self.server).name) in host_by_site:
+            host_by_site[site] = self.server
+        return tuple(host_by_site[site.name] for site in self.sites if site.name in host_by_site)
 
-    def site_of(self, host: str) -> Site:
-        """Return the site of `host`. Raises KeyError if there is none."""
-        return self._site_of[host]
+    def get_site(self, host: str) -> Site:
+        """Return the site of `host`.
+
+        Raises:
+            KeyError: If the host is unknown.
+        """
+        return self._site_by_host[host]
+
+    hosts_of, site_of = get_hosts, get_site  # backward-compatible aliases
 
     @cached_property
-    def _site_of(self) -> dict[str, Site]:
+    def _site_by_host(self) -> dict[str, Site]:
         return {host: site for site in reversed(self.sites) for host in site.hosts}
 
 
@@ -181,8 +189,8 @@ class Tcp:
     slow_start_after_idle: bool = True
     """Whether an idle connection returns to its initial congestion window (RFC 2861)."""
     buffer: int | None = None
-    """largest socket buffer in bytes; None means four times the largest bandwidth-delay product."""
+    """Maximum socket buffer size in bytes. Defaults to four times the largest bandwidth-delay product."""
     streams: int = 1
-    """connections from one node to another that share each vector."""
+    """Number of parallel connections per peer across which each vector is striped."""
     send_buffer: int | None = None
-    """With `buffer: default`, the bytes up to which Linux autotunes a send buffer; None fixes it at `buffer`."""
+    """Autotuning limit of the send buffer in bytes, for `buffer: default`. If None, the size is fixed at `buffer`."""

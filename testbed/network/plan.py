@@ -1,7 +1,7 @@
-"""The plan of a network: everything needed to build it, down to the last address.
+"""The build plan of a network: nodes, interfaces, addresses, routes and sysctls.
 
-A plan consists only of dataclasses, tuples and scalars, because it is sent as JSON to where the network is built.
-Importing this module must stay cheap, because the guest imports it too.
+Plans are sent as JSON to the process that builds the network, so they contain only dataclasses, tuples and scalars.
+Guests import this module, so it must stay cheap to import.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from dataclasses import dataclass, replace
 from testbed.network.model import Change, Channel, Network
 
 FIRST_INDEX = 100_000
-"""The first interface index: both ends of a wire need one that is free in both namespaces."""
+"""First interface index. The indices of a veth pair must be unused in both namespaces."""
 PREFIX = 30
-"""prefix length of a wire, which is a subnet with two host addresses."""
+"""Prefix length of a point-to-point subnet."""
 MOST_SITES = 256
-"""as many as there are addresses for."""
+"""Maximum number of sites in the addressing scheme."""
 
 
 @dataclass(frozen=True)
@@ -26,7 +26,7 @@ class Router:
     name: str
     site: str
     address: str
-    """On its loopback interface, so that it is reachable over every link."""
+    """Loopback address, reachable over any link."""
 
 
 @dataclass(frozen=True)
@@ -38,12 +38,12 @@ class Host:
     router: str
     address: str
     gateway: str
-    """The router's address on the wire between them: the default route."""
+    """Default gateway: the router's address on the host's subnet."""
 
 
 @dataclass(frozen=True)
 class End:
-    """One interface of a wire."""
+    """One end of a veth pair."""
 
     node: str
     interface: str
@@ -54,7 +54,7 @@ class End:
 
 @dataclass(frozen=True)
 class Wire:
-    """A veth pair. The ends are permanent neighbours of each other, which saves the round trips of ARP."""
+    """A veth pair. Both ends get permanent neighbour entries, which avoids ARP latency."""
 
     a: End
     b: End
@@ -62,7 +62,7 @@ class Wire:
 
 @dataclass(frozen=True)
 class Route:
-    """A static route on a router, to all hosts of a site."""
+    """A static route from a router to a site's subnet."""
 
     node: str
     prefix: str
@@ -72,54 +72,54 @@ class Route:
 
 @dataclass(frozen=True)
 class Port:
-    """An interface whose outgoing traffic is shaped."""
+    """An interface with egress shaping."""
 
     name: str
-    """`source>target`: the sites on a WAN link; the host and its router on a local network."""
+    """Name of the form `source>target`: two sites for a WAN link, or a host and its router for a LAN."""
     node: str
     interface: str
     index: int
     wan: bool
     channel: Channel
-    """The queue size is filled in if there is a rate."""
+    """Shaping parameters. The queue size is resolved if a rate is set."""
     delayed: bool = True
-    """Whether the port has a netem queue, for delay, jitter and loss; not every kernel offers it."""
+    """Whether the port has a netem qdisc for delay, jitter and loss. Some kernels lack netem."""
 
 
 @dataclass(frozen=True)
 class Sysctl:
-    """A sysctl in the namespace of every host, of every router, or of both."""
+    """A sysctl to set on all hosts, all routers, or both."""
 
     key: str
-    """Path below /proc/sys."""
+    """Path relative to /proc/sys."""
     value: str
     hosts: bool
     routers: bool
-    convenient: bool = False
-    """Whether a run works without it, because each connection also sets it for itself."""
+    optional: bool = False
+    """Whether a permission error can be ignored, because sockets also set the equivalent option."""
 
 
 @dataclass(frozen=True)
 class Expectation:
-    """What a measurement from one host to another should yield."""
+    """Expected properties of the path between two hosts."""
 
     source: str
     target: str
     round_trip: float
-    """propagation delay in seconds."""
+    """Round-trip propagation delay in seconds."""
     jitter: float
-    """seconds; standard deviation of the round trip."""
+    """Standard deviation of the RTT in seconds."""
     loss: float
-    """probability that a packet or its reply is lost at random."""
+    """Probability that a packet or its reply is lost at random."""
     rate: float | None
-    """bit/s on the wire at the bottleneck from source to target; None if nothing on the path is shaped."""
+    """Bottleneck bandwidth from source to target in bit/s; None if the path is unshaped."""
     bottleneck: str | None
-    """Name of the port that has this rate."""
+    """Name of the bottleneck port."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """All details of a network, ready to be built."""
+    """A fully resolved network configuration."""
 
     routers: tuple[Router, ...]
     hosts: tuple[Host, ...]
@@ -128,19 +128,18 @@ class Plan:
     ports: tuple[Port, ...]
     sysctls: tuple[Sysctl, ...]
     segments: int
-    """The most packets that a host sends as one bundle (segmentation offload): 1 if links lose single packets, else
-    10, which keeps drops fine-grained at little cost."""
+    """Maximum segments per GSO packet: 1 with random loss, otherwise 10, which is fast but keeps drops fine-grained."""
     expectations: tuple[Expectation, ...]
     switched: Network | None = None
-    """The network for the controller, if sites have switches instead of routers; `routes` is then empty."""
+    """Topology for the SDN controller, or None for a routed network. If set, `routes` is empty."""
 
 
 def without_idle_delays(plan: Plan, changes: Sequence[Change]) -> Plan:
-    """Return the plan with `delayed` false for ports that never have anything but a rate."""
-    later = [pair for change in changes for pair in change.link.ports.items()]
+    """Return the plan with netem disabled on ports that only ever need rate limiting."""
+    updates = [pair for change in changes for pair in change.link.ports.items()]
     ports = []
     for port in plan.ports:
-        channels = [port.channel, *(channel for name, channel in later if port.wan and name == port.name)]
+        channels = [port.channel, *(channel for name, channel in updates if port.wan and name == port.name)]
         delayed = any(c.rate is None or c.delay or c.jitter or c.loss for c in channels)
         ports.append(replace(port, delayed=bool(delayed)))
     return replace(plan, ports=tuple(ports))

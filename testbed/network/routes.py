@@ -1,4 +1,4 @@
-"""Routing: shortest paths by delay or by number of links, and the delay and rate of a path."""
+"""Shortest-path routing by delay or hop count, and the RTT and bandwidth of paths."""
 
 from __future__ import annotations
 
@@ -12,22 +12,24 @@ from typing import TypeAlias
 from testbed.network.model import Channel, Link, Network
 
 Find: TypeAlias = Callable[[str, str], list[str]]
-"""Returns the path from one site to another; empty if there is none."""
+"""Function that returns the path between two sites, or an empty list if they are disconnected."""
 
 
 @cache
 def site_paths(network: Network) -> SitePaths:
-    """Return the path between every ordered pair of sites, as `paths[source][target]`, chosen by `network.routes`.
+    """Return the paths between all sites under the network's routing policy, indexed as `paths[source][target]`.
 
-    Paths to one target form a tree, as with hop-by-hop forwarding: the rest of a path is the next
-    site's own path. Neighbours are visited in file order, so ties are always resolved the same way.
+    The paths to each target form a tree, as required for hop-by-hop forwarding. Neighbours are visited in definition
+    order, so ties are broken deterministically.
     """
-    return SitePaths([site.name for site in network.sites], _on_a_tree(network) or _shortest(network))
+    return SitePaths(
+        [site.name for site in network.sites], _make_tree_finder(network) or _make_dijkstra_finder(network)
+    )
 
 
 @dataclass(frozen=True, eq=False)
 class SitePaths(Mapping[str, Mapping[str, list[str]]]):
-    """Paths by source and target, found when they are asked for: a large network has too many pairs."""
+    """Paths by source and target, computed lazily because large networks have too many pairs."""
 
     sites: Sequence[str]
     find: Find
@@ -44,44 +46,41 @@ class SitePaths(Mapping[str, Mapping[str, list[str]]]):
 
 @dataclass(frozen=True, eq=False)
 class _PathsFrom(Mapping[str, list[str]]):
-    """Paths from one site to all that it reaches, itself included."""
+    """Paths from one site to all reachable sites, including itself."""
 
-    all: SitePaths
+    paths: SitePaths
     source: str
 
     def __getitem__(self, target: str) -> list[str]:
-        if path := self.all.find(self.source, target):
+        if path := self.paths.find(self.source, target):
             return path
         raise KeyError(target)
 
     def __iter__(self) -> Iterator[str]:
-        return (target for target in self.all.sites if self.all.find(self.source, target))
+        return (target for target in self.paths.sites if self.paths.find(self.source, target))
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
 
 
-def _on_a_tree(network: Network) -> Find | None:
-    """Find paths where links form trees, so that there is one way at most; None where they form a circle.
-
-    It leads towards the root until the way back from the target is met.
-    """
-    near: dict[str, list[str]] = {site.name: [] for site in network.sites}
+def _make_tree_finder(network: Network) -> Find | None:
+    """Return a path finder based on lowest common ancestors, or None if the network has a cycle."""
+    neighbours: dict[str, list[str]] = {site.name: [] for site in network.sites}
     for link in network.links:
-        near[link.a].append(link.b)
-        near[link.b].append(link.a)
+        neighbours[link.a].append(link.b)
+        neighbours[link.b].append(link.a)
     to_root: dict[str, list[str]] = {}
-    roots = 0
-    for root in near:
+    num_roots = 0
+    for root in neighbours:
         if root in to_root:
             continue
-        roots, to_root[root], reached = roots + 1, [root], [root]
-        for site in reached:
-            for other in near[site]:
-                if other not in to_root:
-                    to_root[other] = [other, *to_root[site]]
-                    reached.append(other)
-    if len(network.links) != len(near) - roots:
+        num_roots, to_root[root], queue = num_roots + 1, [root], [root]
+        for site in queue:
+            for neighbour in neighbours[site]:
+                if neighbour not in to_root:
+                    to_root[neighbour] = [neighbour, *to_root[site]]
+                    queue.append(neighbour)
+    if len(network.links) != len(neighbours) - num_roots:
         return None
 
     def find(source: str, target: str) -> list[str]:
@@ -96,47 +95,47 @@ def _on_a_tree(network: Network) -> Find | None:
     return find
 
 
-def _shortest(network: Network) -> Find:
-    """Find paths in any network."""
-    import networkx as nx  # takes a while, and most networks are stars
+def _make_dijkstra_finder(network: Network) -> Find:
+    """Return a path finder for arbitrary topologies, based on Dijkstra's algorithm."""
+    import networkx as nx  # slow to import, and most networks are stars
 
     graph: nx.DiGraph[str] = nx.DiGraph()
     graph.add_nodes_from(site.name for site in network.sites)
     # A hop costs a nanosecond, so that among equal delays the path with the fewest hops wins.
-    hop = 1e-9
-    if network.routes == "fewest-links":  # then it costs more than all delays together
-        hop = 1.0 + math.fsum(link.forward.delay + link.backward.delay for link in network.links)
+    hop_cost = 1e-9
+    if network.routes == "fewest-links":  # hop count must dominate the total delay
+        hop_cost = 1.0 + math.fsum(link.forward.delay + link.backward.delay for link in network.links)
     for link in network.links:
-        graph.add_edge(link.a, link.b, cost=link.forward.delay + hop)
-        graph.add_edge(link.b, link.a, cost=link.backward.delay + hop)
-    towards = graph.reverse(copy=False)
+        graph.add_edge(link.a, link.b, cost=link.forward.delay + hop_cost)
+        graph.add_edge(link.b, link.a, cost=link.backward.delay + hop_cost)
+    reversed_graph = graph.reverse(copy=False)
 
     @cache
-    def sources(target: str) -> Mapping[str, list[str]]:
-        """The way back from the target to each site that reaches it."""
-        ways: dict[str, list[str]] = nx.single_source_dijkstra_path(towards, target, weight="cost")
-        return ways
+    def find_reversed(target: str) -> Mapping[str, list[str]]:
+        """Return the reversed path to `target` from each site that can reach it."""
+        paths: dict[str, list[str]] = nx.single_source_dijkstra_path(reversed_graph, target, weight="cost")
+        return paths
 
-    return lambda source, target: sources(target).get(source, [])[::-1]
+    return lambda source, target: find_reversed(target).get(source, [])[::-1]
 
 
 @cache
-def _links(network: Network) -> dict[frozenset[str], Link]:
+def _index_links(network: Network) -> dict[frozenset[str], Link]:
     return {frozenset((link.a, link.b)): link for link in network.links}
 
 
 def channels(network: Network, source: str, target: str, state: Network | None = None) -> list[Channel]:
-    """Return the channels on the path from host `source` to host `target`, in order, including both LANs.
+    """Return the channels along the path between two hosts, including both LANs.
 
-    `state` is the network with its links as they are at some later time; the path remains that of `network`.
+    If `state` is given, it supplies the link properties, while `network` still determines the route.
     """
-    first, last = network.site_of(source), network.site_of(target)
-    return [first.lan, *_between(network, first.name, last.name, state or network), last.lan]
+    first, last = network.get_site(source), network.get_site(target)
+    return [first.lan, *_get_wan_channels(network, first.name, last.name, state or network), last.lan]
 
 
-def _between(network: Network, source: str, target: str, state: Network) -> list[Channel]:
+def _get_wan_channels(network: Network, source: str, target: str, state: Network) -> list[Channel]:
     """Return the channels on the path from site `source` to site `target`, without LANs."""
-    links = _links(state)
+    links = _index_links(state)
     return [links[frozenset(hop)].channel(hop[0]) for hop in pairwise(site_paths(network)[source][target])]
 
 
@@ -147,14 +146,14 @@ def round_trip(network: Network, a: str, b: str) -> float:
 
 
 def site_round_trip(network: Network, a: str, b: str) -> float | None:
-    """Return the round-trip propagation delay between sites `a` and `b`, without LANs; None if no path joins them."""
+    """Return the round-trip propagation delay between two sites, excluding LANs; None if they are disconnected."""
     paths = site_paths(network)
     if b not in paths[a] or a not in paths[b]:
         return None
-    return sum(channel.delay for way in ((a, b), (b, a)) for channel in _between(network, *way, network))
+    return sum(channel.delay for pair in ((a, b), (b, a)) for channel in _get_wan_channels(network, *pair, network))
 
 
 def bottleneck(network: Network, source: str, target: str) -> float | None:
-    """Return the lowest rate from `source` to `target`, in bit/s; None if nothing on the path is shaped."""
+    """Return the bottleneck bandwidth between two hosts in bit/s; None if the path is unshaped."""
     rates = [c.rate for c in channels(network, source, target) if c.rate is not None]
     return min(rates, default=None)

@@ -1,38 +1,37 @@
-"""Scale all rates of a network by one factor, so that equally scaled messages take as long as the original ones.
+"""Bandwidth scaling, which preserves the transfer times of messages scaled by the same factor.
 
-Delays do not change, and neither does the size of packets. So whatever is counted in packets, such as TCP's initial
-window and the smallest queues, is larger in relation to the scaled rates than to the original ones.
+Delays and packet sizes are not scaled. Quantities measured in packets, such as the TCP initial window and the minimum
+queue size, therefore grow relative to the bandwidth.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from testbed.network.dynamics import Event
 from testbed.network.model import SMALLEST_QUEUE, Channel, Link, Network, Tcp
 from testbed.network.traffic import Traffic
 
 
-def scaled_network(network: Network, share: float) -> Network:
-    """Return the network with all rates multiplied by `share`."""
-    links = tuple(
-        Link(link.a, link.b, _channel(link.forward, share), _channel(link.backward, share)) for link in network.links
-    )
-    sites = tuple(replace(site, lan=_channel(site.lan, share)) for site in network.sites)
-    return replace(network, links=links, sites=sites)
+def scaled_network(network: Network, factor: float) -> Network:
+    """Return the network with all rates multiplied by `factor`."""
+    scale = partial(_scale_channel, factor=factor)
+    links = tuple(Link(link.a, link.b, scale(link.forward), scale(link.backward)) for link in network.links)
+    return replace(network, links=links, sites=tuple(replace(site, lan=scale(site.lan)) for site in network.sites))
 
 
-def _channel(channel: Channel, share: float) -> Channel:
-    """Scale the rate, and the queue if the file sets its size; otherwise the size follows from the rate."""
+def _scale_channel(channel: Channel, factor: float) -> Channel:
+    """Scale the rate and any explicit queue size. Default queue sizes are derived from the rate."""
     if channel.rate is None:
         return channel
-    queue = None if channel.queue is None else scaled_buffer(channel.queue, share)
-    return replace(channel, rate=channel.rate * share, queue=queue)
+    queue = None if channel.queue is None else scaled_buffer(channel.queue, factor)
+    return replace(channel, rate=channel.rate * factor, queue=queue)
 
 
-def scaled_buffer(size: int, share: float) -> int:
-    """Return the scaled size of a queue or buffer in bytes: at least twenty packets, but never more than before."""
-    return max(min(size, SMALLEST_QUEUE), round(size * share))
+def scaled_buffer(size: int, factor: float) -> int:
+    """Scale a queue or buffer size in bytes, with a lower bound of `min(size, MIN_QUEUE_SIZE)`."""
+    return max(min(size, SMALLEST_QUEUE), round(size * factor))
 
 
 def scale_tcp(tcp: Tcp, factor: float) -> Tcp:
@@ -41,13 +40,13 @@ def scale_tcp(tcp: Tcp, factor: float) -> Tcp:
     return replace(tcp, buffer=receive, send_buffer=send)
 
 
-def scaled_event(event: Event, share: float) -> Event:
+def scaled_event(event: Event, factor: float) -> Event:
     """Return the event with scaled rates; factors and delays do not change."""
-    numbers = {name: value * share if name == "rate" else value for name, value in event.numbers.items()}
-    return replace(event, numbers=numbers, steps=tuple((time, rate * share) for time, rate in event.steps))
+    numbers = {name: value * factor if name == "rate" else value for name, value in event.numbers.items()}
+    return replace(event, numbers=numbers, steps=tuple((time, rate * factor) for time, rate in event.steps))
 
 
-def scaled_traffic(traffic: Traffic, share: float) -> Traffic:
-    """Return traffic with as many transfers, each scaled in size."""
-    size = None if traffic.size is None else traffic.size * share
-    return replace(traffic, rate=traffic.rate * share, size=size)
+def scaled_traffic(traffic: Traffic, factor: float) -> Traffic:
+    """Return the traffic with scaled transfer sizes and an unchanged number of transfers."""
+    size = None if traffic.size is None else traffic.size * factor
+    return replace(traffic, rate=traffic.rate * factor, size=size)

@@ -1,7 +1,4 @@
-"""Background traffic during a run: who sends how much to whom, and when.
-
-Pure functions: the same random stream gives the same transfers.
-"""
+"""Background traffic models. Schedules are deterministic given the RNG."""
 
 from __future__ import annotations
 
@@ -14,48 +11,48 @@ if TYPE_CHECKING:  # also imported by guests that only build the network
     import numpy as np
 
 PIECE = 0.1
-"""seconds of a steady sender's traffic that are sent at once."""
+"""Interval between the writes of a constant-rate sender, in seconds."""
 TAIL = 1.5
 """Pareto alpha of transfer sizes: finite mean, infinite variance. Crovella and Bestavros, 1997, found 1.0 to 1.5."""
 
 
 @dataclass(frozen=True)
 class Traffic:
-    """A flow from one host to another: TCP transfers, one after the other."""
+    """A background flow: a sequence of TCP transfers between two hosts."""
 
     source: str
     target: str
     rate: float
-    """bit/s of payload while sending; if `size` is given, the average over all time."""
+    """Payload rate during on periods in bit/s, or the long-run average if `size` is set."""
     on: float = math.inf
-    """mean duration of sending periods in seconds, exponentially distributed."""
+    """Mean of the exponentially distributed on periods, in seconds."""
     off: float = 0.0
-    """mean duration of the pauses between them, also exponential."""
+    """Mean of the exponentially distributed off periods, in seconds."""
     size: float | None = None
-    """mean size of a transfer in bytes, heavy-tailed: many small ones and a few huge ones, at random times."""
+    """Mean transfer size in bytes. If set, transfers have Poisson arrivals and Pareto-distributed sizes."""
 
 
 def transfers(traffic: Traffic, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
-    """Yield transfers without end: seconds since the start, and bytes."""
-    return _steady(traffic, rng) if traffic.size is None else _heavy(traffic, traffic.size, rng)
+    """Return an infinite iterator of transfers as (start time in seconds, size in bytes)."""
+    return _generate_on_off(traffic, rng) if traffic.size is None else _generate_pareto(traffic, traffic.size, rng)
 
 
-def _steady(traffic: Traffic, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
-    time, piece = 0.0, traffic.rate * PIECE / 8
+def _generate_on_off(traffic: Traffic, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
+    time, chunk_size = 0.0, traffic.rate * PIECE / 8
     while True:
         end = math.inf if traffic.on == math.inf else time + float(rng.exponential(traffic.on))
-        begin, sent = time, 0
+        start, sent = time, 0
         while time < end:
-            share = min(1.0, (end - time) / PIECE)  # the last piece covers only the remaining time
-            yield time, round((sent + share) * piece) - round(sent * piece)
+            fraction = min(1.0, (end - time) / PIECE)  # the last chunk may be partial
+            yield time, round((sent + fraction) * chunk_size) - round(sent * chunk_size)
             sent += 1
-            time = begin + sent * PIECE
+            time = start + sent * PIECE
         time = end + float(rng.exponential(traffic.off))
 
 
-def _heavy(traffic: Traffic, size: float, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
+def _generate_pareto(traffic: Traffic, size: float, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
     """Yield Poisson arrivals with Pareto-distributed sizes of mean `size`."""
-    time, smallest = 0.0, size * (TAIL - 1) / TAIL
+    time, min_size = 0.0, size * (TAIL - 1) / TAIL
     while True:
         time += float(rng.exponential(8 * size / traffic.rate))
-        yield time, math.ceil(smallest * (1 + float(rng.pareto(TAIL))))
+        yield time, math.ceil(min_size * (1 + float(rng.pareto(TAIL))))

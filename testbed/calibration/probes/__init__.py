@@ -1,1 +1,1 @@
-"""Algorithms that only transfer data. Each arrival is noted as `arrived`, with the sender as the peer."""
+"""Transfer-only algorithms. Arrivals are recorded as `arrived` notes, with the sender as the peer."""

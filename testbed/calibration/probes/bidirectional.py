@@ -1,7 +1,7 @@
-"""Two nodes load the path between them in both directions at once: bulk, requests and acknowledgements share queues.
+"""Bidirectional transfer probe, in which data, requests and ACKs share queues.
 
-When pushing, each sends one message after the other. When pulling, each requests the other's snapshot again and
-again, so that every request waits in the queue behind the bulk that goes the same way.
+In push mode, both nodes send messages back to back. In pull mode, each repeatedly requests the other's model, so that
+requests queue behind bulk data.
 """
 
 from dataclasses import dataclass
@@ -14,44 +14,44 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """How many models are sent, and how."""
+    """Hyperparameters of the probe."""
 
     messages: Annotated[int, Ge(1)] = 10
-    """models in each direction."""
+    """Number of models sent in each direction."""
     pull: bool = False
-    """Whether models are requested instead of sent unasked."""
+    """Whether to pull models instead of pushing them."""
 
 
 class BothWays(Algorithm[Hyper]):
-    """Bulk in both directions between `left` and `right`."""
+    """Simultaneous bulk transfers between `left` and `right`."""
 
     Hyper = Hyper
     roles = ("left", "right")
 
     async def left(self, node: Node) -> None:
-        await self.swap(node, node.members("right")[0])
+        await self.exchange(node, node.members("right")[0])
 
     async def right(self, node: Node) -> None:
-        await self.swap(node, node.members("left")[0])
+        await self.exchange(node, node.members("left")[0])
 
-    async def swap(self, node: Node, peer: str) -> None:
+    async def exchange(self, node: Node, peer: str) -> None:
         """Exchange the same number of models in both directions with the peer."""
         model = node.initial_model()
         node.publish(model, 1)
-        pushing = None if self.hyper.pull else node.spawn(self.push(node, peer))
-        for number in range(self.hyper.messages):
+        push_task = None if self.hyper.pull else node.spawn(self.push(node, peer))
+        for index in range(self.hyper.messages):
             if self.hyper.pull:
                 await node.pull(peer)
             else:
                 await node.recv("bulk", peer)
-            node.note("arrived", number, peer)
-        if pushing is not None:
-            await pushing
+            node.note("arrived", index, peer)
+        if push_task is not None:
+            await push_task
 
     async def push(self, node: Node, peer: str) -> None:
         model = node.initial_model()
-        for number in range(self.hyper.messages):
-            await node.send(peer, "bulk", model, version=number)
+        for index in range(self.hyper.messages):
+            await node.send(peer, "bulk", model, version=index)
 
     async def worker(self, node: Node) -> None:
         """Do nothing: only `left` and `right` send."""

@@ -1,4 +1,4 @@
-"""All workers send to one node at once: flows over unequal paths share its port."""
+"""Incast probe: concurrent flows from all workers, over heterogeneous paths, share the receiver's port."""
 
 from dataclasses import dataclass
 from typing import Annotated
@@ -10,28 +10,28 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """What the workers send."""
+    """Hyperparameters of the probe."""
 
     messages: Annotated[int, Ge(1)] = 5
-    """models from each worker."""
+    """Number of models sent by each worker."""
     idle: str = ""
-    """The worker on the sink's own host, which sends nothing, as there is no network between them."""
+    """Worker co-located with the sink, if any. It does not send, since its traffic would bypass the network."""
 
 
 class IntoOne(Algorithm[Hyper]):
-    """Bulk from all workers into the node `sink`."""
+    """Bulk transfers from all workers to `sink`."""
 
     Hyper = Hyper
     roles = ("sink",)
 
     async def sink(self, node: Node) -> None:
         senders = [name for name in node.workers if name != self.hyper.idle]
-        for number in range(self.hyper.messages * len(senders)):
+        for index in range(self.hyper.messages * len(senders)):
             message = await node.recv("bulk")
-            node.note("arrived", number, message.sender)
+            node.note("arrived", index, message.sender)
 
     async def worker(self, node: Node) -> None:
         model = node.initial_model()
         if node.name != self.hyper.idle:
-            for number in range(self.hyper.messages):
-                await node.send(node.members("sink")[0], "bulk", model, version=number)
+            for index in range(self.hyper.messages):
+                await node.send(node.members("sink")[0], "bulk", model, version=index)

@@ -1,6 +1,6 @@
-"""The server sends messages of several sizes to every worker, each after the one before it has arrived.
+"""Stop-and-wait probe: the server sends messages of several sizes to each worker, one at a time.
 
-Workers with links of their own are measured in parallel. Each message's times are in the run's `messages`.
+Workers are measured in parallel and should have separate links. Timings are recorded in the `messages` table.
 """
 
 from dataclasses import dataclass
@@ -12,25 +12,25 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """What the server sends."""
+    """Hyperparameters of the probe."""
 
     sizes: tuple[int, ...] = (1448,)
-    """bytes; 0 for a message without a vector."""
+    """Message sizes in bytes; 0 sends no vector."""
     messages: tuple[int, ...] = (10,)
-    """of each size, to each worker."""
+    """Number of messages per worker for each size."""
     pause: float = 1.0
-    """seconds between two messages."""
+    """Idle time between messages, in seconds."""
 
 
 class OneByOne(Algorithm[Hyper]):
-    """Messages from `server` to each worker."""
+    """Sequential transfers from the server to each worker."""
 
     Hyper = Hyper
     roles = ("server",)
 
     async def server(self, node: Node) -> None:
-        for sending in [node.spawn(self.send_to(worker, node)) for worker in node.workers]:
-            await sending
+        for task in [node.spawn(self.send_to(worker, node)) for worker in node.workers]:
+            await task
 
     async def send_to(self, worker: str, node: Node) -> None:
         for size, messages in zip(self.hyper.sizes, self.hyper.messages, strict=True):

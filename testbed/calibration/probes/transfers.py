@@ -11,7 +11,7 @@ class Hyper:
     """Hyperparameters of the probe."""
 
     pattern: Literal["server", "neighbour", "all-to-all"] = "server"
-    """A broadcast and a gather; or two messages from every worker to its successor, or to all other workers."""
+    """Traffic pattern: broadcast and gather, or two messages from each worker to its successor or to all peers."""
 
 
 class Transfers(Algorithm[Hyper]):
@@ -35,8 +35,8 @@ class Transfers(Algorithm[Hyper]):
             await node.recv("data", node.server)
             await node.send(node.server, "data", model)
             return
-        others = [*node.workers[node.rank + 1 :], *node.workers[: node.rank]]
-        targets, sources = (others[:1], others[-1:]) if self.hyper.pattern == "neighbour" else (others, others)
+        peers = [*node.workers[node.rank + 1 :], *node.workers[: node.rank]]
+        targets, sources = (peers[:1], peers[-1:]) if self.hyper.pattern == "neighbour" else (peers, peers)
         for phase in range(2):
             await node.broadcast(targets, "data", model, version=phase)
             await node.gather("data", sources, version=phase)

@@ -10,15 +10,19 @@ from testbed.emulation.sdn.vswitch import PROGRAMS, SCHEMA
 from testbed.paths import SETUP
 
 
-def missing() -> str | None:
-    """Return a message with what is not installed and the command that installs it, or None if nothing is missing."""
-    remedy = SETUP
+def find_missing_dependency() -> tuple[str, str] | None:
+    """Return the name and installation command of the first missing dependency, or None."""
     path = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
     if not SCHEMA.exists() or any(shutil.which(program, path=path) is None for program in PROGRAMS):
-        what = "Open vSwitch (the package openvswitch-switch)"
-    elif find_spec("os_ken") is None and find_spec("ryu") is None:
-        what = "the Python package os-ken"
-        remedy = f"{sys.executable} -m pip install os-ken"
-    else:
+        return "Open vSwitch (openvswitch-switch)", SETUP
+    if find_spec("os_ken") is None and find_spec("ryu") is None:
+        return "the Python package os-ken", f"{sys.executable} -m pip install os-ken"
+    return None
+
+
+def missing() -> str | None:
+    """Return an error message if a dependency is missing, otherwise None."""
+    if (dependency := find_missing_dependency()) is None:
         return None
-    return f'a network with "forwarding: sdn" needs {what}, which is not installed; install it with: {remedy}'
+    name, command = dependency
+    return f'a network with "forwarding: sdn" needs {name}, which is not installed; install it with: {command}'

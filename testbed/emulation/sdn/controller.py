@@ -1,7 +1,7 @@
-"""The controller application: discover links between switches, install flows, and reroute when a port goes down.
+"""OpenFlow controller for link discovery, shortest-path forwarding and rerouting on port failure.
 
-Hosts send everything to their gateway's MAC address, and the last switch replaces it with the receiver's. So there is
-no ARP and no flooding, and the topology may have loops.
+Hosts address all frames to their gateway's MAC, which the egress switch rewrites to that of the destination. Neither
+ARP nor flooding is needed, so the topology may contain loops.
 """
 
 from __future__ import annotations
@@ -24,75 +24,76 @@ from testbed.network.plan import Plan
 _IPV4, _DISCOVERY = 0x0800, 0x88B5
 """EtherTypes. IEEE 802 reserves the second for experiments, so hosts and switches do not interpret it."""
 _FRAME = struct.Struct("!6s6sHQ36x")
-"""A discovery frame: destination, source, EtherType, number of the sending switch, padding to the minimum length."""
+"""Discovery frame: destination, source, EtherType, sender's datapath ID, and padding to the minimum length."""
 _HIGHEST_PRIORITY = 100
-"""For discovery frames; the priority of other flows is their prefix length."""
+"""Priority of the discovery flow. All other flows use their prefix length."""
 
 
 class ShortestPaths(Application):  # type: ignore[misc]
-    """Installs shortest-path flows. Switch n, counted from 1, replaces the n-th router of the plan.
+    """Shortest-path forwarding application. Datapath ID n (1-based) corresponds to the n-th router of the plan.
 
-    Which port leads to which switch is learnt from discovery frames; the delays of links come from the plan.
+    Adjacency is learnt from discovery frames, and link delays are taken from the plan.
     """
 
     OFP_VERSIONS = (ofproto_v1_3.OFP_VERSION,)
 
     def __init__(self, plan: Plan, on_update: Callable[[int], None]) -> None:
-        """`on_update` gets the number of changed flows each time all switches have confirmed theirs."""
+        """Initialise the application. `on_update` receives the number of changed flows after each confirmed update."""
         super().__init__()
-        assert plan.switched is not None, "this network has routers, which need no controller"
+        assert plan.switched is not None, "the controller requires an SDN network"
         self._plan, self._network, self._on_update = plan, plan.switched, on_update
         self._routers = dict(enumerate(plan.routers, 1))
         self.switches: dict[int, Any] = {}
-        """Connected switches (datapaths), by number."""
+        """Connected switches by datapath ID."""
         self.ports: dict[str, int] = {}
         """Port numbers, by interface."""
-        self._joined: dict[tuple[str, str], int] = {}
-        """The port of the first site's switch that leads to the second site, up or down."""
+        self._adjacency: dict[tuple[str, str], int] = {}
+        """Output port by (site, neighbouring site), regardless of port state."""
         self._down: set[tuple[str, int]] = set()
         """Ports that are down: site and port number."""
         self._installed: dict[int, Table] = {}
-        self._unconfirmed: set[tuple[int, int]] = set()
-        self._changed = 0
+        self._pending_barriers: set[tuple[int, int]] = set()
+        self._num_changed = 0
         self._discovery_started = False
 
     @set_ev_cls(ofp_event.EventOFPPortDescStatsReply, [CONFIG_DISPATCHER, MAIN_DISPATCHER])  # type: ignore[untyped-decorator]
-    def _connected(self, event: Any) -> None:
-        """A switch has connected and lists its ports, possibly in several messages."""
+    def _on_port_desc(self, event: Any) -> None:
+        """Register a new switch from its port description reply, which may be multipart."""
         switch = event.msg.datapath
         for port in event.msg.body:
             self._update_port(switch.id, port)
         if not event.msg.flags & ofproto_v1_3.OFPMPF_REPLY_MORE:
             self.switches[switch.id], self._installed[switch.id] = switch, {}
-            self._send(switch, [_flow(switch, _HIGHEST_PRIORITY, {"eth_type": _DISCOVERY}, [_to_controller(switch)])])
+            flow = _build_flow(switch, _HIGHEST_PRIORITY, {"eth_type": _DISCOVERY}, [_build_punt(switch)])
+            self._send(switch, [flow])
 
     @set_ev_cls(ofp_event.EventOFPBarrierReply, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
-    def _confirmed(self, event: Any) -> None:
-        """A switch has applied its changes. Once all can receive discovery frames, each sends one out of every port."""
-        self._unconfirmed.discard((event.msg.datapath.id, event.msg.xid))
-        if self._unconfirmed or len(self.switches) < len(self._routers):
+    def _on_barrier_reply(self, event: Any) -> None:
+        """Handle a barrier reply. Start discovery once all switches have installed the discovery flow."""
+        self._pending_barriers.discard((event.msg.datapath.id, event.msg.xid))
+        if self._pending_barriers or len(self.switches) < len(self._routers):
             return
         if self._discovery_started:
-            changed, self._changed = self._changed, 0
+            changed, self._num_changed = self._num_changed, 0
             self._on_update(changed)
         else:
             self._discovery_started = True
             for switch in self.switches.values():
-                switch.send_msg(_discovery(switch))
+                switch.send_msg(_build_discovery(switch))
             self._update_flows()
 
     @set_ev_cls(ofp_event.EventOFPPacketIn, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
-    def _discovered(self, event: Any) -> None:
-        """The port on which a discovery frame arrives leads to its sender."""
-        *_, kind, sender = _FRAME.unpack_from(event.msg.data)
-        if kind == _DISCOVERY:
+    def _on_packet_in(self, event: Any) -> None:
+        """Learn a link from the ingress port of a discovery frame."""
+        *_, ethertype, sender = _FRAME.unpack_from(event.msg.data)
+        if ethertype == _DISCOVERY:
             receiver, neighbour = self._routers[event.msg.datapath.id], self._routers[sender]
-            self._joined[receiver.site, neighbour.site] = event.msg.match["in_port"]
+            self._adjacency[receiver.site, neighbour.site] = event.msg.match["in_port"]
             self._update_flows()
 
     @set_ev_cls(ofp_event.EventOFPPortStatus, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
-    def _port_changed(self, event: Any) -> None:
-        """A port has gone down or come back up."""
+    def _on_port_status(self, event: Any) -> None:
+        """Reroute after a port status change."""
         self._update_port(event.msg.datapath.id, event.msg.desc)
         self._update_flows()
 
@@ -103,29 +104,29 @@ class ShortestPaths(Application):  # type: ignore[misc]
 
     def _update_flows(self) -> None:
         """Bring every switch's flows up to date, once all links have been discovered."""
-        if not self._discovery_started or len(self._joined) < 2 * len(self._network.links):
+        if not self._discovery_started or len(self._adjacency) < 2 * len(self._network.links):
             return
-        up = {pair: port for pair, port in self._joined.items() if (pair[0], port) not in self._down}
+        up = {pair: port for pair, port in self._adjacency.items() if (pair[0], port) not in self._down}
         hosts, sites = to_hosts(self._plan, self.ports), to_sites(self._plan, self._network, up)
-        for number, switch in self.switches.items():
-            name = self._routers[number].name
-            installed, table = self._installed[number], hosts[name] | sites[name]
-            changes = [_delete(switch, target) for target in installed if target not in table]
-            changes += [_add(switch, target, flow) for target, flow in table.items() if installed.get(target) != flow]
-            self._installed[number] = table
-            self._changed += len(changes)
+        for dpid, switch in self.switches.items():
+            name = self._routers[dpid].name
+            installed, table = self._installed[dpid], hosts[name] | sites[name]
+            changes = [_build_delete(switch, target) for target in installed if target not in table]
+            changes += [_build_add(switch, dst, flow) for dst, flow in table.items() if installed.get(dst) != flow]
+            self._installed[dpid] = table
+            self._num_changed += len(changes)
             if changes:
                 self._send(switch, changes)
 
     def _send(self, switch: Any, messages: list[Any]) -> None:
         """Send the messages, followed by a barrier, which the switch confirms once it has applied them all."""
         barrier = switch.ofproto_parser.OFPBarrierRequest(switch)
-        self._unconfirmed.add((switch.id, switch.set_xid(barrier)))
+        self._pending_barriers.add((switch.id, switch.set_xid(barrier)))
         for message in [*messages, barrier]:
             switch.send_msg(message)
 
 
-def _discovery(switch: Any) -> Any:
+def _build_discovery(switch: Any) -> Any:
     """Return the message that makes a switch send a discovery frame out of every port."""
     protocol, parser = switch.ofproto, switch.ofproto_parser
     frame = _FRAME.pack(b"\xff" * 6, b"\x02" + bytes(5), _DISCOVERY, switch.id)
@@ -135,36 +136,36 @@ def _discovery(switch: Any) -> Any:
     )  # fmt: skip
 
 
-def _to_controller(switch: Any) -> Any:
+def _build_punt(switch: Any) -> Any:
     return switch.ofproto_parser.OFPActionOutput(switch.ofproto.OFPP_CONTROLLER, switch.ofproto.OFPCML_NO_BUFFER)
 
 
-def _add(switch: Any, target: tuple[str, int], flow: Flow) -> Any:
+def _build_add(switch: Any, target: tuple[str, int], flow: Flow) -> Any:
     """Return the message that installs a flow to `target`, replacing an earlier one."""
     parser = switch.ofproto_parser
-    # A packet caught in a loop between old and new paths must not circulate for ever.
+    # Decrement the TTL, so that packets expire in transient loops during rerouting.
     actions = [parser.OFPActionDecNwTtl()]
     if flow.host:
         actions.append(parser.OFPActionSetField(eth_dst=flow.host))
-    return _flow(switch, target[1], _match(target), [*actions, parser.OFPActionOutput(flow.port)])
+    return _build_flow(switch, target[1], _build_match(target), [*actions, parser.OFPActionOutput(flow.port)])
 
 
-def _delete(switch: Any, target: tuple[str, int]) -> Any:
+def _build_delete(switch: Any, target: tuple[str, int]) -> Any:
     """Return the message that deletes the flow to `target`, so that its packets are dropped."""
     protocol, parser = switch.ofproto, switch.ofproto_parser
     return parser.OFPFlowMod(
-        switch, priority=target[1], match=parser.OFPMatch(**_match(target)), command=protocol.OFPFC_DELETE_STRICT,
+        switch, priority=target[1], match=parser.OFPMatch(**_build_match(target)), command=protocol.OFPFC_DELETE_STRICT,
         out_port=protocol.OFPP_ANY, out_group=protocol.OFPG_ANY,
     )  # fmt: skip
 
 
-def _flow(switch: Any, priority: int, match: dict[str, Any], actions: list[Any]) -> Any:
+def _build_flow(switch: Any, priority: int, match: dict[str, Any], actions: list[Any]) -> Any:
     protocol, parser = switch.ofproto, switch.ofproto_parser
     instructions = [parser.OFPInstructionActions(protocol.OFPIT_APPLY_ACTIONS, actions)]
     return parser.OFPFlowMod(switch, priority=priority, match=parser.OFPMatch(**match), instructions=instructions)
 
 
-def _match(target: tuple[str, int]) -> dict[str, Any]:
-    address, bits = target
-    mask = (0xFFFFFFFF << (32 - bits) & 0xFFFFFFFF).to_bytes(4, "big")
+def _build_match(target: tuple[str, int]) -> dict[str, Any]:
+    address, prefix_length = target
+    mask = (0xFFFFFFFF << (32 - prefix_length) & 0xFFFFFFFF).to_bytes(4, "big")
     return {"eth_type": _IPV4, "ipv4_dst": (address, ".".join(map(str, mask)))}

@@ -1,4 +1,4 @@
-"""Switches instead of routers: one namespace with Open vSwitch, its bridges and the controller."""
+"""The SDN fabric: Open vSwitch bridges and their controller in a shared network namespace."""
 
 from __future__ import annotations
 
@@ -18,37 +18,37 @@ from testbed.emulation.sdn.vswitch import OpenVSwitch
 from testbed.network.plan import Plan, Port
 from testbed.spec.serialisation import to_plain
 
-_UP = 1
+_IFF_UP = 1
 _READY_TIMEOUT = 60.0
-"""seconds until all switches have their flows."""
+"""Timeout in seconds for the controller to install all flows."""
 
 
 class NlSwitch(NlNode):
     """An Open vSwitch bridge, in the namespace that all switches share. Its ports have no IP addresses."""
 
-    addressed = False
+    has_ip = False
 
     def __init__(self, name: str, fabric: Fabric) -> None:
         self._fabric = fabric
         super().__init__(name)
 
     def startShell(self, mnopts: object = None) -> None:
-        """Use the fabric's namespace. Called by Mininet's constructor; no shell starts yet."""
+        """Adopt the fabric's namespace without starting a shell. Called by the base class constructor."""
         self.namespace, self.netlink = self._fabric.namespace, self._fabric.netlink
 
     def terminate(self) -> None:
-        """End the shell. The namespace belongs to the fabric."""
-        self.end_shell()
+        """Terminate the shell. The fabric owns the namespace."""
+        self.stop_shell()
 
 
 class Fabric:
-    """The switches and their controller, for a plan whose network is `switched`."""
+    """The switches and controller of an SDN network."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self.namespace = namespaces.create()
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(netlink.NEWLINK, 0, netlink.link(LOOPBACK, _UP, _UP), "switches: lo up")
+        self.netlink.post(netlink.NEWLINK, 0, netlink.link(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
         self.netlink.flush()
         self._switches = OpenVSwitch(self.namespace)
         log = (self._switches.folder / "controller.log").open("wb")
@@ -56,25 +56,25 @@ class Fabric:
             self._controller = subprocess.Popen(
                 [sys.executable, *(["-S"] if sys.flags.no_site else []), "-m", "testbed.emulation.sdn.launcher"],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
-                start_new_session=True,  # so that ^C at Mininet's prompt does not reach it
+                start_new_session=True,  # shields it from Ctrl-C in the Mininet CLI
             )  # fmt: skip
         self._send(to_plain(plan))
 
     def start(self) -> None:
-        """Create the bridges with the interfaces that exist, and wait until the controller has installed all flows."""
+        """Create bridges for the existing interfaces and wait until all flows are installed."""
         self._switches.start()
         self._switches.add_bridges(self._plan)
         self._expect("ready")
 
     def set_port_state(self, port: Port, up: bool) -> None:
         """Bring a port up or down; its switch reports this to the controller."""
-        what = f"{port.node} {port.interface}: {'up' if up else 'down'}"
-        self.netlink.post(netlink.NEWLINK, 0, netlink.link(port.index, _UP * up, _UP), what)
+        label = f"{port.node} {port.interface}: {'up' if up else 'down'}"
+        self.netlink.post(netlink.NEWLINK, 0, netlink.link(port.index, _IFF_UP * up, _IFF_UP), label)
         self.netlink.flush()
 
-    def count(self, records: Path, start: float, moments: Sequence[float]) -> None:
-        """Have the controller read all port counters at `moments`, in seconds after `start` on the monotonic clock."""
-        self._send({"records": str(records), "start": start, "moments": list(moments)})
+    def count(self, records: Path, start: float, times: Sequence[float]) -> None:
+        """Schedule port counter samples at `times`, in seconds after `start` on the monotonic clock."""
+        self._send({"records": str(records), "start": start, "times": list(times)})
 
     def finish(self) -> None:
         """Wait until the last counters have been recorded."""
@@ -95,13 +95,19 @@ class Fabric:
             self._controller.stdin.write(json.dumps(message).encode() + b"\n")
             self._controller.stdin.flush()
         except BrokenPipeError:
-            raise RuntimeError(f"the OpenFlow controller has exited\n{self._switches.logs()}") from None
+            raise RuntimeError(f"the OpenFlow controller has exited\n{self._switches.read_logs()}") from None
 
     def _expect(self, state: str) -> None:
-        """Wait until the controller reports `state`. Otherwise raise RuntimeError with the logs of all daemons."""
+        """Wait until the controller reports `state`.
+
+        Raises:
+            RuntimeError: On a timeout or an unexpected reply. The message includes the daemon logs.
+        """
         pipe = self._controller.stdout
         assert pipe is not None
         reply = pipe.readline().decode().strip() if select.select([pipe], [], [], _READY_TIMEOUT)[0] else None
         if reply != state:
-            got = f"nothing within {_READY_TIMEOUT:.0f} s" if reply is None else repr(reply) if reply else "its end"
-            raise RuntimeError(f"expected {state!r} from the OpenFlow controller, got {got}\n{self._switches.logs()}")
+            got = f"nothing within {_READY_TIMEOUT:.0f} s" if reply is None else repr(reply) if reply else "EOF"
+            raise RuntimeError(
+                f"expected {state!r} from the OpenFlow controller, got {got}\n{self._switches.read_logs()}"
+            )

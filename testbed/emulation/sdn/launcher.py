@@ -1,8 +1,8 @@
-"""Run the OpenFlow controller as a separate process: `python -m testbed.emulation.sdn.launcher`.
+"""Entry point of the OpenFlow controller process: `python -m testbed.emulation.sdn.launcher`.
 
-The first line of standard input is the plan, as JSON; the process prints `ready` when every switch has its flows. A
-second line may ask for port counters: {"records": FOLDER, "start": SECONDS, "moments": [SECONDS, ...]}; the process
-prints `counted` when the last ones have been recorded. It exits at the end of input.
+The process reads the plan as one JSON line from stdin and prints `ready` once all flows are installed. An optional
+second line, {"records": DIRECTORY, "start": SECONDS, "times": [SECONDS, ...]}, requests port counter samples; `counted`
+is printed after the last one. The process exits on EOF.
 """
 
 from __future__ import annotations
@@ -23,41 +23,40 @@ from testbed.spec.serialisation import from_plain
 
 
 class ControllerService:
-    """Connects the controller applications with the parent process."""
+    """Interface between the controller applications and the parent process."""
 
     def __init__(self, plan: Plan) -> None:
         manager = AppManager.get_instance()
         manager.load_apps([HANDLER])
-        self._counters = manager.instantiate(
-            PortCounters, plan, manager.instantiate(ShortestPaths, plan, self._on_update)
-        )
+        routing = manager.instantiate(ShortestPaths, plan, self._on_update)
+        self._counters = manager.instantiate(PortCounters, plan, routing)
         self._ready = False
         self._journal: Journal | None = None
         self._start = 0.0
         manager.instantiate_apps()
 
-    def _on_update(self, changed: int) -> None:
-        """Report the first flows as `ready`, and record later changes as notes of the run."""
+    def _on_update(self, num_changed: int) -> None:
+        """Print `ready` after the initial update, and record later updates in the `notes` table."""
         if not self._ready:
             self._ready = True
             print("ready", flush=True)
         elif self._journal is not None:
             now = time.monotonic() - self._start
-            self._journal.write("notes", time=now, node="controller", name="flows", peer="", value=float(changed))
+            self._journal.write("notes", time=now, node="controller", name="flows", peer="", value=float(num_changed))
 
-    def count(self, request: dict[str, Any]) -> None:
+    def record_counters(self, request: dict[str, Any]) -> None:
         """Record port counters as requested."""
         self._journal, self._start = Journal(Path(request["records"]), "controller"), request["start"]
-        self._counters.count(self._journal, self._start, request["moments"])
+        self._counters.record_counters(self._journal, self._start, request["times"])
         self._journal.close()
         print("counted", flush=True)
 
 
 def main() -> None:
-    """Serve until the end of input, then exit without waiting for threads."""
+    """Serve until EOF, then exit without joining threads."""
     service = ControllerService(from_plain(Plan, json.loads(sys.stdin.readline())))
     for line in sys.stdin:
-        hub.spawn(service.count, json.loads(line))
+        hub.spawn(service.record_counters, json.loads(line))
     os._exit(0)
 
 

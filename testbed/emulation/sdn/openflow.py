@@ -1,10 +1,10 @@
-"""The controller framework: os-ken, or Ryu, of which os-ken is a fork with the same API."""
+"""Imports from os-ken, with a fallback to the API-compatible Ryu."""
 
 from __future__ import annotations
 
 import os
 
-# Read at the first import. With native threads, the standard library need not be patched.
+# Must be set before the first import. Native threads avoid monkey-patching the standard library.
 os.environ.setdefault("OSKEN_HUB_TYPE", "native")
 
 try:

@@ -1,4 +1,4 @@
-"""Record the switches' port counters, read through the controller."""
+"""Recording of OpenFlow port statistics."""
 
 from __future__ import annotations
 
@@ -12,30 +12,30 @@ from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 
 Counts: TypeAlias = tuple[int, int, int]
-"""Bytes and packets sent from a port, and packets dropped there."""
+"""Port counters: (tx_bytes, tx_packets, tx_dropped)."""
 MARK = " (openflow)"
-"""Appended to a port's name in the table `links` if the counters are a switch's. A switch counts a bundle of packets as
-one packet with one header, and does not see the queues behind its ports; rows without the mark are exact."""
+"""Suffix of port names in the `links` table for switch counters. These count a GSO packet as one packet with one header
+and exclude the qdiscs. Rows without the suffix are exact.
+"""
 
 
 class PortCounters(Application):  # type: ignore[misc]
-    """Reads the port counters of the switches that a `ShortestPaths` controls."""
+    """Application that polls the port counters of the switches managed by `ShortestPaths`."""
 
     def __init__(self, plan: Plan, paths: ShortestPaths) -> None:
         super().__init__()
         self._plan, self._paths = plan, paths
         self._replies = hub.Queue()
 
-    def count(self, journal: Journal, start: float, moments: Sequence[float]) -> None:
-        """Record all shaped ports at `moments`, in seconds after `start` on the monotonic clock. Blocks until done."""
-        before: dict[str, Counts] = {}
-        for moment in moments:
-            hub.sleep(max(0.0, start + moment - time.monotonic()))
+    def record_counters(self, journal: Journal, start: float, times: Sequence[float]) -> None:
+        """Sample all shaped ports at `times`, in seconds after `start` on the monotonic clock. Blocks until done."""
+        baselines: dict[str, Counts] = {}
+        for offset in times:
+            hub.sleep(max(0.0, start + offset - time.monotonic()))
             for port, counts in self._read().items():
-                size, packets, drops = (
-                    now - then for now, then in zip(counts, before.setdefault(port, counts), strict=True)
-                )
-                journal.write("links", time=moment, port=port + MARK, bytes=size, packets=packets, drops=drops)
+                baseline = baselines.setdefault(port, counts)
+                size, packets, drops = (new - old for new, old in zip(counts, baseline, strict=True))
+                journal.write("links", time=offset, port=port + MARK, bytes=size, packets=packets, drops=drops)
 
     def _read(self) -> dict[str, Counts]:
         """Return the current counters of all switches, by port name."""
@@ -43,19 +43,19 @@ class PortCounters(Application):  # type: ignore[misc]
         for switch in switches.values():
             switch.send_msg(switch.ofproto_parser.OFPPortStatsRequest(switch, 0, switch.ofproto.OFPP_ANY))
         counts: dict[tuple[int, int], Counts] = {}
-        missing = len(switches)
-        while missing:
+        pending = len(switches)
+        while pending:
             reply = self._replies.get()
             counts |= {
                 (reply.datapath.id, port.port_no): (port.tx_bytes, port.tx_packets, port.tx_dropped)
                 for port in reply.body
             }
-            missing -= not reply.flags & ofproto_v1_3.OFPMPF_REPLY_MORE
-        numbers = {router.name: number for number, router in enumerate(self._plan.routers, 1)}
+            pending -= not reply.flags & ofproto_v1_3.OFPMPF_REPLY_MORE
+        dpids = {router.name: dpid for dpid, router in enumerate(self._plan.routers, 1)}
         return {
-            port.name: counts[numbers[port.node], self._paths.ports[port.interface]]
+            port.name: counts[dpids[port.node], self._paths.ports[port.interface]]
             for port in self._plan.ports
-            if port.node in numbers
+            if port.node in dpids
         }
 
     @set_ev_cls(ofp_event.EventOFPPortStatsReply, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]

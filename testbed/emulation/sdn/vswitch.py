@@ -1,4 +1,4 @@
-"""Open vSwitch daemons for a single network, with a folder and a namespace of their own."""
+"""Open vSwitch daemons for one network, with a private run directory and network namespace."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from testbed.emulation.namespaces import inside
 from testbed.network.plan import Plan
 
 PORT = 6653
-"""where the controller listens, on the loopback interface of the switches' namespace."""
+"""TCP port of the controller, on the loopback interface of the switch namespace."""
 PROGRAMS = ("ovsdb-tool", "ovsdb-server", "ovs-vswitchd", "ovs-vsctl")
 SCHEMA = Path("/usr/share/openvswitch/vswitch.ovsschema")
-_INTERFACE_NAME = 15
+_MAX_IFNAME_LENGTH = 15
 _TIMEOUT = 60
-"""seconds for the daemons to create all bridges."""
+"""Timeout in seconds for creating all bridges."""
 _MAX_IDLE = 10**9
-"""milliseconds that the kernel caches an idle flow; after a cache miss, the flow's next packet would be delayed."""
+"""Idle timeout of cached datapath flows in milliseconds. It is long because a cache miss delays the packet."""
 
 
 class OpenVSwitch:
@@ -27,9 +27,9 @@ class OpenVSwitch:
 
     def __init__(self, namespace: int) -> None:
         self._namespace = namespace
-        # A guest has no TMPDIR, and its /run is a tmpfs of its own.
+        # Guests have no TMPDIR, but a private tmpfs on /run.
         self.folder = Path(tempfile.mkdtemp(prefix="switches-", dir=os.environ.get("TMPDIR", "/run")))
-        # So that ovs-vsctl and ovs-ofctl find the daemons at Mininet's prompt.
+        # Lets ovs-vsctl and ovs-ofctl find the daemons from the Mininet CLI.
         os.environ |= {name: str(self.folder) for name in ("OVS_RUNDIR", "OVS_LOGDIR", "OVS_DBDIR", "OVS_SYSCONFDIR")}
         self._daemons: list[subprocess.Popen[bytes]] = []
 
@@ -41,24 +41,24 @@ class OpenVSwitch:
         self._spawn("ovs-vswitchd", f"unix:{socket}")
 
     def add_bridges(self, plan: Plan) -> None:
-        """Create a bridge with its ports for every router of the plan. It forwards only by the controller's flows."""
+        """Create a bridge for each router of the plan, in secure fail mode so that only controller flows apply."""
         args = ["set", "open_vswitch", ".", f"other_config:max-idle={_MAX_IDLE}"]
-        for number, router in enumerate(plan.routers, 1):
-            bridge = router.name if len(router.name) <= _INTERFACE_NAME else f"bridge{number}"
+        for dpid, router in enumerate(plan.routers, 1):
+            bridge = router.name if len(router.name) <= _MAX_IFNAME_LENGTH else f"bridge{dpid}"
             args += ["--", "add-br", bridge, "--", "set", "bridge", bridge, "protocols=OpenFlow13", "fail_mode=secure"]
-            args += [f"other_config:datapath-id={number:016x}", "mcast_snooping_enable=false"]
+            args += [f"other_config:datapath-id={dpid:016x}", "mcast_snooping_enable=false"]
             args += ["--", "set-controller", bridge, f"tcp:127.0.0.1:{PORT}"]
             # No keepalives: a dead peer closes its local connection. Retry often: the first attempt may come too early.
             args += ["--", "set", "controller", bridge, "inactivity_probe=0", "max_backoff=1000"]
             args += ["connection_mode=out-of-band"]
-            ends = [end for wire in plan.wires for end in (wire.a, wire.b) if end.node == router.name]
-            for position, end in enumerate(ends, 1):
+            ends = [end for veth in plan.wires for end in (veth.a, veth.b) if end.node == router.name]
+            for ofport, end in enumerate(ends, 1):
                 args += ["--", "add-port", bridge, end.interface]
-                args += ["--", "set", "interface", end.interface, f"ofport_request={position}"]
+                args += ["--", "set", "interface", end.interface, f"ofport_request={ofport}"]
         self._run("ovs-vsctl", "--retry", f"--timeout={_TIMEOUT}", "--no-syslog", *args)
 
     def stop(self) -> None:
-        """Stop the daemons and remove their folder."""
+        """Stop the daemons and remove the run directory."""
         for daemon in reversed(self._daemons):
             daemon.kill()
             daemon.wait()
@@ -69,14 +69,14 @@ class OpenVSwitch:
             result = subprocess.run(command, capture_output=True, text=True, check=False)
         if result.returncode:
             reason = result.stderr.strip() or f"exit status {result.returncode}"
-            raise RuntimeError(f"{command[0]}: {reason}\n{self.logs()}")
+            raise RuntimeError(f"{command[0]}: {reason}\n{self.read_logs()}")
 
     def _spawn(self, program: str, *arguments: str) -> None:
-        quiet = ["--no-chdir", "--pidfile", "-vsyslog:off", "-vconsole:warn"]
+        options = ["--no-chdir", "--pidfile", "-vsyslog:off", "-vconsole:warn"]
         with inside(self._namespace), (self.folder / f"{program}.log").open("wb") as log:
-            daemon = subprocess.Popen([program, *arguments, *quiet], stdout=log, stderr=log, start_new_session=True)
+            daemon = subprocess.Popen([program, *arguments, *options], stdout=log, stderr=log, start_new_session=True)
         self._daemons.append(daemon)
 
-    def logs(self) -> str:
-        """Return the ends of all daemons' logs."""
+    def read_logs(self) -> str:
+        """Return the tail of each daemon's log."""
         return "".join(path.read_text(errors="replace")[-1000:] for path in sorted(self.folder.glob("*.log")))

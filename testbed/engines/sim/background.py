@@ -1,4 +1,4 @@
-"""Background traffic on the simulated network: flows that share the ports, one at a time per sender."""
+"""Simulated background traffic, with at most one active flow per sender."""
 
 from __future__ import annotations
 
@@ -9,27 +9,27 @@ from testbed.engines.sim.flow_scheduler import Wires
 
 
 class Background:
-    """One sender. Transfers that are due while an earlier one is under way wait, and are sent together."""
+    """A background sender. Transfers that become due during an active flow are coalesced into the next one."""
 
-    def __init__(self, wires: Wires, source: str, target: str, transfers: Iterator[tuple[float, int]]) -> None:
-        self._wires, self._ends, self._transfers = wires, (source, target), transfers
+    def __init__(self, scheduler: Wires, source: str, target: str, transfers: Iterator[tuple[float, int]]) -> None:
+        self._scheduler, self._endpoints, self._transfers = scheduler, (source, target), transfers
         self._loop = asyncio.get_running_loop()
-        self._waiting = 0
+        self._backlog = 0
         self._sending = False
-        self._next()
+        self._schedule_next()
 
-    def _next(self) -> None:
+    def _schedule_next(self) -> None:
         time, size = next(self._transfers)
-        self._loop.call_at(time, self._due, size)
+        self._loop.call_at(time, self._enqueue, size)
 
-    def _due(self, size: int) -> None:
-        self._waiting += size
-        self._next()
+    def _enqueue(self, size: int) -> None:
+        self._backlog += size
+        self._schedule_next()
         if not self._sending:
             self._send()
 
     def _send(self) -> None:
-        size, self._waiting = self._waiting, 0
+        size, self._backlog = self._backlog, 0
         self._sending = size > 0
         if size:
-            self._wires.start(self._wires.paths.path(*self._ends), size, self._send)
+            self._scheduler.start(self._scheduler.paths.path(*self._endpoints), size, self._send)

@@ -1,4 +1,4 @@
-"""The transfers of a run on the loop's clock: one timer for whichever ends next."""
+"""Event-loop driver for the fluid model, with a single timer for the next flow completion."""
 
 from __future__ import annotations
 
@@ -9,64 +9,61 @@ from typing import NamedTuple, Protocol
 
 from testbed.engines.sim.fluid import Flow, Fluid
 from testbed.engines.sim.paths import Path, Paths
-from testbed.engines.sim.tcp.cwnd import FRAME, SEGMENT
-from testbed.network.model import Channel, Link, Network
+from testbed.network.model import FRAME, SEGMENT, Channel, Link, Network
 
 
 def on_the_wire(payload: float) -> float:
-    """Return the bytes on the wire for `payload` bytes: each carries its share of a full frame's headers."""
+    """Convert payload bytes to wire bytes, using the header overhead of full-sized frames."""
     return payload * FRAME / SEGMENT
 
 
 class Sender(Protocol):
-    """The connection that a transfer belongs to."""
+    """The scheduler's view of a TCP connection."""
 
     @property
-    def bursts(self) -> bool:
-        """Whether what it has in the queue is soon gone."""
-        ...
+    def is_bursty(self) -> bool:
+        """Whether the queued data is a transient burst rather than a standing queue."""
 
-    def in_queue(self, left: float, rate: float) -> float:
-        """Bytes queued at the slowest port, while `left` bytes of a transfer leave at `rate` bytes/s."""
-        ...
+    def get_backlog(self, remaining: float, rate: float) -> float:
+        """Return the bytes queued at the bottleneck for a flow with `remaining` bytes to send at `rate` bytes/s."""
 
 
 class _Transfer(NamedTuple):
     path: Path
     size: float
-    has_left: Callable[[], None]
+    on_sent: Callable[[], None]
 
 
 class Wires:
-    """Transfers over the ports of a network."""
+    """Scheduler of all flows in a simulated network."""
 
     def __init__(self, network: Network) -> None:
         self.paths = Paths(network)
         self.carried = [0.0] * len(self.paths.names)
-        """bytes on the wire of all transfers that have ended, by port."""
+        """Wire bytes of finished flows, by port."""
         self.ended = 0
-        """flows that have ended."""
+        """Number of completed flows."""
         self._fluid = Fluid(self.paths.capacities)
         self._loop = asyncio.get_running_loop()
         self._under_way: dict[Flow, _Transfer] = {}
         self._queued: list[dict[Flow, Sender]] = [{} for _ in self.paths.names]
-        """by port: flows that have it as their slowest, and may queue there."""
+        """Flows that may queue at each port, because it is their bottleneck."""
         self._subscribers: list[Callable[[], None]] = []
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due = math.inf
-        self._update_due = False
+        self._update_pending = False
 
     @property
     def busy(self) -> bool:
-        """Whether any transfer is under way, even if a cut link has stopped it."""
+        """Whether any flow is active, including flows stalled by a link failure."""
         return bool(self._under_way)
 
     def subscribe(self, callback: Callable[[], None]) -> None:
-        """Have `callback` called whenever a link has changed."""
+        """Register a callback for link changes."""
         self._subscribers.append(callback)
 
     def change(self, link: Link) -> list[tuple[str, Channel]]:
-        """Change a link, also for transfers under way, and return its ports' names and channels."""
+        """Reconfigure a link, including for active flows, and return its port names and channels."""
         ports = self.paths.change(link)
         for port, channel in ports:
             capacity = 0.0 if channel.loss >= 1 else self.paths.capacities[port]
@@ -76,82 +73,84 @@ class Wires:
         self._schedule_update()
         return [(self.paths.names[port], channel) for port, channel in ports]
 
-    def slowdown(self, path: Path) -> float:
-        """How many times as long the path's slowest port takes now as when the path was looked up."""
-        return 1.0 if path.narrow is None else path.capacity / self.paths.capacities[path.narrow]
+    def get_slowdown(self, path: Path) -> float:
+        """Return the ratio of the bottleneck capacity recorded in `path` to its current capacity."""
+        return 1.0 if path.bottleneck is None else path.capacity / self.paths.capacities[path.bottleneck]
 
-    def start(self, path: Path, payload: float, has_left: Callable[[], None], sender: Sender | None = None) -> Flow:
-        """Send `payload` bytes; `has_left` is called when they are through all ports."""
+    def start(self, path: Path, payload: float, on_sent: Callable[[], None], sender: Sender | None = None) -> Flow:
+        """Start a flow of `payload` bytes and call `on_sent` once it has passed all ports."""
         size = on_the_wire(payload)
         flow = self._fluid.start(self._loop.time(), path.ports, size)
-        self._under_way[flow] = _Transfer(path, size, has_left)
-        if sender is not None and path.narrow is not None:
-            self._queued[path.narrow][flow] = sender
+        self._under_way[flow] = _Transfer(path, size, on_sent)
+        if sender is not None and path.bottleneck is not None:
+            self._queued[path.bottleneck][flow] = sender
         self._schedule_update()
         return flow
 
     def stop(self, flow: Flow) -> None:
-        """Stop a transfer; its remaining bytes are never sent."""
+        """Abort a flow and discard its remaining bytes."""
         self._remove(flow, self._fluid.stop(self._loop.time(), flow))
         self._schedule_update()
 
-    def _remove(self, flow: Flow, left: float) -> _Transfer:
+    def _remove(self, flow: Flow, remaining: float) -> _Transfer:
         transfer = self._under_way.pop(flow)
         path = transfer.path
-        if path.narrow is not None:
-            self._queued[path.narrow].pop(flow, None)
+        if path.bottleneck is not None:
+            self._queued[path.bottleneck].pop(flow, None)
         for port in path.ports:
-            self.carried[port] += transfer.size - left
+            self.carried[port] += transfer.size - remaining
         return transfer
 
-    def queueing_delay(self, path: Path, own: Sender, *, bursts: bool) -> float:
-        """Seconds that a packet on this path waits behind other connections' bytes in the queues.
+    def get_queue_delay(self, path: Path, exclude: Sender, *, bursts: bool) -> float:
+        """Return the queueing delay on `path` in seconds, caused by all connections except `exclude`.
 
-        Without `bursts` only standing queues count: a burst shares the port with whoever comes after it.
+        Unless `bursts` is set, only standing queues count, because a burst shares the port with later flows.
         """
         delay = 0.0
         for port in path.ports:
-            if self._queued[port] and (queued := self._queued_at(port, own, bursts)):
+            if self._queued[port] and (queued := self._get_port_backlog(port, exclude, bursts)):
                 delay += queued / self.paths.capacities[port]
         return delay
 
-    def queued_payload(self, path: Path, own: Sender) -> float:
-        """Bytes of payload that other connections have in the queue of the path's slowest port, bursts included."""
-        return 0.0 if path.narrow is None else self._queued_at(path.narrow, own, True) * SEGMENT / FRAME
+    def get_queued_payload(self, path: Path, exclude: Sender) -> float:
+        """Return the payload bytes that other connections have queued at the bottleneck, including bursts."""
+        return (
+            0.0 if path.bottleneck is None else self._get_port_backlog(path.bottleneck, exclude, True) * SEGMENT / FRAME
+        )
 
-    def _queued_at(self, port: int, own: Sender, bursts: bool) -> float:
-        """Bytes on the wire that other connections have in a port's queue, at most as many as it holds."""
-        now, total, most = self._loop.time(), 0.0, self.paths.queues[port]
+    def _get_port_backlog(self, port: int, exclude: Sender, bursts: bool) -> float:
+        """Return the wire bytes that other connections have queued at a port, capped at the queue size."""
+        now, total, limit = self._loop.time(), 0.0, self.paths.queues[port]
         for flow, sender in self._queued[port].items():
-            if sender is own or (sender.bursts and not bursts):
+            if sender is exclude or (sender.is_bursty and not bursts):
                 continue
-            total += sender.in_queue(self._fluid.left(now, flow), flow.rate)
-            if total >= most:
-                return most
+            total += sender.get_backlog(self._fluid.left(now, flow), flow.rate)
+            if total >= limit:
+                return limit
         return total
 
     def _schedule_update(self) -> None:
-        """Update after flows have changed, once for all changes of this moment."""
-        if not self._update_due:
-            self._update_due = True
+        """Schedule one update for all flow changes at the current time."""
+        if not self._update_pending:
+            self._update_pending = True
             self._loop.call_soon(self._update)
 
     def _update(self) -> None:
-        self._update_due = False
+        self._update_pending = False
         for flow in self._fluid.advance(self._loop.time()):
             self.ended += 1
-            self._remove(flow, 0.0).has_left()
-        if not self._update_due:
+            self._remove(flow, 0.0).on_sent()
+        if not self._update_pending:
             self._set_timer(self._fluid.next_completion())
 
-    def _wake(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         self._update()
 
     def _set_timer(self, due: float) -> None:
-        """Set the timer, unless one is due earlier: that only costs another update."""
+        """Arm the timer. An earlier timer is retained, since it only causes a spurious update."""
         if self._timer is not None and self._timer_due <= due < math.inf:
             return
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_due = None if due == math.inf else self._loop.call_at(due, self._wake), due
+        self._timer, self._timer_due = None if due == math.inf else self._loop.call_at(due, self._on_timer), due

@@ -1,8 +1,7 @@
-"""Flows that share the ports of a network: how fast each one runs, and when it ends.
+"""Fluid model of max-min fair bandwidth sharing.
 
-Rates are max-min fair at every moment. Pure: time is passed in, and the same calls give the same floats in
-every process. Changes are collected, and rates are computed when they are next needed, only for flows that a
-change reaches over shared ports.
+The model is deterministic, and the caller supplies the time. Rates are recomputed lazily, and only for flows that are
+connected to a change through shared ports.
 """
 
 from __future__ import annotations
@@ -12,180 +11,178 @@ from collections.abc import Sequence
 from heapq import heappop, heappush
 
 EXACT = 1e-9
-"""bytes; a flow with no more left than this has ended."""
+"""Remaining bytes at or below which a flow counts as complete."""
 
 
 class Flow:
-    """A transfer of some bytes. Only `Fluid` may change it."""
+    """A transfer along a fixed path. Only `FluidModel` may modify it."""
 
-    __slots__ = ("left", "number", "path", "rate", "since", "stamp")
+    __slots__ = ("flow_id", "generation", "path", "rate", "remaining", "updated_at")
 
-    def __init__(self, number: int, path: tuple[int, ...], size: float, now: float) -> None:
-        self.number, self.path = number, path
-        self.left = size
-        """bytes, at the time `since`"""
-        self.since = now
+    def __init__(self, flow_id: int, path: tuple[int, ...], size: float, now: float) -> None:
+        self.flow_id, self.path = flow_id, path
+        self.remaining = size
+        """Unsent bytes as of `updated_at`."""
+        self.updated_at = now
         self.rate = 0.0
-        """bytes/s"""
-        self.stamp = 0
-        """counts changes of the rate, and its end, so that outdated ends in the queue can be recognised"""
+        """Current rate in bytes/s."""
+        self.generation = 0
+        """Counter incremented on each rate change and on removal, to invalidate stale heap entries."""
 
 
 class Fluid:
-    """All flows over ports of the given capacities in bytes/s; an infinite capacity limits no flow."""
+    """Flows over ports with capacities in bytes/s. Unshaped ports have infinite capacity."""
 
     def __init__(self, capacities: Sequence[float]) -> None:
         self._capacities = list(capacities)
         self._flows: list[dict[int, Flow]] = [{} for _ in capacities]
-        self._ends: list[tuple[float, int, int, Flow]] = []
-        self._touched: dict[int, None] = {}
-        """Ports where rates have to be computed anew."""
-        self._fresh: dict[int, Flow] = {}
-        self._number = 0
+        self._completions: list[tuple[float, int, int, Flow]] = []
+        self._dirty_ports: dict[int, None] = {}
+        """Ordered set of ports whose flow rates must be recomputed."""
+        self._new_flows: dict[int, Flow] = {}
+        self._last_id = 0
         self._now = 0.0
         self.settled = 0
-        """how many flows' rates have been computed, in all."""
+        """Total number of flow rates computed."""
 
     def start(self, now: float, path: tuple[int, ...], size: float) -> Flow:
         """Start a flow of `size` bytes."""
         self._now = now
-        self._number += 1
-        flow = Flow(self._number, path, size, now)
-        self._fresh[flow.number] = flow
+        self._last_id += 1
+        flow = Flow(self._last_id, path, size, now)
+        self._new_flows[flow.flow_id] = flow
         for port in path:
-            others = self._flows[port]
-            if others:
-                self._touched[port] = None
-            others[flow.number] = flow
+            port_flows = self._flows[port]
+            if port_flows:
+                self._dirty_ports[port] = None
+            port_flows[flow.flow_id] = flow
         return flow
 
     def stop(self, now: float, flow: Flow) -> float:
-        """Remove a flow before its end, and return the bytes that were left."""
+        """Abort a flow and return its unsent bytes."""
         self._now = now
-        self._catch_up(flow)
+        self._update_remaining(flow)
         self._remove(flow)
-        return flow.left
+        return flow.remaining
 
     def set_capacity(self, now: float, port: int, capacity: float) -> None:
-        """Change a finite port to another finite rate, which may be 0."""
+        """Set the capacity of a shaped port to a finite value, which may be 0."""
         self._now = now
         self._capacities[port] = capacity
-        self._touched[port] = None
+        self._dirty_ports[port] = None
 
     def rate(self, flow: Flow) -> float:
-        """Return the flow's rate at this moment, in bytes/s."""
-        if self._touched or self._fresh:
-            self._settle()
+        """Return the current rate of a flow in bytes/s."""
+        if self._dirty_ports or self._new_flows:
+            self._update_rates()
         return flow.rate
 
     def left(self, now: float, flow: Flow) -> float:
         """Return the bytes that have not been sent yet."""
-        return max(0.0, flow.left - flow.rate * (now - flow.since)) if flow.rate < math.inf else 0.0
+        return max(0.0, flow.remaining - flow.rate * (now - flow.updated_at)) if flow.rate < math.inf else 0.0
 
     def next_completion(self) -> float:
-        """Return when the next flow ends; infinite if none does."""
-        if self._touched or self._fresh:
-            self._settle()
-        while self._ends:
-            when, _, stamp, flow = self._ends[0]
-            if flow.stamp == stamp:
+        """Return the time of the next flow completion, or infinity if there is none."""
+        if self._dirty_ports or self._new_flows:
+            self._update_rates()
+        while self._completions:
+            when, _, generation, flow = self._completions[0]
+            if flow.generation == generation:
                 return when
-            heappop(self._ends)
+            heappop(self._completions)
         return math.inf
 
     def advance(self, now: float) -> list[Flow]:
-        """Remove and return the flows that have ended by `now`, in the order of their ends and starts."""
-        ended: list[Flow] = []
+        """Remove and return the flows completed by `now`, ordered by completion time and then by start."""
+        completed: list[Flow] = []
         while self.next_completion() <= now:
-            flow = heappop(self._ends)[3]
-            self._now = max(self._now, min(now, flow.since + (flow.left / flow.rate if flow.rate else 0.0)))
-            ended.append(flow)
-            # Flows that end at the very same moment are removed together, so that rates are computed once.
-            same = self._now
-            while self._ends and self._ends[0][0] <= same + 1e-12:
-                _, _, stamp, other = heappop(self._ends)
-                if other.stamp == stamp and other is not flow:
-                    ended.append(other)
+            flow = heappop(self._completions)[3]
+            self._now = max(self._now, min(now, flow.updated_at + (flow.remaining / flow.rate if flow.rate else 0.0)))
+            completed.append(flow)
+            # Remove simultaneous completions together, so that rates are recomputed only once.
+            while self._completions and self._completions[0][0] <= self._now + 1e-12:
+                _, _, generation, other = heappop(self._completions)
+                if other.generation == generation and other is not flow:
+                    completed.append(other)
                     self._remove(other)
             self._remove(flow)
         self._now = now
-        return ended
+        return completed
 
     def _remove(self, flow: Flow) -> None:
-        flow.stamp += 1
-        self._fresh.pop(flow.number, None)
+        flow.generation += 1
+        self._new_flows.pop(flow.flow_id, None)
         for port in flow.path:
-            others = self._flows[port]
-            del others[flow.number]
-            if others:
-                self._touched[port] = None
+            port_flows = self._flows[port]
+            del port_flows[flow.flow_id]
+            if port_flows:
+                self._dirty_ports[port] = None
 
-    def _catch_up(self, flow: Flow) -> None:
-        if self._now > flow.since:
+    def _update_remaining(self, flow: Flow) -> None:
+        if self._now > flow.updated_at:
             if flow.rate < math.inf:
-                flow.left = max(0.0, flow.left - flow.rate * (self._now - flow.since))
-            flow.since = self._now
+                flow.remaining = max(0.0, flow.remaining - flow.rate * (self._now - flow.updated_at))
+            flow.updated_at = self._now
 
-    def _settle(self) -> None:
-        """Compute the rates of new flows, and of all that a change reaches over shared ports."""
-        fresh, ports = self._fresh, self._touched
-        self._fresh, self._touched = {}, {}
+    def _update_rates(self) -> None:
+        """Compute the rates of new flows and of all flows connected to a dirty port."""
+        new_flows, ports = self._new_flows, self._dirty_ports
+        self._new_flows, self._dirty_ports = {}, {}
         flows: dict[int, Flow] = {}
-        reach = list(ports)
-        while reach:
-            for flow in self._flows[reach.pop()].values():
-                if flow.number not in flows:
-                    flows[flow.number] = flow
+        stack = list(ports)
+        while stack:
+            for flow in self._flows[stack.pop()].values():
+                if flow.flow_id not in flows:
+                    flows[flow.flow_id] = flow
                     for port in flow.path:
                         if port not in ports:
                             ports[port] = None
-                            reach.append(port)
+                            stack.append(port)
         if flows:
-            for flow, rate in self._fill([flows[number] for number in sorted(flows)], sorted(ports)):
+            for flow, rate in self._water_fill([flows[flow_id] for flow_id in sorted(flows)], sorted(ports)):
                 self._set_rate(flow, rate)
-        for number, flow in fresh.items():
-            if number not in flows:  # it shares no port
-                self._set_rate(flow, self._slowest(flow))
-        self.settled += len(flows.keys() | fresh.keys())
+        for flow_id, flow in new_flows.items():
+            if flow_id not in flows:  # no shared ports
+                self._set_rate(flow, self._get_capacity(flow))
+        self.settled += len(flows.keys() | new_flows.keys())
 
     def _set_rate(self, flow: Flow, rate: float) -> None:
-        if rate == flow.rate and flow.stamp:
+        if rate == flow.rate and flow.generation:
             return
-        self._catch_up(flow)
+        self._update_remaining(flow)
         flow.rate = rate
-        flow.stamp += 1
-        if flow.left <= EXACT or rate == math.inf:
-            heappush(self._ends, (self._now, flow.number, flow.stamp, flow))
+        flow.generation += 1
+        if flow.remaining <= EXACT or rate == math.inf:
+            heappush(self._completions, (self._now, flow.flow_id, flow.generation, flow))
         elif rate > 0:
-            heappush(self._ends, (self._now + flow.left / rate, flow.number, flow.stamp, flow))
+            heappush(self._completions, (self._now + flow.remaining / rate, flow.flow_id, flow.generation, flow))
 
-    def _slowest(self, flow: Flow) -> float:
-        """Return the capacity of the slowest port on a flow's path."""
+    def _get_capacity(self, flow: Flow) -> float:
+        """Return the bottleneck capacity of a flow's path."""
         return min([self._capacities[port] for port in flow.path], default=math.inf)
 
-    def _fill(self, flows: list[Flow], ports: list[int]) -> list[tuple[Flow, float]]:
-        """Max-min fair rates by water-filling: the port with the smallest share per flow is settled first."""
+    def _water_fill(self, flows: list[Flow], ports: list[int]) -> list[tuple[Flow, float]]:
+        """Compute max-min fair rates by water-filling, starting at the port with the smallest fair share."""
         if len(flows) == 1:
-            return [(flows[0], self._slowest(flows[0]))]
-        left = {port: self._capacities[port] for port in ports}
+            return [(flows[0], self._get_capacity(flows[0]))]
+        residual = {port: self._capacities[port] for port in ports}
         count = {port: len(self._flows[port]) for port in ports}
-        queue = [(left[port] / count[port], port) for port in ports if count[port]]
-        queue.sort()
-        open_flows = {flow.number for flow in flows if flow.path}
+        heap = sorted((residual[port] / count[port], port) for port in ports if count[port])
+        unassigned = {flow.flow_id for flow in flows if flow.path}
         rates = [(flow, math.inf) for flow in flows if not flow.path]
-        while queue:
-            level, port = heappop(queue)
+        while heap:
+            level, port = heappop(heap)
             if not count[port]:
                 continue
-            now = max(0.0, left[port]) / count[port]
-            if now > level:  # other ports have limited some of its flows to less
-                heappush(queue, (now, port))
+            fair_share = max(0.0, residual[port]) / count[port]
+            if fair_share > level:  # some of its flows are bottlenecked elsewhere
+                heappush(heap, (fair_share, port))
                 continue
-            for number, flow in self._flows[port].items():
-                if number in open_flows:
-                    open_flows.discard(number)
+            for flow_id, flow in self._flows[port].items():
+                if flow_id in unassigned:
+                    unassigned.discard(flow_id)
                     rates.append((flow, level))
-                    for other in flow.path:
-                        left[other] -= level
-                        count[other] -= 1
+                    for hop in flow.path:
+                        residual[hop] -= level
+                        count[hop] -= 1
         return rates

@@ -1,4 +1,4 @@
-"""Less frequent garbage collection while a simulation fills memory with objects that it keeps."""
+"""Garbage collector tuning for simulations, which allocate many long-lived objects."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 THRESHOLD = 100_000
-"""new objects until the next collection, which visits all that is kept; simulations make few reference cycles."""
+"""Allocations between collections. Collections traverse live objects, and simulations create few cycles."""
 
 
 @contextmanager
 def infrequent_gc() -> Iterator[None]:
-    """Collect garbage a hundred times less often than by default while the body runs."""
-    usual = gc.get_threshold()
-    gc.set_threshold(THRESHOLD, *usual[1:])
+    """Temporarily make garbage collection about 100 times less frequent."""
+    previous = gc.get_threshold()
+    gc.set_threshold(THRESHOLD, *previous[1:])
     try:
         yield
     finally:
-        gc.set_threshold(*usual)
+        gc.set_threshold(*previous)

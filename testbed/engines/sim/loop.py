@@ -1,7 +1,6 @@
-"""An asyncio loop on a virtual clock: when nothing is ready, the clock jumps to the next timer.
+"""A virtual-time asyncio event loop that skips to the next timer when idle.
 
-No sockets, no threads, no waiting in real time. Simulated nodes often act at the very same moment; timers for the
-same moment fire in the order in which they were set.
+Sockets and threads are unsupported. Timers with equal deadlines, which are common in simulations, fire in FIFO order.
 """
 
 from __future__ import annotations
@@ -15,17 +14,17 @@ from heapq import heapify, heappop, heappush
 from typing import Any
 
 Jump = Callable[[float | None], float]
-"""Called with the time of the next timer, or None if there is none; returns the time to jump to."""
+"""Callback that maps the next timer deadline (None if there is none) to the new clock value."""
 RESOLUTION = 1e-12
-"""seconds; timers this close together fire at the same moment."""
+"""Clock resolution in seconds. Timers within this interval fire together."""
 MIN_TO_PRUNE = 100
-"""timers; up to this many, cancelled ones are not removed."""
+"""Minimum heap size for pruning cancelled timers."""
 
 
 class Callback(partial[object]):
-    """What asyncio calls a handle, without all that it adds for debugging: a long run has millions.
+    """A lightweight `asyncio.Handle` without debugging support, since a long run creates millions.
 
-    An exception in it ends the loop.
+    Exceptions propagate out of the loop.
     """
 
     _cancelled = False
@@ -38,20 +37,20 @@ class Callback(partial[object]):
 
 
 class SimLoop(asyncio.BaseEventLoop):
-    """An event loop in exact virtual time, from 0. An exception in `jump` ends the loop."""
+    """An event loop whose virtual clock starts at 0. Exceptions raised by `advance` propagate out of the loop."""
 
-    _ready: deque[Callback]  # asyncio's own queue of callbacks to run now
+    _ready: deque[Callback]  # defined by BaseEventLoop
     _stopping: bool
 
-    def __init__(self, jump: Jump) -> None:
+    def __init__(self, advance: Jump) -> None:
         super().__init__()
-        self._jump = jump
+        self._advance = advance
         self._now = 0.0
         self._timers: list[tuple[float, int, Callback]] = []
-        """A heap of due time, number and timer."""
-        self._number = 0
+        """Heap of (deadline, sequence number, callback)."""
+        self._sequence = 0
         self._prune_at = MIN_TO_PRUNE
-        """timers in the heap with which cancelled ones are removed from it."""
+        """Heap size above which cancelled timers are pruned."""
 
     def time(self) -> float:
         return self._now
@@ -60,8 +59,8 @@ class SimLoop(asyncio.BaseEventLoop):
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Callback:
         timer = Callback(callback, *args) if context is None else Callback(context.run, callback, *args)
-        self._number += 1
-        heappush(self._timers, (when, self._number, timer))
+        self._sequence += 1
+        heappush(self._timers, (when, self._sequence, timer))
         return timer
 
     def call_later(  # type: ignore[override]
@@ -72,31 +71,31 @@ class SimLoop(asyncio.BaseEventLoop):
     def call_soon(  # type: ignore[override]
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Callback:
-        soon = Callback(callback, *args) if context is None else Callback(context.run, callback, *args)
-        self._ready.append(soon)
-        return soon
+        handle = Callback(callback, *args) if context is None else Callback(context.run, callback, *args)
+        self._ready.append(handle)
+        return handle
 
     def _run_once(self) -> None:
         """Run callbacks until the loop is stopped.
 
-        asyncio runs those that are ready and polls sockets, again and again, which took most of the time.
+        The base implementation polls for I/O on every iteration, which would dominate the run time.
         """
         ready, timers = self._ready, self._timers
         while True:
             if not ready and not self._stopping:
-                self._now = max(self._now, self._jump(self._next_timer()))
+                self._now = max(self._now, self._advance(self._get_next_deadline()))
             due = self._now + RESOLUTION
-            while timers and timers[0][0] <= due:  # `<=`, as after hours the resolution is lost in a float's rounding
+            while timers and timers[0][0] <= due:  # inclusive: RESOLUTION is rounded away at large times
                 ready.append(heappop(timers)[2])
-            for _ in range(len(ready)):  # callbacks that these add run in the next iteration
+            for _ in range(len(ready)):  # newly scheduled callbacks run in the next iteration
                 callback = ready.popleft()
                 if not callback._cancelled:
                     callback()
             if self._stopping:
                 return
 
-    def _next_timer(self) -> float | None:
-        """Return when the next timer is due that has not been cancelled."""
+    def _get_next_deadline(self) -> float | None:
+        """Return the deadline of the next active timer, or None."""
         timers = self._timers
         if len(timers) > self._prune_at:
             timers[:] = [entry for entry in timers if not entry[2]._cancelled]
@@ -107,4 +106,4 @@ class SimLoop(asyncio.BaseEventLoop):
         return timers[0][0] if timers else None
 
     def _write_to_self(self) -> None:
-        """Do nothing: no other thread could wake this loop."""
+        """Do nothing, since the loop is single-threaded."""

@@ -1,4 +1,4 @@
-"""Trying an algorithm in milliseconds: a small run on the simulated network, and all its results."""
+"""Small in-memory simulations for testing algorithms."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Trial:
     """The results of a run. Rows have the columns of `testbed.record.tables`."""
 
     snapshots: list[Snapshot]
-    """Every model that was published for evaluation, not one per `evaluate_every`."""
+    """All models submitted for evaluation, regardless of `evaluate_every`."""
     messages: list[dict[str, Any]]
     spans: list[dict[str, Any]]
     notes: list[dict[str, Any]]
@@ -41,10 +41,23 @@ def trial(
     finished: Callable[[], bool] = lambda: False,
     **changes: Any,
 ) -> Trial:
-    """Run an algorithm on a star of equal links of 20 Mbit/s and 10 ms.
+    """Simulate an algorithm on a star network with 20 Mbit/s links and 10 ms one-way delay.
 
-    `hyper` is an instance of the algorithm's `Hyper`, by default `Hyper()`. `changes` replace fields of the run.
-    It ends before the horizon once `finished` returns true.
+    Args:
+        kind: Algorithm class.
+        hyper: Hyperparameters. Defaults to `kind.Hyper()`.
+        workers: Number of workers.
+        horizon: Duration in seconds of virtual time.
+        seed: Random seed.
+        objective: Objective to train. Defaults to that of the run's workload, an MLP on the digits dataset.
+        finished: Predicate that stops the run early.
+        **changes: Overrides for fields of the `RunSpec`.
+
+    Returns:
+        The snapshots and recorded tables.
+
+    Raises:
+        DeadlockError: If workers are blocked and no event is pending.
     """
     channel = Channel(20e6, 0.010)
     run = RunSpec(
@@ -53,8 +66,8 @@ def trial(
     )  # fmt: skip
     run = dataclasses.replace(run, **changes)
     objective = objective or Objective.of(run)
-    chosen = kind.Hyper() if hyper is None else hyper
-    shown: list[Snapshot] = []
-    rows = simulate(run, lambda: kind(chosen), objective, shown.append, finished=finished).rows
+    hyper = kind.Hyper() if hyper is None else hyper
+    snapshots: list[Snapshot] = []
+    rows = simulate(run, lambda: kind(hyper), objective, snapshots.append, finished=finished).rows
     tables = {name: rows.get(name, []) for name in ("messages", "spans", "notes", "links")}
-    return Trial(shown, objective=objective, **tables)
+    return Trial(snapshots, objective=objective, **tables)

@@ -1,6 +1,6 @@
-"""Congestion avoidance on a path with random loss: RFC 9438 (CUBIC) and 5681 (Reno), with the rounding that Linux does.
+"""CUBIC (RFC 9438) and Reno (RFC 5681) congestion avoidance under random packet loss.
 
-Such windows are small, so what Linux rounds and what it remembers across pauses matters.
+Windows are small on lossy paths, so the model reproduces Linux's rounding and the state it retains while idle.
 """
 
 from __future__ import annotations
@@ -8,44 +8,44 @@ from __future__ import annotations
 import math
 
 CUBIC_GROWTH = 0.4
-"""segments/s^3; RFC 9438, C."""
+"""CUBIC scaling constant C in segments/s^3 (RFC 9438)."""
 FRIENDLY_GROWTH = 3 * (1 - 0.7) / (1 + 0.7)
-"""segments per round trip; RFC 9438, alpha: the least by which CUBIC grows."""
+"""Additive increase in CUBIC's Reno-friendly region, in segments per RTT (RFC 9438)."""
 DECREASE_FACTOR = {"cubic": 0.7, "reno": 0.5}
-"""share of the window that a loss leaves; RFC 9438 and 5681. Other congestion controls are assumed to ignore losses."""
+"""Multiplicative decrease factors (RFC 9438, RFC 5681). Other algorithms are assumed to ignore loss."""
 MIN_WINDOW = 2
-"""segments; Linux's smallest window after a loss detected by acknowledgements."""
+"""Minimum window after a fast retransmit in Linux, in segments."""
 
 
 class Avoidance:
     """Congestion avoidance of one connection after its first random loss. Sizes are in segments."""
 
     def __init__(self, congestion: str) -> None:
-        self._factor, self._cubic = DECREASE_FACTOR[congestion], congestion == "cubic"
+        self._beta, self._cubic = DECREASE_FACTOR[congestion], congestion == "cubic"
         self._w_max = 0.0
-        """the window before the last loss; RFC 9438, W_max."""
+        """Window before the last loss (W_max in RFC 9438)."""
         self._since_plateau = 0.0
-        """seconds since CUBIC's curve reached its plateau, without pauses; negative before that."""
+        """Time relative to the plateau of the cubic function (t - K), in seconds, excluding idle periods."""
         self._w_est = 0.0
-        """the window that Reno would have; RFC 9438, W_est. Kept across pauses, after which windows are small."""
+        """Estimated Reno window (W_est in RFC 9438). It persists across idle periods, unlike the actual window."""
 
-    def after_loss(self, size: float) -> float:
-        """Return the window after a loss at a window of `size`; it is also the slow start threshold."""
-        self._w_max = size if size >= self._w_max else size * (1 + self._factor) / 2  # RFC 9438, fast convergence
-        left = self._w_est = max(MIN_WINDOW, math.floor(self._factor * size))
-        self._since_plateau = -((max(0.0, self._w_max - left) / CUBIC_GROWTH) ** (1 / 3))
-        return left
+    def after_loss(self, cwnd: float) -> float:
+        """Handle a loss at window `cwnd` and return the new window, which is also the slow start threshold."""
+        self._w_max = cwnd if cwnd >= self._w_max else cwnd * (1 + self._beta) / 2  # RFC 9438, fast convergence
+        ssthresh = self._w_est = max(MIN_WINDOW, math.floor(self._beta * cwnd))
+        self._since_plateau = -((max(0.0, self._w_max - ssthresh) / CUBIC_GROWTH) ** (1 / 3))
+        return ssthresh
 
     def elapse(self, seconds: float) -> None:
-        """Advance CUBIC's curve by the duration of a round that another one follows."""
+        """Advance the cubic function by the duration of a round that is not followed by an idle period."""
         self._since_plateau += seconds
 
-    def grown(self, size: float, used: float, round_trip: float) -> float:
+    def grown(self, cwnd: float, used: float, rtt: float) -> float:
         """Return the window after a round of congestion avoidance in which `used` segments were sent."""
-        self._w_est += FRIENDLY_GROWTH * min(1.0, used / size)
-        if used < math.floor(size):
-            return size
+        self._w_est += FRIENDLY_GROWTH * min(1.0, used / cwnd)
+        if used < math.floor(cwnd):
+            return cwnd
         if not self._cubic:
-            return size + 1
-        curve = self._w_max + CUBIC_GROWTH * (self._since_plateau + round_trip) ** 3
-        return min(max(curve, self._w_est, size), 1.5 * size)
+            return cwnd + 1
+        w_cubic = self._w_max + CUBIC_GROWTH * (self._since_plateau + rtt) ** 3
+        return min(max(w_cubic, self._w_est, cwnd), 1.5 * cwnd)

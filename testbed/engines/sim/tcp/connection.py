@@ -1,4 +1,4 @@
-"""One direction between two nodes: its path through the network, its congestion window, and who may send on it."""
+"""State of a simulated unidirectional TCP connection."""
 
 from __future__ import annotations
 
@@ -7,105 +7,105 @@ import math
 from typing import Protocol
 
 from testbed.engines.sim.flow_scheduler import Wires, on_the_wire
-from testbed.engines.sim.tcp.cwnd import FRAME, SEGMENT, Window
+from testbed.engines.sim.tcp.cwnd import Window
 from testbed.engines.sim.tcp.in_flight import Flight
 from testbed.engines.sim.tcp.losses import Losses
-from testbed.network.model import Tcp
+from testbed.network.model import FRAME, SEGMENT, Tcp
 
 
 class Outgoing(Protocol):
-    """What a connection has to know about the message that is leaving."""
+    """Interface of the message being transmitted."""
 
     @property
-    def flowing(self) -> bool:
-        """Whether bytes leave at this moment."""
+    def is_sending(self) -> bool:
+        """Whether data is currently being transmitted."""
 
     def reschedule(self) -> None:
-        """Reset the timer after links have changed, because what it waits for now comes at another time."""
+        """Rearm the timer after a link change."""
 
     def cancel(self) -> None:
         """Drop the rest of the message."""
 
 
 class Connection:
-    """Carries one message after the other."""
+    """A connection that transmits messages sequentially."""
 
     __slots__ = (
-        "_ends", "_loop", "_travel", "delay", "flight", "last_used", "losses", "opened", "outgoing", "path", "reverse",
-        "round_trip", "turn", "waiting", "window", "wires",
+        "_endpoints", "_loop", "_round_delay", "delay", "established", "in_flight", "last_used", "losses", "outgoing",
+        "path", "pending_bytes", "reverse", "rtt", "scheduler", "send_lock", "window",
     )  # fmt: skip
 
-    def __init__(self, wires: Wires, source: str, target: str, tcp: Tcp, losses: Losses) -> None:
-        self.wires, self._ends, self.losses = wires, (source, target), losses
+    def __init__(self, scheduler: Wires, source: str, target: str, tcp: Tcp, losses: Losses) -> None:
+        self.scheduler, self._endpoints, self.losses = scheduler, (source, target), losses
         self._loop = asyncio.get_running_loop()
-        self.window = Window(*self._look_up(), tcp.congestion, tcp.slow_start_after_idle)
-        wires.subscribe(self._links_changed)
-        self._travel = self.delay
-        """seconds that the first byte of the window's round travels."""
-        self.flight = Flight()
-        self.turn = asyncio.Lock()
-        """Held by the message that is leaving."""
-        self.waiting = 0.0
-        """bytes of the messages that wait for their turn."""
+        self.window = Window(*self._refresh_path(), tcp.congestion, tcp.slow_start_after_idle)
+        scheduler.subscribe(self._on_link_change)
+        self._round_delay = self.delay
+        """One-way propagation delay at the start of the current round, in seconds."""
+        self.in_flight = Flight()
+        self.send_lock = asyncio.Lock()
+        """Lock held while a message is being transmitted."""
+        self.pending_bytes = 0.0
+        """Total size of the messages waiting for `send_lock`."""
         self.outgoing: Outgoing | None = None
-        self.opened = False
+        self.established = False
         self.last_used = math.inf
-        """seconds; when the last byte left."""
+        """Time at which the last byte was sent."""
 
-    def _look_up(self) -> tuple[float, float, float]:
-        """Look up the current path, and return its properties as `Window.set_path` takes them."""
-        source, target = self._ends
-        self.path, self.reverse = self.wires.paths.path(source, target), self.wires.paths.path(target, source)
+    def _refresh_path(self) -> tuple[float, float, float]:
+        """Refresh the path and return the arguments for `CongestionWindow.set_path`."""
+        source, target = self._endpoints
+        self.path, self.reverse = self.scheduler.paths.path(source, target), self.scheduler.paths.path(target, source)
         self.delay = self.path.delay
-        self.round_trip = self.delay + self.reverse.delay
+        self.rtt = self.delay + self.reverse.delay
         self.losses.set_probability(self.path.loss)
         capacity, queue = (size * SEGMENT / FRAME for size in (self.path.capacity, self.path.queue))
-        return self.round_trip, capacity, queue
+        return self.rtt, capacity, queue
 
-    def _links_changed(self) -> None:
-        """Adjust to changed links. What is in flight keeps its delay; what is queued leaves at the new rate."""
+    def _on_link_change(self) -> None:
+        """Handle a link change. Data in flight keeps its delay, and queued data drains at the new rate."""
         now, path, reverse = self._loop.time(), self.path, self.reverse
         first_arrival = self.first_arrival
-        self.window.set_path(*self._look_up())
+        self.window.set_path(*self._refresh_path())
         if (self.path, self.reverse) == (path, reverse):
             return
         if self.outgoing is not None and path.delay > self.delay:
-            self.flight.hold((now if self.outgoing.flowing else self.last_used) + path.delay)
-        forward, back = (self.wires.slowdown(before) for before in (path, reverse))
+            self.in_flight.hold((now if self.outgoing.is_sending else self.last_used) + path.delay)
+        forward, backward = (self.scheduler.get_slowdown(old) for old in (path, reverse))
         if forward != 1:
-            self.flight.rescale(forward, self.round_trip)
+            self.in_flight.rescale(forward, self.rtt)
         ack_path = self.reverse if now < first_arrival else reverse
-        self.window.rescale(now, forward, back, self._travel + ack_path.delay)
+        self.window.rescale(now, forward, backward, self._round_delay + ack_path.delay)
         if self.outgoing is not None:
             self.outgoing.reschedule()
 
     def begin(self, now: float, queue_delay: float, full: bool, others: float) -> None:
-        """Begin a round, as `Window.begin` does."""
+        """Start a round; see `CongestionWindow.start_round`."""
         self.window.begin(now, queue_delay, full, others)
-        self._travel = self.delay
+        self._round_delay = self.delay
         self._loop.call_at(self.first_arrival, self._acknowledge, now)
 
     @property
-    def bursts(self) -> bool:
-        """Whether its queue runs empty each round."""
+    def is_bursty(self) -> bool:
+        """Whether the connection's queue drains in every round."""
         return not self.window.full
 
     @property
     def first_arrival(self) -> float:
-        """When the first byte of the window's round arrives."""
-        return self.window.begun + self.window.queue_delay + self._travel
+        """Arrival time of the first byte of the current round."""
+        return self.window.begun + self.window.queue_delay + self._round_delay
 
-    def in_queue(self, left: float, rate: float) -> float:
-        """Bytes on the wire that are queued at the slowest port, while `left` bytes of a piece leave at `rate`.
+    def get_backlog(self, remaining: float, rate: float) -> float:
+        """Return the wire bytes queued at the bottleneck for a flow with `remaining` bytes to send at `rate`.
 
-        A connection that keeps its path full has a whole window out all the time, part of which is propagating and not
+        A saturating connection always has a full window outstanding, of which one bandwidth-delay product is not
         queued.
         """
         if self.window.full:
-            return max(0.0, min(left, on_the_wire(self.window.size) - rate * self.round_trip))
-        return left + on_the_wire(min(self.window.room, self.waiting))
+            return max(0.0, min(remaining, on_the_wire(self.window.size) - rate * self.rtt))
+        return remaining + on_the_wire(min(self.window.room, self.pending_bytes))
 
-    def _acknowledge(self, begun: float) -> None:
-        """Send the acknowledgement of the first byte of the round that began at `begun`, which has arrived."""
-        if self.window.begun == begun:
-            self.window.ack_delay = self.wires.queueing_delay(self.reverse, self, bursts=True)
+    def _acknowledge(self, round_start: float) -> None:
+        """Compute the queueing delay of the round's first ACK, unless a new round has started."""
+        if self.window.begun == round_start:
+            self.window.ack_delay = self.scheduler.get_queue_delay(self.reverse, self, bursts=True)

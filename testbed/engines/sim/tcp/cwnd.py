@@ -1,8 +1,7 @@
-"""The congestion window of a connection: how many bytes may be in flight, and so how fast messages leave.
+"""Round-based model of the TCP congestion window.
 
-Pure: times are passed in. Bytes leave in rounds. A round begins with its first byte, lasts until that byte's
-acknowledgement is back, and holds a window of bytes; acknowledged bytes let the window grow, until more bytes
-leave than fit into the path and its queue.
+A round carries one window of data and lasts from its first byte until that byte is acknowledged. The window grows with
+each round until it exceeds the capacity of the path and its queue. The caller supplies all times.
 """
 
 from __future__ import annotations
@@ -10,240 +9,237 @@ from __future__ import annotations
 import math
 
 from testbed.engines.sim.tcp.congestion_avoidance import CUBIC_GROWTH, DECREASE_FACTOR, FRIENDLY_GROWTH, Avoidance
+from testbed.network.model import SEGMENT
 
-SEGMENT, FRAME = 1448, 1514
-"""bytes of payload in a full TCP segment with timestamps, and of its Ethernet frame."""
 INITIAL_WINDOW = 10 * SEGMENT
-"""bytes; RFC 6928."""
+"""Initial window in bytes (RFC 6928)."""
 MIN_RTO = 0.2
-"""seconds; Linux's minimum retransmission timeout, which is added to the round trip."""
+"""Minimum retransmission timeout of Linux in seconds, which is added to the RTT."""
 HYSTART_LOW_WINDOW = 16 * SEGMENT
-"""bytes; in smaller windows CUBIC ignores delays."""
+"""Window in bytes below which HyStart is inactive."""
 HYSTART_DELAY_MIN, HYSTART_DELAY_MAX = 0.004, 0.016
-"""seconds; slow start ends when a round is late by an eighth of the round trip, clamped to these bounds."""
+"""Bounds in seconds on the delay increase (RTT / 8) that ends slow start."""
 BUNDLE = 5 * SEGMENT
-"""bytes that one acknowledgement covers where segments travel in bundles."""
+"""Bytes covered by one ACK with segmentation offload."""
 HYSTART_MIN_SAMPLES = 8 * BUNDLE
-"""bytes; CUBIC needs this many acknowledgements to see that a round is late."""
+"""Bytes that must be acknowledged before HyStart detects a delay increase."""
 HYSTART_ACK_DELTA = 0.002
-"""seconds; acknowledgements closer together than this form a train, whose length ends slow start too."""
+"""Maximum spacing within an ACK train, in seconds. A long train also ends slow start."""
 
 
-def rescheduled(due: float, travels: float, now: float, factor: float) -> float:
-    """Return the new time of what was `due`, if all but its last `travels` seconds takes `factor` times as long."""
-    waits = due - travels - now
-    return due + waits * (factor - 1) if waits > 0 else due
+def rescheduled(due: float, propagation: float, now: float, factor: float) -> float:
+    """Scale the time remaining until `due` by `factor`, except for the final `propagation` seconds."""
+    wait = due - propagation - now
+    return due + wait * (factor - 1) if wait > 0 else due
 
 
 class Window:
     """The sender's congestion window of one connection."""
 
-    def __init__(self, round_trip: float, capacity: float, queue: float, congestion: str, restart: bool) -> None:
-        """The path is as in `set_path`; with `restart`, the window shrinks after idle periods."""
+    def __init__(self, rtt: float, capacity: float, queue: float, congestion: str, restart: bool) -> None:
+        """Initialise the window for a path (see `set_path`). `restart` enables slow start after idle."""
         self.size = float(INITIAL_WINDOW)
-        """bytes that may be in flight."""
+        """Congestion window in bytes."""
         self.begun = -math.inf
-        """when the round began"""
+        """Start time of the current round."""
         self.queue_delay = 0.0
-        """seconds that the round's bytes wait behind other connections' bytes in the queue."""
+        """Queueing delay of this round caused by other connections, in seconds."""
         self.ack_delay = 0.0
-        """seconds that the first acknowledgement waits in the queues of the reverse path."""
+        """Queueing delay of the first ACK on the reverse path, in seconds."""
         self.full = False
-        """Whether acknowledgements come as fast as bytes leave, so that nothing waits for the round's end."""
+        """Whether the path is saturated, so that the sender never waits for an ACK."""
         self.repaired = -math.inf
-        """when the last retransmission arrives; what was sent after the lost bytes is not delivered before."""
+        """Arrival time of the last retransmission, until which later data is head-of-line blocked."""
         self._used = self.size
-        self._alone = True
-        """Whether nothing was in flight when the round began."""
-        self._threshold = math.inf
-        """bytes; slow start ends here"""
-        self._since = 0.0
-        """seconds of fully used rounds since CUBIC's curve was at its origin"""
+        self._was_idle = True
+        """Whether the round started with no data in flight."""
+        self._ssthresh = math.inf
+        """Slow start threshold in bytes."""
+        self._cubic_time = 0.0
+        """Time relative to the origin of the cubic function, in seconds, counting only cwnd-limited rounds."""
         self._origin = 0.0
-        """bytes; the window where slow start ended or bytes were lost"""
+        """Window in bytes at the last loss or at the end of slow start."""
         self._slow_start = True
         """Whether the window last grew in slow start."""
-        self._overflow = math.inf
-        """offset in this round of the byte that finds the queue full"""
-        self._fits = math.inf
-        """bytes that may be in flight in this round before the queue is full."""
-        self._recovering = 0
-        """rounds until a loss is repaired"""
-        self._lost_at = math.inf
-        """bytes of this round before its first random loss."""
+        self._drop_offset = math.inf
+        """Byte offset in this round at which the queue overflows."""
+        self._max_in_flight = math.inf
+        """Maximum bytes in flight in this round without overflowing the queue."""
+        self._recovery_rounds = 0
+        """Remaining rounds of loss recovery."""
+        self._loss_offset = math.inf
+        """Byte offset of the first random loss in this round."""
         self._avoidance: Avoidance | None = None
         """Congestion avoidance after the first random loss."""
-        self.set_path(round_trip, capacity, queue)
-        self._propagation = round_trip
-        """seconds that this round's first byte and its acknowledgement travel, without queues."""
+        self.set_path(rtt, capacity, queue)
+        self._propagation = rtt
+        """RTT of this round in seconds, excluding queueing."""
         self._congestion = congestion
-        self._restart = restart and congestion != "bbr"  # Linux's BBR keeps its rate from before the pause
+        self._restart = restart and congestion != "bbr"  # Linux BBR retains its rate while idle
 
-    def set_path(self, round_trip: float, capacity: float, queue: float) -> None:
-        """Set the path's properties from now on.
+    def set_path(self, rtt: float, capacity: float, queue: float) -> None:
+        """Update the path properties.
 
-        `round_trip` in seconds without queues, `capacity` in bytes/s of payload, `queue` in bytes of payload that
-        fit before the slowest port.
+        Args:
+            rtt: Round-trip time in seconds, excluding queueing.
+            capacity: Bottleneck capacity in payload bytes/s.
+            queue: Bottleneck queue size in payload bytes.
         """
-        self._round_trip, self._capacity, self._queue = round_trip, capacity, queue
-        self._product = capacity * round_trip if capacity < math.inf else math.inf
+        self._rtt, self._capacity, self._queue = rtt, capacity, queue
+        self._bdp = capacity * rtt if capacity < math.inf else math.inf
 
     def rescale(self, now: float, forward: float, reverse: float, propagation: float) -> None:
-        """Adjust the current round to links that have changed.
+        """Adjust the current round after a link change.
 
-        Queues on the forward and reverse path now take `forward` and `reverse` times as long to drain; the round's
-        first byte and its acknowledgement travel for `propagation` seconds in all.
+        `forward` and `reverse` scale the queueing delay in each direction. `propagation` is the round's new RTT in
+        seconds, excluding queueing.
         """
-        waits = self.begun + self.queue_delay - now
+        wait = self.begun + self.queue_delay - now
         self.queue_delay *= forward
-        if waits > 0:
-            self.begun = now + waits * forward - self.queue_delay
+        if wait > 0:
+            self.begun = now + wait * forward - self.queue_delay
         self.ack_delay *= reverse
         self._propagation = propagation
-        self.repaired = rescheduled(self.repaired, 1.5 * self._round_trip, now, forward)
+        self.repaired = rescheduled(self.repaired, 1.5 * self._rtt, now, forward)
 
     @property
     def room(self) -> float:
-        """Bytes that may still leave in this round."""
-        whole = self.size if self._avoidance is None else self.size // SEGMENT * SEGMENT
-        return max(0.0, whole - self._used)
+        """Bytes that may still be sent in this round."""
+        usable = self.size if self._avoidance is None else self.size // SEGMENT * SEGMENT
+        return max(0.0, usable - self._used)
 
     @property
     def ack_due(self) -> float:
-        """When the round's first acknowledgement is back, as far as is known."""
+        """Current estimate of the arrival time of the round's first ACK."""
         return self.begun + self.queue_delay + self._propagation + self.ack_delay
 
     def use(self, size: float) -> None:
         """Count `size` bytes as sent in this round."""
         self._used += size
-        if self._used > self._overflow:
+        if self._used > self._drop_offset:
             self._on_overflow()
 
     def begin(self, now: float, queue_delay: float, full: bool, others: float = 0.0) -> None:
-        """Begin a round.
+        """Start a round.
 
-        Its bytes wait for `queue_delay` seconds behind standing queues; `others` are all bytes that other connections
-        have in the slowest port's queue.
+        `queue_delay` is the delay due to standing queues, in seconds. `cross_traffic` is the number of bytes that other
+        connections have queued at the bottleneck.
         """
-        self._alone = self.begun == -math.inf
-        in_flight = 0.0 if self._alone else self._used
-        pair = 0.0
-        if self._avoidance is not None:  # segments then travel singly, and every second one is acknowledged
-            pair = 2 * SEGMENT / self._capacity
-            if not self._alone:
+        self._was_idle = self.begun == -math.inf
+        in_flight = 0.0 if self._was_idle else self._used
+        delayed_ack = 0.0
+        if self._avoidance is not None:  # lossy paths have no GSO, and every second segment is acknowledged
+            delayed_ack = 2 * SEGMENT / self._capacity
+            if not self._was_idle:
                 self._avoidance.elapse(now - self.begun)
         self.begun, self.queue_delay, self.ack_delay, self.full = now, queue_delay, 0.0, full
-        self._used, self._overflow, self._propagation = 0.0, math.inf, self._round_trip + pair
-        self._fits = max(0.0, self._queue - others) + min(in_flight, self._product)
-        if self.size > self._fits and not self._recovering and self._congestion in DECREASE_FACTOR:
-            self._overflow = self._first_overflow(in_flight)
+        self._used, self._drop_offset, self._propagation = 0.0, math.inf, self._rtt + delayed_ack
+        self._max_in_flight = max(0.0, self._queue - others) + min(in_flight, self._bdp)
+        if self.size > self._max_in_flight and not self._recovery_rounds and self._congestion in DECREASE_FACTOR:
+            self._drop_offset = self._find_drop_offset(in_flight)
 
-    def _first_overflow(self, in_flight: float) -> float:
-        """Return the offset of the byte that finds the queue full, with `in_flight` bytes as the round begins."""
-        room, growth = max(0.0, self._fits - in_flight), self.size - in_flight
-        if self._alone:  # all leave at once
-            return room
-        if self._slow_start:  # two leave for each byte that is acknowledged
-            return 2 * room
-        return self.size * room / growth if growth > 0 else 0.0
+    def _find_drop_offset(self, in_flight: float) -> float:
+        """Return the byte offset at which the queue overflows, given `in_flight` bytes at the start of the round."""
+        headroom, growth = max(0.0, self._max_in_flight - in_flight), self.size - in_flight
+        if self._was_idle:  # the window is sent as one burst
+            return headroom
+        if self._slow_start:  # two bytes are sent per byte acknowledged
+            return 2 * headroom
+        return self.size * headroom / growth if growth > 0 else 0.0
 
     def resume(self, now: float, last_used: float) -> None:
-        """Begin a message; the last byte of the one before it left at `last_used`.
+        """Prepare for a new message, given that the previous one finished sending at `last_used`.
 
-        A round whose first acknowledgement is back is over. After an idle period the window is halved for each
-        timeout that has passed (RFC 2861). The first comes a round trip later than the propagation delay alone
-        suggests, because the sender's estimate includes the time that the message itself spent in the queue. This
-        amount was fitted to emulated runs; without it, times come out up to a tenth too late.
+        The current round ends if its first ACK has arrived. The window is halved for each RTO of idle time (RFC 2861).
+        The first RTO is extended by one RTT, because the sender's RTT estimate includes self-induced queueing. This
+        term was fitted to emulated runs; without it, transfer times are overestimated by up to 10%.
         """
         if now < self.ack_due or now == last_used:  # back-to-back messages count as one
             return
         if self.begun > -math.inf:
-            self._recovering = min(self._recovering, 1)
+            self._recovery_rounds = min(self._recovery_rounds, 1)
             self.acknowledged()
         self.begun, self._used = -math.inf, self.size
-        timeout = self._round_trip + MIN_RTO
-        idle = now - last_used - self._round_trip
-        if self._restart and idle > timeout and self.size > INITIAL_WINDOW:
-            self._threshold = max(self._threshold, 0.75 * self.size)
-            self.size = max(INITIAL_WINDOW, self.size / 2 ** min(60, int(idle / timeout)))
+        rto = self._rtt + MIN_RTO
+        idle = now - last_used - self._rtt
+        if self._restart and idle > rto and self.size > INITIAL_WINDOW:
+            self._ssthresh = max(self._ssthresh, 0.75 * self.size)
+            self.size = max(INITIAL_WINDOW, self.size / 2 ** min(60, int(idle / rto)))
 
     def acknowledged(self) -> None:
         """Update the window once the round's bytes are acknowledged."""
-        if self._lost_at < math.inf:
+        if self._loss_offset < math.inf:
             self._on_random_loss()
             return
-        if self._recovering:
-            self._recovering -= 1
-            if not self._recovering:
-                self.size = self._threshold
+        if self._recovery_rounds:
+            self._recovery_rounds -= 1
+            if not self._recovery_rounds:
+                self.size = self._ssthresh
             return
-        late = self.queue_delay + self.ack_delay
+        delay = self.queue_delay + self.ack_delay
         if self._congestion == "cubic" and self.size >= HYSTART_LOW_WINDOW:
-            self._threshold = min(self._threshold, self.size + self._hystart(late))
-        self._slow_start = self.size < self._threshold
+            self._ssthresh = min(self._ssthresh, self.size + self._check_hystart(delay))
+        self._slow_start = self.size < self._ssthresh
         if self._slow_start:
-            grown = self.size + self._used
-            if self._alone:  # a lone round proves no more than twice the bytes that it had in flight
-                grown = max(self.size, min(grown, 2 * self._used))
-            self.size = min(grown, self._threshold)
+            cwnd = self.size + self._used
+            if self._was_idle:  # an application-limited window grows to at most twice the flight size
+                cwnd = max(self.size, min(cwnd, 2 * self._used))
+            self.size = min(cwnd, self._ssthresh)
         elif self._avoidance is not None:
-            grown = self._avoidance.grown(self.size / SEGMENT, self._used / SEGMENT, self._round_trip)
-            self.size = grown * SEGMENT
+            cwnd = self._avoidance.grown(self.size / SEGMENT, self._used / SEGMENT, self._rtt)
+            self.size = cwnd * SEGMENT
         elif self._used >= self.size:
-            self.size += self._avoidance_growth(late)
+            self.size += self._compute_increase(delay)
         if self._congestion not in DECREASE_FACTOR:
-            self.size = min(self.size, max(INITIAL_WINDOW, self._product + self._queue))
+            self.size = min(self.size, max(INITIAL_WINDOW, self._bdp + self._queue))
 
-    def _hystart(self, late: float) -> float:
-        """Return the bytes by which the window still grows before CUBIC's HyStart ends slow start; infinite if not."""
+    def _check_hystart(self, delay: float) -> float:
+        """Return the window growth in bytes before HyStart ends slow start, or infinity if it does not trigger."""
         if self._capacity == math.inf:
             return math.inf
-        lasts = self._used / self._capacity
-        train = (
-            self._product / 2
-            if lasts > self._round_trip / 2 and BUNDLE / self._capacity <= HYSTART_ACK_DELTA
-            else math.inf
-        )
-        own = max(0.0, lasts - self._round_trip)
-        bound = min(max(self._round_trip / 8, HYSTART_DELAY_MIN), HYSTART_DELAY_MAX)
-        return min(train, HYSTART_MIN_SAMPLES if late + own > bound else math.inf)
+        duration = self._used / self._capacity
+        is_train = duration > self._rtt / 2 and BUNDLE / self._capacity <= HYSTART_ACK_DELTA
+        train = self._bdp / 2 if is_train else math.inf
+        self_delay = max(0.0, duration - self._rtt)
+        bound = min(max(self._rtt / 8, HYSTART_DELAY_MIN), HYSTART_DELAY_MAX)
+        return min(train, HYSTART_MIN_SAMPLES if delay + self_delay > bound else math.inf)
 
-    def _avoidance_growth(self, late: float) -> float:
-        """Return the bytes that a round adds after slow start. CUBIC soon regains what a pause took from its curve."""
+    def _compute_increase(self, delay: float) -> float:
+        """Return the per-round increase in congestion avoidance, in bytes. CUBIC catches up quickly after idling."""
         if self._congestion == "reno":
             return SEGMENT
         self._origin = self._origin or self.size
-        self._since += self._round_trip + late
-        missing = self._origin + SEGMENT * CUBIC_GROWTH * self._since**3 - self.size
-        return max(SEGMENT * FRIENDLY_GROWTH, min(missing, self.size / 2))
+        self._cubic_time += self._rtt + delay
+        deficit = self._origin + SEGMENT * CUBIC_GROWTH * self._cubic_time**3 - self.size
+        return max(SEGMENT * FRIENDLY_GROWTH, min(deficit, self.size / 2))
 
-    def lose(self, until: float, behind: float) -> None:
-        """Record a random loss that is repaired at `until`; `behind` bytes of its round have left after it."""
+    def lose(self, until: float, bytes_after: float) -> None:
+        """Record a random loss that is recovered at `until` and followed by `bytes_after` bytes in its round."""
         self.repaired = max(self.repaired, until)
         if self._congestion in DECREASE_FACTOR:
-            self._lost_at = min(self._lost_at, self._used - behind)
+            self._loss_offset = min(self._loss_offset, self._used - bytes_after)
 
     def _on_random_loss(self) -> None:
-        """Shrink the window when the sender learns of a random loss; until then it grew."""
-        size = self.size if self.size >= self._threshold else min(self.size + self._lost_at, self._threshold)
+        """Reduce the window after a random loss, accounting for its growth until the loss was detected."""
+        size = self.size if self.size >= self._ssthresh else min(self.size + self._loss_offset, self._ssthresh)
         self._avoidance = self._avoidance or Avoidance(self._congestion)
-        self.size = self._threshold = self._avoidance.after_loss(size / SEGMENT) * SEGMENT
-        self._lost_at = math.inf
+        self.size = self._ssthresh = self._avoidance.after_loss(size / SEGMENT) * SEGMENT
+        self._loss_offset = math.inf
 
     def _on_overflow(self) -> None:
-        """Handle a byte that found the queue full: it is sent again once something after it is acknowledged.
+        """Handle a tail drop, which is retransmitted once later data is acknowledged.
 
-        Real slow start overshoots by as much again as fits, and loses more over several rounds, before the window
-        has the size that it gets here at once.
+        Real slow start overshoots by a factor of two and takes several lossy rounds to converge. The model sets the
+        final window immediately.
         """
-        self.repaired = self.begun + self._overflow / self._capacity + 1.5 * self._round_trip
-        if not self._alone:  # the queue is still full when the byte is sent again
+        self.repaired = self.begun + self._drop_offset / self._capacity + 1.5 * self._rtt
+        if not self._was_idle:  # the retransmission waits behind a full queue
             self.repaired += self._queue / self._capacity
         factor = DECREASE_FACTOR[self._congestion]
-        self._origin = max(INITIAL_WINDOW, min(self.size, self._fits))
-        self._since = -((self._origin / SEGMENT * (1 - factor) / CUBIC_GROWTH) ** (1 / 3))
-        self._threshold = max(INITIAL_WINDOW, factor * self._origin)
-        self.size = max(INITIAL_WINDOW, min(self.size, self._fits))
-        self._overflow, self._recovering = math.inf, 2
+        self._origin = max(INITIAL_WINDOW, min(self.size, self._max_in_flight))
+        self._cubic_time = -((self._origin / SEGMENT * (1 - factor) / CUBIC_GROWTH) ** (1 / 3))
+        self._ssthresh = max(INITIAL_WINDOW, factor * self._origin)
+        self.size = max(INITIAL_WINDOW, min(self.size, self._max_in_flight))
+        self._drop_offset, self._recovery_rounds = math.inf, 2
         if self._avoidance is not None:
-            self._threshold = self._avoidance.after_loss(self._origin / SEGMENT) * SEGMENT
+            self._ssthresh = self._avoidance.after_loss(self._origin / SEGMENT) * SEGMENT

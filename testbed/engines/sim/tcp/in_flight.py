@@ -1,4 +1,4 @@
-"""Messages of a connection in flight: sent and not yet arrived. They arrive in order, however links change."""
+"""In-order delivery of in-flight messages, including across link changes."""
 
 from __future__ import annotations
 
@@ -14,48 +14,48 @@ from testbed.engines.sim.tcp.cwnd import rescheduled
 @dataclass(slots=True)
 class _Message:
     due: float
-    """when it arrives, unless an earlier message is late."""
+    """Arrival time in the absence of head-of-line blocking."""
     delay: float
-    """seconds of propagation before `due`."""
-    repaired: float
-    """when the last retransmission of bytes before its end arrives."""
-    arrive: Callable[[], None]
+    """Propagation delay included in `due`, in seconds."""
+    recovered_at: float
+    """Arrival time of the last retransmission that the message depends on."""
+    on_arrival: Callable[[], None]
     timer: asyncio.TimerHandle
 
 
 class Flight:
     """The messages in flight on one connection."""
 
-    __slots__ = ("_held", "_loop", "_messages", "last")
+    __slots__ = ("_hold_until", "_loop", "_messages", "last_arrival")
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._messages: deque[_Message] = deque()
-        self.last = -math.inf
-        """seconds; nothing that leaves now arrives earlier."""
-        self._held = -math.inf
+        self.last_arrival = -math.inf
+        """Lower bound on the arrival time of the next message."""
+        self._hold_until = -math.inf
 
-    def add(self, due: float, delay: float, repaired: float, arrive: Callable[[], None]) -> None:
-        """Add a message that has left."""
-        self.last = max(due, repaired, self.last)
-        timer = self._loop.call_at(self.last, self._arrived)
-        self._messages.append(_Message(due, delay, repaired, arrive, timer))
+    def add(self, due: float, delay: float, recovered_at: float, on_arrival: Callable[[], None]) -> None:
+        """Schedule the delivery of a fully transmitted message."""
+        self.last_arrival = max(due, recovered_at, self.last_arrival)
+        timer = self._loop.call_at(self.last_arrival, self._deliver)
+        self._messages.append(_Message(due, delay, recovered_at, on_arrival, timer))
 
-    def _arrived(self) -> None:
-        self._messages.popleft().arrive()
+    def _deliver(self) -> None:
+        self._messages.popleft().on_arrival()
 
     def hold(self, until: float) -> None:
-        """Let nothing that leaves from now on arrive before `until`."""
-        self._held = until
-        self.last = max(self.last, until)
+        """Prevent subsequent messages from arriving before `until`."""
+        self._hold_until = until
+        self.last_arrival = max(self.last_arrival, until)
 
-    def rescale(self, factor: float, round_trip: float) -> None:
-        """Adjust arrivals to a queue that takes `factor` times as long to drain from now on."""
-        now, before = self._loop.time(), -math.inf
+    def rescale(self, factor: float, rtt: float) -> None:
+        """Reschedule all arrivals, scaling their remaining queueing delay by `factor`."""
+        now, arrival = self._loop.time(), -math.inf
         for message in self._messages:
             message.due = rescheduled(message.due, message.delay, now, factor)
-            message.repaired = rescheduled(message.repaired, 1.5 * round_trip, now, factor)
-            before = max(message.due, message.repaired, before)
+            message.recovered_at = rescheduled(message.recovered_at, 1.5 * rtt, now, factor)
+            arrival = max(message.due, message.recovered_at, arrival)
             message.timer.cancel()
-            message.timer = self._loop.call_at(before, self._arrived)
-        self.last = max(before, self._held)
+            message.timer = self._loop.call_at(arrival, self._deliver)
+        self.last_arrival = max(arrival, self._hold_until)

@@ -1,7 +1,4 @@
-"""Random segment losses on a connection's path: which segments are lost, and how long each takes to be repaired.
-
-Pure but for the random stream that is passed in.
-"""
+"""Model of random segment loss and recovery time. Deterministic given the RNG."""
 
 from __future__ import annotations
 
@@ -13,59 +10,58 @@ import numpy as np
 from testbed.engines.sim.tcp.cwnd import MIN_RTO
 
 ENOUGH_BEHIND = 2
-"""segments after a lost one that reveal the loss at once; with fewer, RFC 8985 waits a quarter of a round trip more."""
+"""Subsequent segments needed to detect a loss immediately. With fewer, RACK waits another RTT / 4 (RFC 8985)."""
 INITIAL_RTO = 1.0
-"""seconds; RFC 6298, before a connection has measured a round trip. Doubles with each timeout."""
+"""Retransmission timeout before the first RTT sample, in seconds (RFC 6298). It doubles on each expiry."""
 TICK = 0.01
-"""seconds; timer resolution of the guest kernel, whose timers fire one or two ticks late."""
+"""Timer resolution of the guest kernel in seconds. Timers fire one or two ticks late."""
 
 
 class Losses:
-    """Random losses of one connection."""
+    """The random loss process of one connection."""
 
     def __init__(self, rng: np.random.Generator, enabled: bool = True) -> None:
-        """Nothing is lost unless `enabled`."""
         self._rng, self._enabled = rng, enabled
         self.probability = 0.0
-        """that a segment is lost."""
+        """Segment loss probability; always 0 if the model is disabled."""
         self._until_loss = math.inf
-        """segments that get through before the next lost one."""
+        """Number of segments delivered before the next loss."""
 
     def set_probability(self, probability: float) -> None:
-        """Set the path's loss probability from now on."""
+        """Update the loss probability of the path."""
         if probability != self.probability and self._enabled:
             self.probability = probability
-            self._draw()
+            self._sample_gap()
 
-    def _draw(self) -> None:
+    def _sample_gap(self) -> None:
         self._until_loss = int(self._rng.geometric(self.probability)) - 1 if self.probability else math.inf
 
     def lost_among(self, segments: int) -> Iterator[int]:
-        """Yield the indices, from 0, of those lost among the next `segments`."""
-        first = 0
-        while first + self._until_loss < segments:
-            place = first + int(self._until_loss)
-            self._draw()
-            yield place
-            first = place + 1
-        self._until_loss -= segments - first
+        """Yield the zero-based indices of the lost segments among the next `segments`."""
+        start = 0
+        while start + self._until_loss < segments:
+            index = start + int(self._until_loss)
+            self._sample_gap()
+            yield index
+            start = index + 1
+        self._until_loss -= segments - start
 
-    def repair_time(self, round_trip: float, behind: int, alone: bool) -> float:
-        """Seconds from sending a lost segment to the retransmission that gets through.
+    def repair_time(self, rtt: float, num_after: int, single_segment: bool) -> float:
+        """Sample the time in seconds from a lost transmission to its successful retransmission.
 
-        `behind` segments of its message are sent after it. Without any, only a timeout reveals the loss.
+        `num_after` is the number of later segments in the message. If it is 0, the loss is detected only by a timeout.
         """
-        if not behind:
-            timeout = round_trip + MIN_RTO + 1.5 * TICK
-            return timeout * float(2 ** self._repeats(self.probability)) + (0.0 if alone else round_trip)
-        first = round_trip if behind >= ENOUGH_BEHIND else 1.25 * round_trip + 1.5 * TICK
-        return first + self._repeats(self.probability) * round_trip
+        if not num_after:
+            rto = rtt + MIN_RTO + 1.5 * TICK
+            return rto * float(2 ** self._sample_retries(self.probability)) + (0.0 if single_segment else rtt)
+        detection = rtt if num_after >= ENOUGH_BEHIND else 1.25 * rtt + 1.5 * TICK
+        return detection + self._sample_retries(self.probability) * rtt
 
-    def handshake_delay(self, reverse: float) -> float:
-        """Seconds by which lost SYNs or answers delay a connection; answers are lost with probability `reverse`."""
-        lost = 1 - (1 - self.probability) * (1 - reverse)
-        return INITIAL_RTO * float(2 ** self._repeats(lost) - 1) if lost and self._enabled else 0.0
+    def handshake_delay(self, reverse_loss: float) -> float:
+        """Sample the delay in seconds due to lost SYNs and SYN-ACKs. `reverse_loss` is the SYN-ACK loss probability."""
+        loss = 1 - (1 - self.probability) * (1 - reverse_loss)
+        return INITIAL_RTO * float(2 ** self._sample_retries(loss) - 1) if loss and self._enabled else 0.0
 
-    def _repeats(self, probability: float) -> int:
-        """Draw how many times in a row something is lost that is lost with that probability."""
+    def _sample_retries(self, probability: float) -> int:
+        """Sample the number of consecutive losses."""
         return int(self._rng.geometric(1 - probability)) - 1
