@@ -1,9 +1,8 @@
-"""The experiment file: its keys, and how it is read.
+"""Schema and loader of experiment files.
 
     experiment = load_experiment(Path("experiments/quickstart.yaml"), catalogue, [Path("topologies")])
 
-The classes below define the format: each field is a key. Quantities have units in the file; here they are in
-bit/s, seconds, bytes and fractions of one.
+Each field corresponds to a YAML key. Quantities are converted to bit/s, seconds, bytes and fractions.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ from testbed.spec.network.presets import UP_DOWN
 from testbed.spec.network.topology import Topology, topology
 from testbed.spec.parsing.diagnostics import (
     Fault,
-    Place,
     SpecError,
+    format_expected,
     nearest,
+    raise_issues,
     refusal,
-    refusals,
     shown,
     unknown,
 )
@@ -50,78 +49,69 @@ from testbed.spec.sections.target import Goal
 from testbed.spec.sections.workload import WorkloadSection
 
 LONGEST = 9e9
-"""seconds of a run; clocks count nanoseconds in 64 bits."""
+"""Maximum run duration in seconds, limited by 64-bit nanosecond clocks."""
 MOST_EVALUATIONS = 10_000_000
-"""of a run; more would take days."""
+"""Maximum number of evaluations per run; more would take days."""
 
 
 class HorizonSection(Section):
-    """When a run ends and how often its models are evaluated."""
+    """Stopping criteria and evaluation schedule."""
 
     time: Annotated[Duration, Field(gt=0, examples=["120 s"])]
     evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])]
     target: Goal
-    """what algorithms are compared by: the test accuracy to reach, or another metric by its name."""
+    """Target test accuracy, or the target value of a named metric."""
     until_target: bool = False
-    """whether a run ends soon after it reaches the target."""
+    """Whether to stop shortly after reaching the target."""
     rounds: Annotated[int | None, Field(ge=1, examples=["3"])] = None
-    """after how many rounds a run ends, as its algorithm counts them."""
+    """Maximum number of rounds, as counted by the algorithm."""
     samples: Annotated[int | None, Field(ge=1, examples=["600000"])] = None
-    """after how many samples of all workers together a run ends."""
+    """Maximum number of samples, summed over all workers."""
     score: Annotated[Literal["consensus", "workers"], Field(examples=["workers"])] = "consensus"
-    """How decentralised methods are scored: by the averaged model, or by the mean score of the workers' own models."""
+    """Scoring of decentralised methods: the averaged model, or the mean score of the workers' local models."""
     sustain: Annotated[int, Field(ge=1, le=MOST_EVALUATIONS, examples=["3"])] = 1
     """The number of consecutive evaluations that must meet the target."""
 
     @field_validator("time")
     @classmethod
-    def _fits_the_clock(cls, time: float) -> float:
+    def _check_time(cls, time: float) -> float:
         if time > LONGEST:
-            raise ValueError(f"{time:g} s is longer than any run; write {LONGEST:g} s or less.")
+            raise ValueError(f"must be at most {LONGEST:g} s, got {time:g} s.")
         return time
 
     @field_validator("evaluate_every")
     @classmethod
-    def _within_the_run(cls, every: float, info: ValidationInfo) -> float:
+    def _check_interval(cls, interval: float, info: ValidationInfo) -> float:
         time = info.data.get("time")
-        if time is not None and every > time:
-            raise ValueError(f"{every:g} s is longer than the run; write {time:g} s or less.")
-        if time is not None and time > every * MOST_EVALUATIONS:
-            fault = f"{every:g} s means more than {MOST_EVALUATIONS:,} evaluations in {time:g} s"
-            raise ValueError(f"{fault}; write {time / MOST_EVALUATIONS:g} s or more.")
-        return every
+        if time is not None and interval > time:
+            raise ValueError(f"must not exceed horizon.time ({time:g} s), got {interval:g} s.")
+        if time is not None and time > interval * MOST_EVALUATIONS:
+            problem = f"{interval:g} s gives more than {MOST_EVALUATIONS:,} evaluations in {time:g} s"
+            raise ValueError(f"{problem}; use at least {time / MOST_EVALUATIONS:g} s.")
+        return interval
 
     @field_validator("sustain")
     @classmethod
     def _check_sustain(cls, sustain: int, info: ValidationInfo) -> int:
         time, interval = info.data.get("time"), info.data.get("evaluate_every")
         if time and interval and sustain > (evaluations := int(time / interval * (1 + ROUNDING))):
-            cause = f"{sustain} is more than the number of evaluations in a run"
-            raise ValueError(f"{cause}; write {evaluations} or less, or a shorter evaluate_every.")
+            raise ValueError(
+                f"{sustain} exceeds the number of evaluations ({evaluations}); reduce it or evaluate_every."
+            )
         return sustain
 
     def horizon(self) -> Horizon:
-        """The horizon as a run holds it."""
+        """Convert the section to a `Horizon`."""
         metric, target = self.target
-        return Horizon(
-            self.time,
-            self.evaluate_every,
-            target,
-            metric,
-            self.until_target,
-            self.rounds,
-            self.samples,
-            self.score,
-            self.sustain,
-        )
+        return Horizon(**dict(self, metric=metric, target=target))
 
 
-def _topology(value: Any, info: ValidationInfo) -> Topology:
+def _parse_network(value: Any, info: ValidationInfo) -> Topology:
     context = Context.of(info)
     return topology(value, context.networks, context.folder)
 
 
-def _choices(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
+def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
     return choices(value, Context.of(info))
 
 
@@ -138,26 +128,28 @@ class Experiment(Section):
 
     @classmethod
     def unexpected(cls, key: str) -> str:
-        """Name the section that has the key, if one does."""
+        """Return the error message for an unknown key, pointing to the right section if it is misplaced."""
         for name, section in (("workload", WorkloadSection), ("compute", ComputeSection), ("horizon", HorizonSection)):
-            if key in section.model_fields:
-                return f'belongs in "{name}"; move it there (in a matrix, write "{name}.{key}").'
+            if key in section._map_keys():
+                return f'belongs in "{name}"; move it there (in a matrix, use "{name}.{key}").'
         return super().unexpected(key)
 
     name: Annotated[str, Field(examples=["quickstart"])]
     network: Annotated[
         Topology,
-        PlainValidator(_topology),
+        PlainValidator(_parse_network),
         Field(examples=[f"{{preset: star, workers: 8, links: {UP_DOWN}}}"]),
     ]
-    workload: Annotated[WorkloadSection, Field(examples=["{data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}"])]
+    workload: Annotated[WorkloadSection, Field(examples=["{data: digits, model: mlp, batch_size: 32, lr: 0.1}"])]
     compute: Annotated[ComputeSection | None, Field(examples=["{step: 40 ms}"])]
-    """None if there are only programs, whose steps take no time then."""
+    """None if the experiment has only programs and no `compute` section; steps then take no virtual time."""
     energy: Annotated[
         Energy | None, PlainValidator(read_energy), Field(examples=["{computing: 10 W, waiting: 3 W}"])
     ] = None
-    algorithms: Annotated[tuple[AlgorithmChoice, ...], PlainValidator(_choices), Field(examples=["[ssgd, fedavg]"])]
-    """Once the file is read, its programs are among them."""
+    algorithms: Annotated[
+        tuple[AlgorithmChoice, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
+    ]
+    """Algorithms to compare. The loader appends the entries of `programs`."""
     seeds: Annotated[tuple[int, ...], PlainValidator(read_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
     tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
     horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80 %}"])]
@@ -171,131 +163,118 @@ class Experiment(Section):
 
     @field_validator("tune")
     @classmethod
-    def _uses_other_seeds(cls, tune: TuneSection | None, info: ValidationInfo) -> TuneSection | None:
+    def _check_tuning_seeds(cls, tune: TuneSection | None, info: ValidationInfo) -> TuneSection | None:
         if tune is not None and (common := set(tune.seeds) & set(info.data.get("seeds", ()))):
-            fault = f"seed {min(common)} is also a seed of the experiment, whose results tuning would then favour"
-            raise refusal(f"{fault}; use others, like 1001.", "seeds")
+            problem = f"seed {min(common)} is also used for reported runs, which would bias the results"
+            raise refusal(f"{problem}; use separate tuning seeds, e.g. 1001.", "seeds")
         return tune
 
-    # Conditions on two sections are checked at the later one, so that a fault in a third does not hide them.
+    # Cross-section checks are attached to the later field, so errors in unrelated sections do not suppress them.
 
     @field_validator("name")
     @classmethod
-    def _names_a_folder(cls, name: str) -> str:
+    def _check_name(cls, name: str) -> str:
         if not is_valid_name(name, _NAME):
-            raise ValueError(f"{shown(name)} cannot name a folder; {_NAME_RULE}")
+            raise ValueError(f"invalid experiment name {shown(name)}; {_NAME_RULE}")
         return name
 
     @field_validator("workload")
     @classmethod
-    def _enough_for_all(cls, load: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
+    def _check_partition(cls, workload: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
         if "network" in info.data:
-            holders, crowd = load.holders(info.data["network"].network)
-            if fault := Context.of(info).catalogue.partition_fault(load.data, load.partition, holders, crowd):
-                raise refusal(fault, "partition", *(load.partition if isinstance(load.partition, dict) else ()))
-        return load
+            num_parts, group_size = workload.holders(info.data["network"].network)
+            if problem := Context.of(info).catalogue.partition_fault(
+                workload.data, workload.partition, num_parts, group_size
+            ):
+                raise refusal(
+                    problem, "partition", *(workload.partition if isinstance(workload.partition, dict) else ())
+                )
+        return workload
 
     @field_validator("compute")
     @classmethod
-    def _fits_the_workers(cls, compute: ComputeSection | None, info: ValidationInfo) -> ComputeSection | None:
-        if compute and "network" in info.data and (findings := compute.findings(info.data["network"].network.workers)):
-            raise refusals(findings)
+    def _check_compute(cls, compute: ComputeSection | None, info: ValidationInfo) -> ComputeSection | None:
+        if compute and "network" in info.data:
+            raise_issues(compute.findings(info.data["network"].network.workers))
         return compute
 
     @field_validator("energy")
     @classmethod
-    def _is_of_this_network(cls, energy: Energy | None, info: ValidationInfo) -> Energy | None:
-        if energy and "network" in info.data and (finding := energy.finding(info.data["network"].network)):
-            raise refusals([finding])
+    def _check_energy(cls, energy: Energy | None, info: ValidationInfo) -> Energy | None:
+        if energy and "network" in info.data:
+            energy.check(info.data["network"].network)
         return energy
 
     @field_validator("algorithms")
     @classmethod
-    def _fit_the_network(cls, chosen: tuple[AlgorithmChoice, ...], info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
+    def _check_server(cls, entries: tuple[AlgorithmChoice, ...], info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
         if "network" not in info.data or info.data["network"].network.server is not None:
-            return chosen
-        catalogue = Context.of(info).catalogue
-        findings: list[tuple[Place, str]] = [
-            ((number,), f'"{choice.name}" needs a server; add one to the network, like "server: s1".')
-            for number, choice in enumerate(chosen)
-            if "server" in catalogue.known(choice).roles
-        ]
-        if findings:
-            raise refusals(findings)
-        return chosen
+            return entries
+        raise_issues(
+            ((index,), f'"{choice.name}" requires a parameter server; add one to the network, e.g. "server: s1".')
+            for index, choice in enumerate(entries)
+            if "server" in Context.of(info).catalogue.known(choice).roles
+        )
+        return entries
 
     @field_validator("horizon")
     @classmethod
-    def _metric_exists(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
-        metric, load = horizon.target[0], info.data.get("workload")
-        if load is not None and (fault := Context.of(info).catalogue.metric_fault(load.data, metric)):
-            raise refusal(fault, "target")
+    def _check_metric(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+        metric, workload = horizon.target[0], info.data.get("workload")
+        if workload is not None and (problem := Context.of(info).catalogue.metric_fault(workload.data, metric)):
+            raise refusal(problem, "target")
         return horizon
 
     @field_validator("horizon")
     @classmethod
-    def _leaves_time_for_a_step(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+    def _check_duration(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
         if {"network", "workload"} <= info.data.keys() and info.data.get("compute"):
             workers, batch = info.data["network"].network.workers, info.data["workload"].batch
-            if fault := info.data["compute"].first_step_fault(workers, batch, horizon.time):
-                raise refusal(fault, "time")
-            for choice in info.data.get("algorithms", ()):
-                steps = choice.hyper.get("local_steps")
-                if isinstance(steps, int) and (
-                    fault := info.data["compute"].round_fault(workers, batch, horizon.time, choice.label, steps)
-                ):
-                    raise refusal(fault, "time")
+            info.data["compute"].check_horizon(workers, batch, horizon.time, info.data.get("algorithms", ()))
         return horizon
 
     @field_validator("failures")
     @classmethod
-    def _fail_within_the_run(cls, failures: Failures, info: ValidationInfo) -> Failures:
+    def _check_failures(cls, failures: Failures, info: ValidationInfo) -> Failures:
         topology, horizon = info.data.get("network"), info.data.get("horizon")
-        findings = failure_findings(failures, topology and topology.network, horizon and horizon.time)
-        if findings:
-            raise refusals(findings)
+        raise_issues(failure_findings(failures, topology and topology.network, horizon and horizon.time))
         return failures
 
     @field_validator("programs")
     @classmethod
-    def _have_hosts_and_names(cls, programs: Programs, info: ValidationInfo) -> Programs:
-        topology, taken = info.data.get("network"), {choice.label for choice in info.data.get("algorithms", ())}
+    def _check_programs(cls, programs: Programs, info: ValidationInfo) -> Programs:
+        topology, labels = info.data.get("network"), {choice.label for choice in info.data.get("algorithms", ())}
         hosts = topology.network.hosts if topology else ()
         for choice in programs:
-            if choice.label in taken:
-                raise refusal(f'the name "{choice.label}" is already that of an algorithm; choose another.')
+            if choice.label in labels:
+                raise refusal(f'label "{choice.label}" is already used by an algorithm; rename the program.')
             for name in (name for program in choice.programs for name in program.on if topology):
                 if name not in hosts:
                     raise refusal(unknown(name, "a host of this network", hosts))
         return programs
 
     @model_validator(mode="after")
-    def _no_role_is_misspelt(self, info: ValidationInfo) -> Self:
-        """A network may place roles that only other experiments use, so only those like a known role are faults."""
+    def _check_roles(self, info: ValidationInfo) -> Self:
+        """Reject likely typos in role names. Other unknown roles may be intended for other experiments."""
         catalogue = Context.of(info).catalogue
         roles = {role for choice in self.algorithms for role in catalogue.known(choice).roles}
-        unused = [placed.role for placed in self.network.network.roles if placed.role not in roles]
-        if unused:  # import the algorithms that the file does not name only when they are needed
+        unused = [placement.role for placement in self.network.network.roles if placement.role not in roles]
+        if unused:  # avoid importing every algorithm in the common case
             for name in catalogue.algorithms:
-                with suppress(ValueError):  # an algorithm that is still being written
+                with suppress(ValueError):  # skip algorithms that fail to load
                     roles |= set(catalogue.algorithms[name].roles)
             unused = [role for role in unused if role not in roles and nearest(role, roles)]
-        if unused:
-            what = "a role of an algorithm"
-            raise refusals((("network", "roles", role), unknown(role, what, roles)) for role in unused)
+        raise_issues((("network", "roles", role), unknown(role, "an algorithm role", roles)) for role in unused)
         return self
 
     @property
     def controls(self) -> list[str]:
-        """The labels of the control, which does not communicate and is never ranked."""
+        """Labels of the no-communication controls, which are excluded from rankings."""
         return [choice.label for choice in self.algorithms if choice.is_control]
 
     @property
     def power(self) -> dict[str, Power]:
-        """What each host uses whose energy counts; empty if the file does not say.
-
-        Without `energy`, that of the device whose profile gives the steps.
-        """
+        """Power model by host, from `energy` or else the `compute.step` profile; empty if neither defines one."""
         step, energy = self.compute and self.compute.step, self.energy
         if energy is None and isinstance(step, Profile) and step.energy is not None:
             energy = Energy(step.energy.power)
@@ -303,30 +282,31 @@ class Experiment(Section):
 
 
 def load_experiment(path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
-    """Read an experiment file. The only exception is SpecError, which lists everything that is wrong with it.
+    """Load an experiment file, searching the `networks` directories in order for named networks.
 
-    `networks` are folders to search, in this order, for a network given by its name.
+    Raises:
+        SpecError: With all errors found in the file.
     """
     return experiment_of(read(path), path, catalogue, networks)
 
 
 def experiment_of(document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
-    """The experiment in the document of the file at `path`; see `load_experiment`."""
-    content = _mapping(document)
-    alone = "programs" in content and "algorithms" not in content
-    if alone:
-        content = _without_algorithms(content)
+    """Validate the parsed content of the file at `path`; see `load_experiment`."""
+    content = _require_mapping(document)
+    programs_only = "programs" in content and "algorithms" not in content
+    if programs_only:
+        content = _add_placeholders(content)
     context = Context(catalogue, tuple(networks), path.parent)
     name = {} if "name" in content else {"name": named_after(path)}
     experiment = validated(document, lambda: Experiment.model_validate({**name, **content}, context=context))
-    changes: dict[str, Any] = {"algorithms": (() if alone else experiment.algorithms) + experiment.programs}
-    if alone and "compute" not in _mapping(document):
+    changes: dict[str, Any] = {"algorithms": (() if programs_only else experiment.algorithms) + experiment.programs}
+    if programs_only and "compute" not in _require_mapping(document):
         changes["compute"] = None
     return experiment.model_copy(update=changes) if experiment.programs else experiment
 
 
-def _without_algorithms(content: dict[str, Any]) -> dict[str, Any]:
-    """Add what only algorithms need, and programs that run without any leave out."""
+def _add_placeholders(content: dict[str, Any]) -> dict[str, Any]:
+    """Fill in placeholders for the sections that a programs-only experiment may omit."""
     horizon = content.get("horizon")
     if isinstance(horizon, dict) and "time" in horizon:
         horizon = {"evaluate_every": horizon["time"], **horizon}
@@ -337,25 +317,26 @@ def _without_algorithms(content: dict[str, Any]) -> dict[str, Any]:
 
 
 def named_after(path: Path) -> str:
-    """A name for the folder of results: experiment-copy-1 for "experiment copy (1).yaml".
+    """Derive an experiment name from a file name: "experiment copy (1).yaml" gives "experiment-copy-1".
 
-    SpecError if letters would be lost, since another file might then get the same name.
+    Raises:
+        SpecError: If letters would be dropped, which could make the names of different files collide.
     """
     if _NAME.fullmatch(path.stem):
         return path.stem
-    plain = unicodedata.normalize("NFKD", path.stem)
-    plain = "".join(letter for letter in plain if not unicodedata.combining(letter))
-    name = re.sub(r"[^\w.]+", "-", plain).strip("-.")
+    stem = unicodedata.normalize("NFKD", path.stem)
+    stem = "".join(letter for letter in stem if not unicodedata.combining(letter))
+    name = re.sub(r"[^\w.]+", "-", stem).strip("-.")
     if _NAME.fullmatch(name):
         return name
-    fault = f"{shown(path.stem)} cannot name a folder of results"
-    raise SpecError([Fault(str(path), None, (), f'{fault}; rename the file, or add a name to it, like "name: first".')])
+    problem = f"cannot derive an experiment name from {shown(path.stem)}"
+    raise SpecError([Fault(str(path), None, (), f'{problem}; rename the file or add e.g. "name: first".')])
 
 
-def _mapping(document: Document) -> dict[str, Any]:
-    """The document's mapping; SpecError if it holds anything else."""
+def _require_mapping(document: Document) -> dict[str, Any]:
+    """Return the top-level mapping, raising `SpecError` if the document is not a mapping."""
     if isinstance(document.value, dict):
         return document.value
-    what = "is empty" if document.value is None else f"is {shown(document.value)}, not a mapping"
     keys = ", ".join(name for name, field in Experiment.model_fields.items() if field.is_required() and name != "name")
-    raise SpecError([Fault(document.file, document.line(()), (), f"{what}; write the keys {keys}.")])
+    message = format_expected(f"a mapping with the keys {keys}", document.value)
+    raise SpecError([Fault(document.file, document.line(()), (), message)])

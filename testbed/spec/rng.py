@@ -1,12 +1,29 @@
-"""Random number streams of a run: an independent one for every purpose and place, all derived from its seed."""
+"""Independent random number streams derived from the seed of a run."""
 
 from __future__ import annotations
 
-import numpy as np
+from enum import IntEnum
+from typing import TYPE_CHECKING
 
-from testbed.spec.purpose import Purpose
+if TYPE_CHECKING:
+    import numpy as np
 
 
-def stream(seed: int, purpose: Purpose, *place: int) -> np.random.Generator:
-    """An independent stream for a purpose and a place; without arithmetic on seeds, so that none collide."""
-    return np.random.default_rng(np.random.SeedSequence(seed, spawn_key=(int(purpose), *place)))
+class Purpose(IntEnum):
+    """Stream identifiers. Results depend on these values, so only append new ones."""
+
+    SPLIT = 0
+    ORDER = 1
+    JITTER = 2
+    NODE = 3
+    EVENTS = 4
+    TRAFFIC = 5
+    STRAGGLERS = 6
+    VALIDATION = 7
+
+
+def stream(seed: int, purpose: Purpose, *indices: int) -> np.random.Generator:
+    """Create the generator for `purpose` and `indices`. Spawn keys avoid the collisions of seed arithmetic."""
+    import numpy as np  # not every guest needs NumPy
+
+    return np.random.default_rng(np.random.SeedSequence(seed, spawn_key=(int(purpose), *indices)))

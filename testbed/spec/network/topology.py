@@ -1,4 +1,4 @@
-"""The `network` section: one of several forms, or the name of a file with one."""
+"""Parsing of the `network` section: an inline definition or a reference to a network file."""
 
 from __future__ import annotations
 
@@ -19,14 +19,16 @@ from testbed.spec.network.presets import PRESETS, Preset
 from testbed.spec.network.sites import Sites
 from testbed.spec.parsing.diagnostics import (
     SpecError,
+    format_expected,
     from_other_file,
     nearest,
     prefixed,
+    raise_issues,
     refusal,
-    refusals,
     shown,
     unknown,
 )
+from testbed.spec.parsing.key_aliases import merge_keys
 from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.yaml_loader import Document, read, validated
 
@@ -36,27 +38,27 @@ TABLES = (".csv", ".tsv", ".txt", ".xlsx", ".xls", ".ods")
 
 @dataclass(frozen=True)
 class Topology:
-    """A network, its TCP settings, and the events and other traffic on its links."""
+    """Network with its TCP settings, link events and background traffic."""
 
     network: Network
     tcp: Tcp
     events: tuple[Event, ...] = ()
     traffic: tuple[Traffic, ...] = ()
     source: str = ""
-    """Where its numbers come from."""
+    """Attribution of the network's data."""
     places: Mapping[str, tuple[float, float]] = field(default_factory=dict)
-    """Latitude and longitude of its sites, where known."""
+    """Latitude and longitude by site, where known."""
     former: Mapping[str, str] = field(default_factory=dict)
-    """Sites by their names in an earlier version, which files may still use."""
+    """Current site name for each legacy name that is still accepted."""
 
     @property
     def lacks_rates(self) -> bool:
-        """Whether the rate of a link is still unknown."""
+        """Whether any link has no bandwidth."""
         return self.without_rate > 0
 
     @property
     def without_rate(self) -> int:
-        """How many links have no rate in one direction or both."""
+        """Number of links with no bandwidth in at least one direction."""
         return sum(link.lacks_rate for link in self.network.links)
 
 
@@ -67,125 +69,127 @@ FORMS: dict[str, type[Preset] | type[Sites]] = {
     "topohub": Hub,
     "graph": Graph,
 }
-"""Kinds of network sections by the key that identifies them; `use` names a file."""
+"""Section class for each identifying key. The key `use` refers to a file instead."""
 
 
-def topology(value: Any, folders: Iterable[Path], here: Path = Path()) -> Topology:
-    """The network that a section of a file describes; a ValidationError says what is wrong with it.
+def topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
+    """Parse a `network` section.
 
-    `folders` are searched for networks by name. Paths are relative to `here`, the folder of the file.
+    Args:
+        value: Section content: a mapping, a network name or a path.
+        folders: Directories to search for named networks.
+        base_dir: Base directory for relative paths.
+
+    Raises:
+        ValidationError: If the section is invalid or a link has no bandwidth.
     """
-    result = partial_topology(value, folders, here)
+    result = partial_topology(value, folders, base_dir)
     if result.lacks_rates:
-        links, name = result.network.links, result.network.name
-        fault = f'is missing: only the delays of "{name}" are known'
-        if result.without_rate < len(links):
-            fault = f'is missing: "{name}" has no rate for {result.without_rate} of its {len(links)} links'
-        sample = "rate: 100 Mbit/s"
-        if isinstance(value, str):
-            sample = f"{{use: {value}, {sample}}}"
-        raise refusal(f'{fault}; write "{sample}".', "rate")
+        count = f"{result.without_rate} of the {len(result.network.links)} links"
+        example = f"{{use: {value}, bandwidth: 100 Mbit/s}}" if isinstance(value, str) else "bandwidth: 100 Mbit/s"
+        raise refusal(f'missing for {count} of "{result.network.name}"; use e.g. "{example}".', "bandwidth")
     return result
 
 
-def partial_topology(value: Any, folders: Iterable[Path], here: Path = Path()) -> Topology:
-    """As `topology`, but the rates of links may still be unknown."""
+def partial_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
+    """Parse a `network` section like `parse_topology`, but allow links without a bandwidth."""
     if not isinstance(value, str) and not (isinstance(value, dict) and "use" in value):
-        return _build(value, here)
-    place = () if isinstance(value, str) else ("use",)
+        return _build(value, base_dir)
+    loc = () if isinstance(value, str) else ("use",)
     value = {"use": value} if isinstance(value, str) else value
-    own = _with_absolute_traces({key: content for key, content in value.items() if key != "use"}, here)
-    if forms := [form for form in FORMS if form in own]:
-        raise refusal('cannot be combined with "use"; keep one of the two.', forms[0])
-    if _ends(value["use"], GRAPHS):
-        return _build({"graph": value["use"], **own}, here)
-    if _ends(value["use"], TABLES):
+    overrides = _resolve_traces({key: content for key, content in value.items() if key != "use"}, base_dir)
+    if forms := [form for form in FORMS if form in overrides]:
+        raise refusal('cannot be combined with "use"; remove one.', forms[0])
+    if _has_suffix(value["use"], GRAPHS):
+        return _build({"graph": value["use"], **overrides}, base_dir)
+    if _has_suffix(value["use"], TABLES):
         matrix = f"{{matrix: {value['use'].removeprefix('./')}}}"
-        raise refusal(f'{shown(value["use"])} is a table of delays; write it like "{matrix}".', *place)
-    if looks_like_topohub(value["use"]) and not _ends(value["use"], YAML):
-        return _build({"topohub": value["use"], **own}, here)
+        raise refusal(f'{shown(value["use"])} is a latency table; use "{matrix}".', *loc)
+    if looks_like_topohub(value["use"]) and not _has_suffix(value["use"], YAML):
+        return _build({"topohub": value["use"], **overrides}, base_dir)
     try:
-        path = _file(value["use"], folders, here)
+        path = _find_file(value["use"], folders, base_dir)
         original = load_topology(path)
     except ValidationError as error:
-        raise prefixed(error, *place) from None
+        raise prefixed(error, *loc) from None
     except SpecError as error:
-        raise prefixed(from_other_file(error), *place) from None
-    return _overridden(path, own) if own else original
+        raise prefixed(from_other_file(error), *loc) from None
+    return _load_with_overrides(path, overrides) if overrides else original
 
 
 def load_topology(path: Path) -> Topology:
-    """As `partial_topology`, from a network file, which may also be a matrix or a graph; SpecError if it is faulty."""
-    key = "matrix" if _ends(path.name, TABLES) else "graph" if _ends(path.name, GRAPHS) else ""
+    """Load a network from a YAML, CSV or graph file, allowing links without a bandwidth.
+
+    Raises:
+        SpecError: If the file is invalid.
+    """
+    key = "matrix" if _has_suffix(path.name, TABLES) else "graph" if _has_suffix(path.name, GRAPHS) else ""
     document = Document(str(path), {key: path.name}) if key and is_file(path) else read(path)
     return validated(document, lambda: _build(document.value, path.parent, path.stem))
 
 
 def as_section(name: str) -> Any:
-    """Return what an experiment file says for a network that a command line names."""
-    return {"matrix": name} if _ends(name, TABLES) else {"graph": name} if _ends(name, GRAPHS) else name
+    """Convert a network argument from the command line to a `network` section."""
+    return {"matrix": name} if _has_suffix(name, TABLES) else {"graph": name} if _has_suffix(name, GRAPHS) else name
 
 
 def is_network_file(name: str) -> bool:
-    """Whether a name is that of a file, not of a network."""
-    return _ends(name, YAML + TABLES + GRAPHS)
+    """Return whether `name` is a file path rather than a network name."""
+    return _has_suffix(name, YAML + TABLES + GRAPHS)
 
 
-def _ends(name: Any, suffixes: tuple[str, ...]) -> bool:
-    """Whether a name has one of these suffixes; Windows and cameras write them in capitals."""
+def _has_suffix(name: Any, suffixes: tuple[str, ...]) -> bool:
+    """Return whether `name` is a string ending in one of `suffixes`, ignoring case."""
     return isinstance(name, str) and name.lower().endswith(suffixes)
 
 
-def _with_absolute_traces(own: dict[str, Any], here: Path) -> dict[str, Any]:
-    """Traces next to `use` are relative to the folder of the file that names them, not to that of the network."""
-    events = own.get("events")
+def _resolve_traces(overrides: dict[str, Any], base_dir: Path) -> dict[str, Any]:
+    """Resolve trace paths in `use` overrides against the referring file rather than the network file."""
+    events = overrides.get("events")
     if not isinstance(events, list):
-        return own
+        return overrides
     resolved = [
-        {**event, "trace": str(here.resolve() / event["trace"])}
+        {**event, "trace": str(base_dir.resolve() / event["trace"])}
         if isinstance(event, dict) and isinstance(event.get("trace"), str) else event
         for event in events
     ]  # fmt: skip
-    return {**own, "events": resolved}
+    return {**overrides, "events": resolved}
 
 
-def _overridden(path: Path, own: dict[str, Any]) -> Topology:
-    """The network of a file with some of its keys replaced; roles are replaced one by one."""
+def _load_with_overrides(path: Path, overrides: dict[str, Any]) -> Topology:
+    """Load a network file with top-level keys overridden. Roles are merged individually."""
     original = read(path).value
-    if "server" in own:
+    if "server" in overrides:
         original.get("roles", {}).pop("server", None)
-    roles = own.get("roles")
+    roles = overrides.get("roles")
     if isinstance(roles, dict):
-        own["roles"] = {**original.get("roles", {}), **roles}
+        overrides["roles"] = {**original.get("roles", {}), **roles}
         if "server" in roles:
             original.pop("server", None)
-    return _build({**original, **own}, path.parent, path.stem)
+    return _build(merge_keys(original, overrides), path.parent, path.stem)
 
 
-def _build(value: Any, here: Path, name: str | None = None) -> Topology:
-    """The network in a mapping; `name` is for one without a name."""
+def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
+    """Build a topology from an inline definition, with `name` as its default name."""
     if not isinstance(value, dict) or not value:
-        remedy = 'name a preset, like "preset: star", or write "sites:"'
-        raise refusal(f"{shown(value)} is not a network; {remedy}.")
+        raise refusal(format_expected('a network name or a mapping with "preset" or "sites"', value))
     if name is not None:
         value = {"name": name, **value}
-    section = _form(value).model_validate(value, context=here)
+    section = _select_schema(value).model_validate(value, context=base_dir)
     network = section.network()
-    places, network_events, source, former = section.places, section.events, section.source, {}
+    coords, network_events, source, legacy = section.places, section.events, section.source, {}
     if isinstance(section, OnBackbone):
-        places, network_events, source = section.site_locations(), section.network_events(), section.attribution()
-        former = {word: site for word, site in section.backbone().others.items() if word != site.casefold()}
+        coords, network_events, source = section.site_locations(), section.network_events(), section.attribution()
+        legacy = {alias: site for alias, site in section.backbone().others.items() if alias != site.casefold()}
     sites = [site.name for site in network.sites]
-    if unknown_sites := [site for site in places if site not in sites]:
-        what = "a site of this network"
-        raise refusals((("places", site), unknown(site, what, sites)) for site in unknown_sites)
+    raise_issues((("places", s), unknown(s, "a site of this network", sites)) for s in coords if s not in sites)
     traffic = tuple(sender.traffic() for sender in section.traffic)
     events = tuple(event.event(network) for event in network_events)
-    return Topology(network, section.tcp.tcp(), events, traffic, source, places, former)
+    return Topology(network, section.tcp.tcp(), events, traffic, source, coords, legacy)
 
 
-def _form(value: dict[str, Any]) -> type[Preset] | type[Sites]:
-    """The kind of network section that the mapping is."""
+def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
+    """Select the section class for a network definition."""
     if "preset" in value:
         preset = value["preset"]
         if not isinstance(preset, str) or preset not in PRESETS:
@@ -195,32 +199,29 @@ def _form(value: dict[str, Any]) -> type[Preset] | type[Sites]:
         if key in value:
             return form
     if "algorithms" in value:
-        raise refusal('this is an experiment, not a network; "testbed check" reads it.', "algorithms")
+        raise refusal('expected a network file, got an experiment; use "testbed check".', "algorithms")
     if "use" in value:
-        raise refusal("a network file cannot name another one; only an experiment can.", "use")
+        raise refusal("only allowed in experiments; network files cannot include each other.", "use")
     known = [*FORMS, "use"]
-    meant = [key for key in value if nearest(key, known)]
-    if meant:
-        raise refusal(unknown(meant[0], "a known key", known), meant[0])
-    raise refusal('has neither "preset:" nor "sites:"; write one of them, or the name of a network.')
+    if typos := [key for key in value if nearest(key, known)]:
+        raise refusal(unknown(typos[0], "a known key", known), typos[0])
+    raise refusal('missing "preset" or "sites"; add one of them or use a network name.')
 
 
-def _file(name: Any, folders: Iterable[Path], here: Path) -> Path:
-    """The file at a path relative to `here`, or the file of that name in the first folder that has one."""
+def _find_file(name: Any, folders: Iterable[Path], base_dir: Path) -> Path:
+    """Resolve a path against `base_dir`, or search `folders` in order for a named network."""
     if not isinstance(name, str):
-        raise refusal(f'{shown(name)} is not the name of a network; write one like "star", or a path.')
-    if _ends(name, YAML):
-        if not is_file(here / name):
-            raise refusal(
-                f"{shown(name)} does not exist; write the path of a network file relative to {here.resolve()}."
-            )
-        return here / name
+        raise refusal(format_expected('a path or a network name such as "star"', name))
+    if _has_suffix(name, YAML):
+        if not is_file(base_dir / name):
+            raise refusal(f"no such network file: {shown(name)}; paths are relative to {base_dir.resolve()}.")
+        return base_dir / name
     files: dict[str, Path] = {}
     for folder in folders:
         entries = sorted(folder.iterdir()) if folder.is_dir() else []
-        for path in (path for path in entries if _ends(path.name, YAML)):
+        for path in (path for path in entries if _has_suffix(path.name, YAML)):
             files.setdefault(path.stem, path)
     if name not in files:
-        hint = f' For the file in this folder, write "./{name}.yaml".' if is_file(here / f"{name}.yaml") else ""
-        raise refusal(unknown(name, "a network in the topologies folder", files) + hint)
+        hint = f' For the local file, use "./{name}.yaml".' if is_file(base_dir / f"{name}.yaml") else ""
+        raise refusal(unknown(name, "a built-in network", files) + hint)
     return files[name]

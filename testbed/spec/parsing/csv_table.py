@@ -1,8 +1,8 @@
-"""Read tables from text files, as people, programs and spreadsheets save them: CSV in its many forms.
+"""CSV reader with dialect detection.
 
-Cells may be separated by commas, semicolons, tabs or spaces, and may be quoted; numbers may have a decimal comma.
-Empty rows and columns, titles above the header and lines that begin with `#` are ignored. But `#N/A` and the like are
-spreadsheet errors: a value is missing there, so the file is rejected, as is everything else that could be misread.
+Cells may be quoted and separated by commas, semicolons, tabs or spaces; numbers may use a decimal comma. Empty rows and
+columns, title rows and `#` comments are ignored. Spreadsheet errors such as `#N/A` indicate missing data and are
+rejected, as is any ambiguous input.
 """
 
 from __future__ import annotations
@@ -27,55 +27,63 @@ from testbed.spec.parsing.units import DURATION, RATE, Quantity, parse
 _ERROR = re.compile(
     r"#[^\sa-z]*[!?]|#[^\W\da-z]+/[^\W\da-z]+(?: N/A)?|#n/a|#(?:NV|YOK|HIÁNYZIK|GETTING_DATA|##+)|Err:\d{3}"
 )
-"""#N/A, #DIV/0!, #NAME? in the languages of Excel, and ###, a number that is too wide for its column."""
+"""Localised spreadsheet errors (#N/A, #DIV/0!, #NAME?) and the column overflow marker ###."""
 _SEPARATORS = "\t;,"
-"""In order of precedence, outside quotes: commas also occur in numbers, and semicolons in text."""
+"""Delimiters in order of precedence: commas also occur in numbers, and semicolons in text."""
 _QUOTED = re.compile(r'"[^"]*"')
-_EXCELS_HINT = re.compile(r'"?sep=(.)"?[,;\t]*', re.IGNORECASE)
+_EXCEL_SEP_LINE = re.compile(r'"?sep=(.)"?[,;\t]*', re.IGNORECASE)
 _UNDECODED = re.compile("[\udc80-\udcff\ufffd]")
-"""What `read_text` leaves of a letter in an unknown encoding, and what other programs leave."""
+"""Undecodable bytes: surrogate escapes from `read_text`, or the Unicode replacement character."""
 _SUSPECT = re.compile(f"{_UNDECODED.pattern}|#|Err:")
-"""A text without any of these has no faulty cells."""
-_SAMPLE = 1000
-"""lines from which the separator is inferred."""
+"""Fast pre-check: text without a match contains no comments or invalid cells."""
+_SNIFF_LINES = 1000
+"""Number of lines used to detect the delimiter."""
 _WITH_UNIT = re.compile(r"(.*[\d.,])\s*([^\W\d_].*|%)")
 
 
 class Row(NamedTuple):
-    """A line that is not empty."""
+    """Non-empty table row."""
 
     line: int
-    """From 1."""
+    """1-based line number."""
     cells: tuple[str, ...]
-    """As many as in every other row, some perhaps empty."""
+    """Cell values, padded with empty strings to the width of the table."""
 
 
 @dataclass(frozen=True)
 class Table:
-    """The rows of a file; the first one is the header, if there is one."""
+    """Parsed CSV file. The header, if present, is the first row."""
 
     path: Path
     rows: tuple[Row, ...]
     separator: str
-    """between cells; empty if there is none."""
+    """Cell delimiter; empty for a single column."""
 
     @cached_property
     def body(self) -> tuple[Row, ...]:
-        """The rows below the header, as wide as it is; SpecError if one has more cells than the header."""
+        """Data rows, trimmed to the width of the header.
+
+        Raises:
+            SpecError: If a row has more values than the header.
+        """
         if not self.rows:
             return ()
-        head, width = self.rows[0], _width(self.rows[:1])
-        if wide := [row for row in self.rows if _width([row]) > width]:
-            fault = f"has {{}} values for the {width} columns of the header on line {head.line}"
-            remedy = "name each column, and write numbers like 1234.5"
-            raise SpecError(Fault(str(self.path), r.line, (), f"{fault.format(_width([r]))}; {remedy}.") for r in wide)
+        header, width = self.rows[0], _count_columns(self.rows[:1])
+        if wide := [row for row in self.rows if _count_columns([row]) > width]:
+            problem = f"expected {width} values as in the header on line {header.line}, got"
+            hint = "name every column and format numbers as 1234.5"
+            raise SpecError(
+                Fault(str(self.path), row.line, (), f"{problem} {_count_columns([row])}; {hint}.") for row in wide
+            )
         return tuple(Row(row.line, row.cells[:width]) for row in self.rows[1:])
 
     def number(self, cell: str) -> Decimal:
-        """The number in a cell; ValueError says why there is none.
+        """Parse a cell as a number.
 
-        If the table's other numbers do not tell, the decimal separator is a point where cells are separated by commas
-        or not at all.
+        If the decimal separator cannot be inferred, comma-separated and single-column tables default to a point.
+
+        Raises:
+            ValueError: If the cell is not an unambiguous number.
         """
         separators = self._decimal_separators
         if not separators and self.separator in ("", ",") and "," not in cell:
@@ -83,30 +91,32 @@ class Table:
         return number(cell, separators)
 
     def with_unit(self, cell: str, unit: str) -> tuple[Decimal, str]:
-        """The number in a cell and its unit: that of the column, unless the cell has its own."""
+        """Split a cell into its number and unit, which defaults to the column's `unit`."""
         match = _WITH_UNIT.fullmatch(cell)
-        digits, own = (match[1], match[2]) if match and not is_number(cell) else (cell, "")
-        return self.number(digits), own or unit
+        digits, cell_unit = (match[1], match[2]) if match and not is_number(cell) else (cell, "")
+        return self.number(digits), cell_unit or unit
 
     def quantity(self, cell: str, unit: str, kind: Quantity) -> float:
-        """The value of a cell in seconds, bit/s or bytes; `unit` as for `with_unit`."""
+        """Convert a cell to seconds, bit/s or bytes, using the column's `unit` if the cell has none."""
         number, unit = self.with_unit(cell, unit)
         if not unit:
-            usual = kind.example.split()[1]
-            fault = f"{number} has no unit, so it is not a {kind.name}"
-            raise ValueError(f'{fault}. Write one into the heading, like "({usual})".')
+            raise ValueError(f'{number} has no unit; add one to the heading, e.g. "({kind.example.split()[1]})".')
         return parse(f"{number} {unit}", kind)
 
     def column(self, kind: Quantity, header: str) -> tuple[int, str]:
-        """The index and unit of the one column of this kind; if there is none, SpecError says to write `header`."""
+        """Return the index and unit of the only column of this kind.
+
+        Raises:
+            SpecError: If there is not exactly one such column. `header` is quoted as an example.
+        """
         row = self.rows[0]
-        columns = [(place, unit) for place, cell in enumerate(row.cells) if _is_of(kind, unit := heading(cell).unit)]
+        columns = [(i, unit) for i, cell in enumerate(row.cells) if _is_unit(kind, unit := heading(cell).unit)]
         if len(columns) > 1:
-            names = " and ".join(shown(row.cells[place]) for place, _ in columns)
-            raise refused(self.path, row.line, f"names {names}, each a {kind.name}; keep one.")
+            names = " and ".join(shown(row.cells[i]) for i, _ in columns)
+            raise refused(self.path, row.line, f"multiple {kind.name} columns: {names}; keep only one.")
         if not columns:
-            fault = f"{shown(', '.join(filter(None, row.cells)))} is not a header with a {kind.name} and its unit"
-            raise refused(self.path, row.line, f"{fault}; start with a header like {header}.")
+            problem = f"no column with a {kind.name} unit in {shown(', '.join(filter(None, row.cells)))}"
+            raise refused(self.path, row.line, f"{problem}; expected a header such as {header}.")
         return columns[0]
 
     @cached_property
@@ -115,25 +125,33 @@ class Table:
 
 
 def read_table(path: Path) -> Table:
-    """Read the rows of a file that are not empty; SpecError names the lines that could be misread."""
+    """Read the non-empty rows of a CSV file.
+
+    Raises:
+        SpecError: If the file is unreadable or malformed.
+    """
     text = read_text(path)
     suspect = _SUSPECT.search(text) is not None
     lines = ["" if _is_comment(line) else line for line in text.split("\n")] if suspect else text.split("\n")
-    first = next((place for place, line in enumerate(lines) if line.strip()), 0)
-    if hint := _EXCELS_HINT.fullmatch(lines[first].strip(" ")):
+    first = next((i for i, line in enumerate(lines) if line.strip()), 0)
+    if hint := _EXCEL_SEP_LINE.fullmatch(lines[first].strip(" ")):
         lines[first], separator = "", hint[1]
     else:
-        separator = _separator([line.strip(" ") for line in islice(filter(str.strip, lines), _SAMPLE)])
+        separator = _detect_delimiter([line.strip(" ") for line in islice(filter(str.strip, lines), _SNIFF_LINES)])
     split = _split_quoted(path, lines, separator) if '"' in text else _split(lines, separator)
     rows = [row for row in split if any(row.cells)]
     if suspect:
         rows = [row for row in rows if not _is_comment(row.cells[0])]
-        _refuse_faults(path, rows)
+        errors = [
+            Fault(str(path), line, (), error) for line, cells in rows for error in map(_check_cell, cells) if error
+        ]
+        if errors:
+            raise SpecError(errors)
     rows = rows[_count_title_rows(rows) :]
-    width = _width(rows)
+    width = _count_columns(rows)
     ragged = any(len(row.cells) != width for row in rows)
-    even = (Row(line, (*cells, *[""] * width)[:width]) for line, cells in rows) if ragged else rows
-    return Table(path, tuple(even), separator)
+    padded = (Row(line, (*cells, *[""] * width)[:width]) for line, cells in rows) if ragged else rows
+    return Table(path, tuple(padded), separator)
 
 
 def _count_title_rows(rows: Sequence[Row]) -> int:
@@ -142,46 +160,46 @@ def _count_title_rows(rows: Sequence[Row]) -> int:
     The header is the widest row before the first measurement. Among equally wide rows it is the first that names a
     unit. Rows with a measurement are never skipped, and neither is a header that only lacks some columns.
     """
-    leading = list(takewhile(lambda row: not any(map(_is_measurement, row.cells)), rows[:_SAMPLE]))
-    ranks = [(sum(map(bool, row.cells)), any(map(_names_unit, row.cells))) for row in leading]
+    leading = list(takewhile(lambda row: not any(map(_is_measurement, row.cells)), rows[:_SNIFF_LINES]))
+    ranks = [(sum(map(bool, row.cells)), any(map(_has_unit, row.cells))) for row in leading]
     index = ranks.index(max(ranks)) if ranks else 0
     if index and not ranks[index][1] and any(cells > 1 for cells, _ in ranks[:index]):
         return 0
     return index
 
 
-def _names_unit(cell: str) -> bool:
-    return any(_is_of(kind, heading(cell).unit) for kind in (DURATION, RATE))
+def _has_unit(cell: str) -> bool:
+    return any(_is_unit(kind, heading(cell).unit) for kind in (DURATION, RATE))
 
 
 def _is_measurement(cell: str) -> bool:
     """Return whether a cell is a number, with or without a unit of time or rate."""
     match = _WITH_UNIT.fullmatch(cell)
-    return is_number(cell) or bool(match and is_number(match[1]) and _names_unit(match[2]) and " " not in match[2])
+    return is_number(cell) or bool(match and is_number(match[1]) and _has_unit(match[2]) and " " not in match[2])
 
 
 def _is_comment(line: str) -> bool:
-    """`# measured in May` is a comment, and so is a row of ten `#`; `#N/A,5` is a row with an error."""
+    """Return whether a line is a comment (`# text` or a row of `#`) rather than a spreadsheet error (`#N/A,5`)."""
     if not line.lstrip().startswith("#"):
         return False
     first, *others = re.split(f"[{_SEPARATORS}]", line.strip())
-    if set(first) == {"#"}:  # ### alone may also be a number that is too wide
+    if set(first) == {"#"}:  # exactly ### may be a column overflow marker
         return not any(others) and len(first) != 3
     return _ERROR.fullmatch(first.strip()) is None
 
 
-def _separator(lines: Sequence[str]) -> str:
-    """The separator in at least half of the lines, not counting those that may be one number with a comma."""
+def _detect_delimiter(lines: Sequence[str]) -> str:
+    """Return the delimiter that occurs in at least half of the lines, ignoring lines that are a single number."""
     unquoted = [_QUOTED.sub("", line) for line in lines if not is_number(line)]
     for separator in _SEPARATORS:
         if unquoted and 2 * sum(separator in line for line in unquoted) >= len(unquoted):
             return separator
-    words = {len(line.split()) for line in lines}
-    return " " if len(words) == 1 and words != {1} else ""
+    widths = {len(line.split()) for line in lines}
+    return " " if len(widths) == 1 and widths != {1} else ""
 
 
 def _split(lines: Sequence[str], separator: str) -> Iterator[Row]:
-    """The cells of every line, if none is quoted."""
+    """Split lines that contain no quotes into rows."""
     if not separator:
         return (Row(line, (text.strip(),)) for line, text in enumerate(lines, 1))
     if separator == " ":
@@ -190,8 +208,8 @@ def _split(lines: Sequence[str], separator: str) -> Iterator[Row]:
 
 
 def _split_quoted(path: Path, lines: Sequence[str], separator: str) -> Iterator[Row]:
-    """The cells of every row, some of them quoted, with the first line of a row that spans several."""
-    # without a separator, a character that no line contains
+    """Split lines that may contain quotes into rows. A multi-line row gets the number of its first line."""
+    # For a single column, use a delimiter that does not occur in text.
     delimiter = separator if separator.strip(" ") else "\x1f"
     reader = csv.reader((f"{line}\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
     line = 1
@@ -200,31 +218,23 @@ def _split_quoted(path: Path, lines: Sequence[str], separator: str) -> Iterator[
             yield Row(line, tuple(" ".join(cell.split()) for cell in cells))
             line = reader.line_num + 1
     except csv.Error:
-        fault = 'has an unclosed quotation mark; write "..." around whole cells.'
-        raise refused(path, line, fault) from None
+        raise refused(path, line, "unclosed quotation mark; quotes must enclose an entire cell.") from None
 
 
-def _refuse_faults(path: Path, rows: Sequence[Row]) -> None:
-    """SpecError with every cell that makes the file unusable."""
-    if faults := [Fault(str(path), row.line, (), what) for row in rows for cell in row.cells if (what := _fault(cell))]:
-        raise SpecError(faults)
-
-
-def _fault(cell: str) -> str:
+def _check_cell(cell: str) -> str:
     if _ERROR.fullmatch(cell):
-        return f"has {shown(cell)}, a spreadsheet error; correct its formula, or remove the row."
+        return f"spreadsheet error {shown(cell)}; fix the formula or remove the row."
     if _UNDECODED.search(cell):
-        fault = f"has {shown(_UNDECODED.sub('?', cell))}, in an unknown encoding"
-        return f'{fault}; save the file as UTF-8 (in Excel: "CSV UTF-8").'
+        return f'unknown encoding in {shown(_UNDECODED.sub("?", cell))}; save the file as UTF-8 (Excel: "CSV UTF-8").'
     return ""
 
 
-def _width(rows: Sequence[Row]) -> int:
-    """The number of columns up to the last one that is not empty."""
-    return max((place for row in rows for place, cell in enumerate(row.cells, 1) if cell), default=0)
+def _count_columns(rows: Sequence[Row]) -> int:
+    """Count the columns, excluding trailing empty ones."""
+    return max((i for row in rows for i, cell in enumerate(row.cells, 1) if cell), default=0)
 
 
-def _is_of(kind: Quantity, unit: str) -> bool:
-    """Whether the unit is of that kind, or ambiguous within it, like "KB/s", which `parse` reports."""
+def _is_unit(kind: Quantity, unit: str) -> bool:
+    """Return whether `unit` belongs to `kind`. Ambiguous units such as "KB/s" match and are reported later."""
     ambiguous = kind is RATE and "/" in unit and possible_units(unit, rate=True)
     return unit in kind.units or bool(ambiguous)

@@ -1,7 +1,7 @@
-"""Error messages about a user's file: one line per fault, with its place, what is wrong and what to write instead.
+"""Diagnostics for input files: one line per error, with its location, cause and fix.
 
-Validators raise the ValidationErrors made here, and `faults_of` turns them into lines. Nothing here depends on what an
-experiment is.
+Validators raise the `ValidationError`s built here, and `to_diagnostics` adds file names and line numbers. This module
+is independent of the experiment schema.
 """
 
 from __future__ import annotations
@@ -18,71 +18,73 @@ from pydantic_core import ErrorDetails, InitErrorDetails, PydanticCustomError
 from testbed.errors import UserError
 
 Place: TypeAlias = tuple[str | int, ...]
-"""The path from a document's root to a value: keys and list positions."""
+"""Path from the root of a document to a value, as mapping keys and list indices."""
+Issue: TypeAlias = tuple[Place, str]
+"""Error location, relative to the value being validated, and message."""
 
 
 MOST_KNOWN = 60
-"""known words that a message lists."""
+"""Maximum number of valid choices listed in a message."""
 LONG = 20
-"""known words; with more, a message that has a suggestion leaves them out."""
+"""Maximum number of valid choices listed next to a suggestion; longer lists are omitted."""
 SYNONYMS = {
-    "bandwidth": "rate", "throughput": "rate", "latency": "delay", "packet_loss": "loss",
+    "throughput": "bandwidth", "latency": "delay", "packet_loss": "loss",
     "learning_rate": "lr", "duration": "time",
 }  # fmt: skip
-"""Usual names of what a key has another name for."""
+"""Key to suggest for each common synonym."""
 
 
 @dataclass(frozen=True)
 class Fault:
-    """One fault in a file."""
+    """Error at a location in a file."""
 
     file: str
     line: int | None
-    """From 1; None if no line is at fault, as for a missing file."""
-    place: Place
+    """1-based line number, or None if the error concerns the entire file."""
+    loc: Place
     message: str
+    place = property(lambda self: self.loc, doc="Backward-compatible alias of `loc`.")
 
     def __str__(self) -> str:
-        where = _on_a_line(self.file) + ("" if self.line is None else f":{self.line}")
-        return ": ".join(part for part in (where, dotted(self.place), self.message) if part)
+        position = _escape(self.file) + ("" if self.line is None else f":{self.line}")
+        return ": ".join(filter(None, (position, dotted(self.loc), self.message)))
 
 
 class SpecError(UserError):
-    """A file cannot be used. `faults` lists everything that is wrong with it, in file order."""
+    """Invalid input file. `diagnostics` (alias `faults`) lists all errors in file order."""
 
-    def __init__(self, faults: Iterable[Fault]) -> None:
-        self.faults = tuple(faults)
-        super().__init__("\n".join(str(fault) for fault in self.faults))
+    def __init__(self, diagnostics: Iterable[Fault]) -> None:
+        self.diagnostics = self.faults = tuple(diagnostics)
+        super().__init__("\n".join(map(str, self.diagnostics)))
 
 
-def refuse_if_any(faults: Iterable[Fault], file: str) -> None:
-    """Raise SpecError if there are faults, sorted by line; those of `file` come before those of files it names."""
-    ordered = sorted(dict.fromkeys(faults), key=lambda fault: (fault.file != file, fault.file, fault.line or 0))
-    if ordered:
+def refuse_if_any(diagnostics: Iterable[Fault], file: str) -> None:
+    """Raise `SpecError` if there are diagnostics, sorted by line, with `file` before the files it references."""
+    if ordered := sorted(dict.fromkeys(diagnostics), key=lambda item: (item.file != file, item.file, item.line or 0)):
         raise SpecError(ordered)
 
 
-def dotted(place: Place) -> str:
-    """The place in dotted notation: `network.links[0].rate`, `algorithms[0]["./mine.py"].beta`."""
-    return "".join(map(_step, place)).removeprefix(".")
+def dotted(loc: Place) -> str:
+    """Format a location in dotted notation, such as `network.links[0].delay` or `algorithms[0]["./mine.py"].beta`."""
+    return "".join(map(_format_component, loc)).removeprefix(".")
 
 
-def _step(part: str | int) -> str:
+def _format_component(part: str | int) -> str:
     if isinstance(part, int):
         return f"[{part}]"
-    part = _on_a_line(part)
+    part = _escape(part)
     return f'["{part}"]' if "." in part or "/" in part else f".{part}"
 
 
-def _on_a_line(text: str) -> str:
-    """The text with line breaks and control characters as in source code, so that a message stays one line."""
+def _escape(text: str) -> str:
+    """Escape line breaks and control characters so that a message stays on one line."""
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 def shown(value: Any) -> str:
-    """The value as a file has it, shortened for a message."""
+    """Format a YAML value for an error message, abbreviating long values and collections."""
     if isinstance(value, str):
-        return f'"{_on_a_line(value)}"' if len(value) <= 60 else f'"{_on_a_line(value[:60])}..."'
+        return f'"{_escape(value)}"' if len(value) <= 60 else f'"{_escape(value[:60])}..."'
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, (Mapping, list, tuple)):
@@ -92,116 +94,125 @@ def shown(value: Any) -> str:
     return "an empty value" if value is None else str(value)
 
 
-def nearest(word: str, known: Iterable[str]) -> str | None:
-    """The known word that is most similar, or None if none is."""
-    words = list(known)
+def nearest(word: str, choices: Iterable[str]) -> str | None:
+    """Return the choice most similar to `word`, or None if there is no close match."""
+    words = list(choices)
     for candidate in words:
         if candidate.casefold() == word.casefold():
             return candidate
-    if (same := SYNONYMS.get(word.casefold())) in words:
-        return same
-    close = difflib.get_close_matches(word, words, n=1, cutoff=0.6)
-    return close[0] if close else None
+    if (synonym := SYNONYMS.get(word.casefold())) in words:
+        return synonym
+    return next(iter(difflib.get_close_matches(word, words, n=1, cutoff=0.6)), None)
 
 
-def unknown(word: str, what: str, known: Iterable[str]) -> str:
-    """The message for an unknown word, with the known ones and a suggestion."""
-    words = sorted(known)
-    meant = nearest(word, words)
-    if meant and len(words) > LONG:
-        return f'{shown(word)} is not {what}; did you mean "{meant}"?'
-    guess = f'; did you mean "{meant}"?' if meant else "."
-    more = f" and {len(words) - MOST_KNOWN} more" if len(words) > MOST_KNOWN else ""
-    return f"{shown(word)} is not {what}{guess} Known: {', '.join(words[:MOST_KNOWN]) or 'none'}{more}."
+def unknown(word: str, kind: str, choices: Iterable[str]) -> str:
+    """Format an error for an unknown name, with a suggestion and the valid choices. `kind` is e.g. "an engine"."""
+    words = sorted(choices)
+    closest = nearest(word, words)
+    if closest and len(words) > LONG:
+        return f'{shown(word)} is not {kind}; did you mean "{closest}"?'
+    guess = f'; did you mean "{closest}"?' if closest else "."
+    remainder = f" and {len(words) - MOST_KNOWN} more" if len(words) > MOST_KNOWN else ""
+    return f"{shown(word)} is not {kind}{guess} Choices: {', '.join(words[:MOST_KNOWN]) or 'none'}{remainder}."
 
 
-def refusal(message: str, *place: str | int) -> ValidationError:
-    """A ValidationError with one fault, at `place` below the value being validated; raise it from a validator."""
-    return refusals([(place, message)])
+def format_expected(expected: str, value: Any) -> str:
+    """Format an "expected ..., got ..." message."""
+    return f"expected {expected}, got {shown(value)}."
 
 
-def refusals(findings: Iterable[tuple[Place, str]]) -> ValidationError:
-    """A ValidationError with several faults."""
-    return ValidationError.from_exception_data("faults", [finding(place, what) for place, what in findings])
+def value_error(expected: str, value: Any) -> ValueError:
+    """Build a `ValueError` with an "expected ..., got ..." message."""
+    return ValueError(format_expected(expected, value))
+
+
+def refusal(message: str, *loc: str | int) -> ValidationError:
+    """Build a `ValidationError` with one message at `loc`, relative to the value being validated."""
+    return refusals([(loc, message)])
+
+
+def refusals(issues: Iterable[Issue]) -> ValidationError:
+    """Build a `ValidationError` with one entry per issue."""
+    return ValidationError.from_exception_data("spec", [finding(*issue) for issue in issues])
+
+
+def raise_issues(issues: Iterable[Issue]) -> None:
+    """Raise a `ValidationError` unless `issues` is empty."""
+    if issues := list(issues):
+        raise refusals(issues)
 
 
 def from_other_file(error: SpecError) -> ValidationError:
-    """A ValidationError with the faults of another file, which the value names; they keep their own file and lines."""
-    return ValidationError.from_exception_data("faults", [finding((), str(error), error.faults)])
+    """Wrap the errors of a referenced file in a `ValidationError`, preserving their file names and lines."""
+    return ValidationError.from_exception_data("spec", [finding((), str(error), error.diagnostics)])
 
 
-def prefixed(error: ValidationError, *place: str | int) -> ValidationError:
-    """The same faults with `place` put before theirs."""
-    details = error.errors(include_url=False)
-    return ValidationError.from_exception_data("faults", [reworded(e, place) for e in details])
+def prefixed(error: ValidationError, *prefix: str | int) -> ValidationError:
+    """Return a copy of `error` with `prefix` prepended to every location."""
+    return ValidationError.from_exception_data("spec", [reworded(e, prefix) for e in error.errors(include_url=False)])
 
 
-def reworded(error: ErrorDetails, above: Place = ()) -> InitErrorDetails:
-    """A pydantic error with this project's message, and `above` put before its place."""
-    return finding(above + tuple(error["loc"]), describe(error), error.get("ctx", {}).get("faults", ()))
+def reworded(error: ErrorDetails, prefix: Place = ()) -> InitErrorDetails:
+    """Replace the message of a pydantic error with ours and prepend `prefix` to its location."""
+    return finding(prefix + tuple(error["loc"]), describe(error), error.get("ctx", {}).get("nested", ()))
 
 
-def finding(place: Place, message: str, faults: tuple[Fault, ...] = ()) -> InitErrorDetails:
-    """One fault as a pydantic error; `faults` are those of another file, ready to print."""
-    # pydantic formats the template, so a message that may contain braces is passed as a value.
-    kind = PydanticCustomError("fault", "{message}", {"message": message, "faults": faults})
-    return InitErrorDetails(type=kind, loc=place, input=None)
+def finding(loc: Place, message: str, nested: tuple[Fault, ...] = ()) -> InitErrorDetails:
+    """Build a pydantic error entry. `nested` holds the diagnostics of a referenced file."""
+    # The message may contain braces, so pass it as a value rather than as the template.
+    kind = PydanticCustomError("diagnostic", "{message}", {"message": message, "nested": nested})
+    return InitErrorDetails(type=kind, loc=loc, input=None)
 
 
-def faults_of(error: ValidationError, file: str, line_of: Callable[[Place], int]) -> list[Fault]:
-    """The faults in a ValidationError, with their lines in `file`."""
-    faults: list[Fault] = []
+def faults_of(error: ValidationError, file: str, get_line: Callable[[Place], int]) -> list[Fault]:
+    """Convert a `ValidationError` to diagnostics for `file`, using `get_line` to look up line numbers."""
+    diagnostics: list[Fault] = []
     for details in error.errors(include_url=False):
-        of_other_file = details.get("ctx", {}).get("faults", ())
-        place = tuple(details["loc"])
-        faults += of_other_file or [Fault(file, line_of(place), place, describe(details))]
-    return faults
+        loc = tuple(details["loc"])
+        diagnostics += details.get("ctx", {}).get("nested") or [Fault(file, get_line(loc), loc, describe(details))]
+    return diagnostics
 
 
 _WITH_UNIT = re.compile(r"([-+]?\d+(?:\.\d+)?) ?(%|[A-Za-z]+)")
 _MESSAGES: dict[str, str] = {
-    "missing": "is missing.",
-    "int_type": "{input} is not a whole number.",
-    "int_parsing": "{input} is not a whole number.",
-    "int_from_float": "{input} is not a whole number.",
-    "float_type": "{input} is not a number.",
-    "float_parsing": "{input} is not a number.",
-    "finite_number": "{input} is not a finite number.",
-    "bool_type": "{input} is not a boolean; write true or false.",
-    "tuple_type": "{input} is not a list; write it like [first, second].",
-    "list_type": "{input} is not a list; write it like [first, second].",
-    "dict_type": "{input} is not a mapping; write it like {{name: value}}.",
-    "greater_than": "{input} must be more than {gt}.",
-    "greater_than_equal": "{input} must be {ge} or more.",
-    "less_than": "{input} must be less than {lt}.",
-    "less_than_equal": "{input} must be {le} or less.",
-    "multiple_of": "{input} must be a multiple of {multiple_of}.",
-    "too_short": "has too few values: {actual_length}; write {min_length} or more.",
-    "too_long": "has too many values: {actual_length}; write {max_length} or fewer.",
+    "missing": "missing required value.",
+    **dict.fromkeys(("int_type", "int_parsing", "int_from_float"), "expected an integer, got {input}."),
+    **dict.fromkeys(("float_type", "float_parsing"), "expected a number, got {input}."),
+    **dict.fromkeys(("tuple_type", "list_type"), "expected a list such as [first, second], got {input}."),
+    "finite_number": "expected a finite number, got {input}.",
+    "bool_type": "expected true or false, got {input}.",
+    "dict_type": "expected a mapping such as {{name: value}}, got {input}.",
+    "greater_than": "must be greater than {gt}, got {input}.",
+    "greater_than_equal": "must be at least {ge}, got {input}.",
+    "less_than": "must be less than {lt}, got {input}.",
+    "less_than_equal": "must be at most {le}, got {input}.",
+    "multiple_of": "must be a multiple of {multiple_of}, got {input}.",
+    "too_short": "too few values: expected at least {min_length}, got {actual_length}.",
+    "too_long": "too many values: expected at most {max_length}, got {actual_length}.",
 }
 
 
 def describe(error: ErrorDetails) -> str:
-    """The project's own message for a pydantic error."""
+    """Return the user-facing message for a pydantic error."""
     kind, value, context = error["type"], error["input"], error.get("ctx", {})
-    if kind == "fault":
+    if kind == "diagnostic":
         return str(context["message"])
     if kind == "value_error":
         return str(context["error"])
     if kind == "string_type":
-        remedy = f'write it in quotes: "{shown(value)}"' if isinstance(value, (bool, int, float)) else "write one word"
-        return f"{shown(value)} is not text; {remedy}."
+        hint = f'; quote it: "{shown(value)}"' if isinstance(value, (bool, int, float)) else ""
+        return f"expected a string, got {shown(value)}{hint}."
     if kind in ("int_type", "float_type", "bool_type") and isinstance(value, str) and _is_scalar(value):
-        return f"{shown(value)} is text; write it without quotes: {value}."
+        return f"unexpected string {shown(value)}; remove the quotes: {value}."
     if kind in ("float_type", "float_parsing") and (with_unit := _WITH_UNIT.fullmatch(str(value))):
         number, unit = with_unit.groups()
-        remedy = f"write {float(number) / 100:g}" if unit == "%" else "this value has no unit"
-        return f"{shown(value)} is not a number; {remedy}."
+        hint = f"use {float(number) / 100:g}" if unit == "%" else "remove the unit"
+        return f"expected a number, got {shown(value)}; {hint}."
     if kind in ("literal_error", "enum"):
-        known = str(context["expected"]).replace("'", "").replace(" or ", ", ").split(", ")
+        choices = str(context["expected"]).replace("'", "").replace(" or ", ", ").split(", ")
         if isinstance(value, str):
-            return unknown(value, "a valid value", known)
-        return f"{shown(value)} is not a valid value. Known: {', '.join(sorted(known))}."
+            return unknown(value, "a valid value", choices)
+        return f"{shown(value)} is not a valid value. Choices: {', '.join(sorted(choices))}."
     if kind in _MESSAGES:
         limits = {name: f"{v:g}" if isinstance(v, float) else v for name, v in context.items()}
         return _MESSAGES[kind].format(input=shown(value), **limits)

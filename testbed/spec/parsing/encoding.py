@@ -1,7 +1,7 @@
-"""Read text files from editors, programs and spreadsheets, whatever their encoding.
+"""Text file reading with encoding and format detection.
 
-UTF-8 and UTF-16 are recognised by their bytes. Any other encoding could be one of dozens, so its letters are kept as
-lone surrogates: readers reject them where they matter, and ignore them in comments.
+UTF-8, UTF-16 and UTF-32 are detected from the content. Legacy encodings cannot be identified reliably, so their
+non-ASCII bytes become lone surrogates, which parsers reject in data and ignore in comments.
 """
 
 from __future__ import annotations
@@ -10,82 +10,81 @@ import codecs
 import io
 import unicodedata
 import zipfile
+from contextlib import suppress
 from pathlib import Path
 
 from testbed.spec.parsing.diagnostics import Fault, SpecError
 
 LARGEST = 100_000_000
-"""bytes."""
-_AS_CSV = 'open it in the program that made it, and save it as "CSV UTF-8"'
-_BEGINNINGS = {
-    b"\xd0\xcf\x11\xe0": f"is an Excel workbook in the old format; {_AS_CSV}.",
-    b"%PDF": "is a PDF; copy its table into a spreadsheet, and save that as CSV.",
-    b"{\\rtf": "is an RTF document; save it as plain text.",
-    b"\x1f\x8b": "is compressed with gzip; decompress it with gunzip.",
-    b"PAR1": "is a Parquet file; write it as CSV, in pandas with to_csv(index=False).",
-    b"version https://git-lfs": "is a Git LFS pointer instead of the file; fetch the file with `git lfs pull`.",
+_AS_CSV = 'export it as "CSV UTF-8"'
+_MAGIC_BYTES = {
+    b"\xd0\xcf\x11\xe0": ("a legacy Excel workbook", _AS_CSV),
+    b"%PDF": ("a PDF", "copy the table into a spreadsheet and export it as CSV"),
+    b"{\\rtf": ("an RTF document", "save it as plain text"),
+    b"\x1f\x8b": ("gzip data", "decompress it with gunzip"),
+    b"PAR1": ("a Parquet file", "convert it to CSV, e.g. with DataFrame.to_csv(index=False)"),
+    b"version https://git-lfs": ("a Git LFS pointer", "run `git lfs pull`"),
 }
-_ZIPPED = {
-    "xl/": f"is an Excel workbook; {_AS_CSV}.",
-    "Index/": f"is an Apple Numbers document; {_AS_CSV}.",
-    "content.xml": f"is an OpenDocument file; {_AS_CSV}.",
-    "word/": f"is a Word document; {_AS_CSV}.",
+"""Format description and conversion hint for each file signature."""
+_ZIP_FORMATS = {
+    "xl/": "an Excel workbook",
+    "Index/": "an Apple Numbers document",
+    "content.xml": "an OpenDocument file",
+    "word/": "a Word document",
 }
-"""File formats by the beginning of an entry in their ZIP archive."""
+"""ZIP-based formats, keyed by the prefix of a characteristic archive member."""
 _MARKUP = ("<!doctype", "<html", "<table", "<?xml", "<head", "<body", "<meta")
 _INVISIBLE = dict.fromkeys(map(ord, "\ufeff\u200b\u200c\u200d\u200e\u200f\u2060"))
 _SPACES = dict.fromkeys(map(ord, "\xa0\u2007\u2009\u202f\u3000"), " ")
 
 
-def refused(path: Path, line: int | None, message: str) -> SpecError:
-    """A SpecError about a file, or about one line of it."""
+def refused(path: Path | str, line: int | None, message: str) -> SpecError:
+    """Build a `SpecError` for a file or for one of its lines."""
     return SpecError([Fault(str(path), line, (), message)])
 
 
-def read_text(path: Path) -> str:
-    """The text with LF line ends, composed letters and no invisible characters; SpecError if the file is not text."""
+def read_text(path: Path, hint: str = "") -> str:
+    """Read a text file, normalised to NFC with LF line endings and no zero-width characters.
+
+    Raises:
+        SpecError: If the file is unreadable, too large or not plain text. In the last case, a non-empty `hint`
+            replaces the default advice on converting the file to CSV.
+    """
     try:
         if path.stat().st_size > LARGEST:
-            raise refused(path, None, f"is larger than {LARGEST // 1_000_000} MB; shorten it.")
+            raise refused(path, None, f"file exceeds the size limit of {LARGEST // 1_000_000} MB.")
         data = path.read_bytes()
     except OSError as error:
-        raise refused(path, None, f"cannot be read: {error.strerror or error}.") from None
-    if fault := _not_text(data):
-        raise refused(path, None, fault)
-    text = _decoded(data)
+        raise refused(path, None, f"cannot read file: {error.strerror or error}.") from None
+    if detected := _detect_format(data):
+        raise refused(path, None, f"expected plain text, got {detected[0]}; {hint or detected[1]}.")
+    text = _decode(data)
     if text is None or "\0" in text:
-        raise refused(path, None, "is not a text file; save the table as CSV.")
-    text = text.translate(_INVISIBLE | _SPACES).removesuffix("\x1a")  # the end-of-file mark of DOS
+        raise refused(path, None, f"expected plain text, got binary data; {hint or _AS_CSV}.")
+    text = text.translate(_INVISIBLE | _SPACES).removesuffix("\x1a")  # DOS end-of-file marker
     if text.lstrip()[:20].lower().startswith(_MARKUP):
-        raise refused(path, None, f"is a web page or XML, despite its name; {_AS_CSV}.")
+        raise refused(path, None, f"expected plain text, got HTML or XML; {hint or _AS_CSV}.")
     return unicodedata.normalize("NFC", io.StringIO(text, newline=None).read())
 
 
-def _not_text(data: bytes) -> str:
-    """What the file is, and the remedy, if its first bytes identify it as a format other than text."""
-    for beginning, what in _BEGINNINGS.items():
-        if data.startswith(beginning):
-            return what
+def _detect_format(data: bytes) -> tuple[str, str] | None:
+    """Return the description and conversion hint of a recognised non-text format, or None."""
     if not data.startswith(b"PK\x03\x04"):
-        return ""
-    try:
-        with zipfile.ZipFile(io.BytesIO(data)) as archive:
-            names = archive.namelist()
-    except zipfile.BadZipFile:
-        names = []
-    return next(
-        (what for entry, what in _ZIPPED.items() if any(name.startswith(entry) for name in names)),
-        "is a ZIP archive; unpack it.",
-    )
+        return next((entry for magic, entry in _MAGIC_BYTES.items() if data.startswith(magic)), None)
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(io.BytesIO(data)) as archive:
+        for prefix, description in _ZIP_FORMATS.items():
+            if any(name.startswith(prefix) for name in archive.namelist()):
+                return description, _AS_CSV
+    return "a ZIP archive", "extract it first"
 
 
-def _decoded(data: bytes) -> str | None:
-    """The decoded text, or None if the bytes are not text."""
+def _decode(data: bytes) -> str | None:
+    """Decode `data`, or return None if it is invalid in the detected encoding."""
     if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         encoding = "utf-32"
     elif data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         encoding = "utf-16"
-    elif b"\0" in data[:2]:  # files begin with an ASCII character
+    elif b"\0" in data[:2]:  # assumes that the first character is ASCII
         encoding = "utf-16-be" if data[0] == 0 else "utf-16-le"
     else:
         return data.decode("utf-8-sig", errors="surrogateescape")

@@ -1,4 +1,4 @@
-"""Files named in another file: paths are relative to the folder of the file that names them."""
+"""Loading of files referenced by relative path from another file."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ T = TypeVar("T")
 
 
 def is_file(path: Path) -> bool:
-    """`Path.is_file`, but False where that raises, as for a name that is too long."""
+    """Return whether `path` is a regular file. Unlike `Path.is_file`, never raise, even for overlong names."""
     return os.path.isfile(path)
 
 
-def read_relative(value: Any, folder: Path | None, read: Callable[[Path], T], what: str) -> T:
-    """Return `read` of the file at a path relative to `folder`; if there is none, the error says to write `what`."""
-    here = folder or Path()
-    if not isinstance(value, str) or not is_file(here / value):
-        raise ValueError(f"{shown(value)} is not a file; write {what} relative to {here.resolve()}.")
+def read_relative(value: Any, folder: Path | None, read: Callable[[Path], T], kind: str) -> T:
+    """Call `read` on the path `value`, relative to `folder`. `kind` describes the file in error messages."""
+    base_dir = folder or Path()
+    if not isinstance(value, str) or not is_file(base_dir / value):
+        raise ValueError(f"no such file: {shown(value)}; expected {kind}, relative to {base_dir.resolve()}.")
     try:
-        return read(here / value)
+        return read(base_dir / value)
     except SpecError as error:
         raise from_other_file(error) from None

@@ -1,7 +1,7 @@
-"""A mapping in the experiment file, validated with one message per fault.
+"""Base class for the mappings of a YAML file.
 
-For a misspelt key pydantic reports both the unknown key and the required one that it was meant to be. A section
-reports it once, with the nearest name.
+For a misspelt required key, pydantic reports both an unknown and a missing key. `Section` reports a single error with a
+suggestion. It also resolves key aliases, and reports errors under the spelling used in the file.
 """
 
 from __future__ import annotations
@@ -9,75 +9,82 @@ from __future__ import annotations
 from typing import Any, ClassVar, Self
 
 from pydantic import BaseModel, ConfigDict, ModelWrapValidatorHandler, ValidationError, model_validator
-from pydantic_core import ErrorDetails, InitErrorDetails
 
-from testbed.spec.parsing.diagnostics import finding, nearest, refusal, reworded, shown, unknown
+from testbed.spec.parsing.diagnostics import finding, format_expected, nearest, refusal, reworded, unknown
+from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED
 
 
 class Section(BaseModel):
-    """A frozen mapping with known keys. Text is never converted to a number, nor a number to text.
+    """Immutable mapping with a fixed set of keys and no coercion between strings and numbers.
 
-    A field's `examples` hold one value as written in a file; messages quote it.
+    Error messages quote the first entry of a field's `examples`, which must be in YAML syntax.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True, allow_inf_nan=False, defer_build=True)
     consumed_keys: ClassVar[tuple[str, ...]] = ()
-    """Further valid keys of the file, which are removed before validation."""
+    """Additional valid keys that the caller removes before validation."""
     key_kind: ClassVar[str] = "a known key"
-    """What messages call a valid key."""
+    """Description of a valid key in error messages."""
     allows_null: ClassVar[bool] = False
-    """Whether a key may have an empty value."""
+    """Whether values may be null."""
+    _aliases: ClassVar[dict[str, str]] = ALIASES
+    """Key aliases; each applies only if the section has the corresponding field."""
 
     @model_validator(mode="wrap")
     @classmethod
-    def _one_message_per_fault(cls, value: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:
+    def _validate_keys(cls, value: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:
         if isinstance(value, cls):
             return value
         if not isinstance(value, dict):
-            raise refusal(f"{shown(value)} is not a mapping; write it like {cls.example()}.")
-        unexpected = [key for key in value if key not in cls.model_fields]
-        empty = [] if cls.allows_null else [k for k, v in value.items() if v is None and k not in unexpected]
-        errors = [finding((key,), cls.unexpected(key)) for key in unexpected]
-        errors += [finding((key,), f"has no value{cls._remedy(key)}") for key in empty]
-        meant = {nearest(key, cls.model_fields) for key in unexpected} | set(empty)
+            raise refusal(format_expected(f"a mapping such as {cls.example()}", value))
+        fields, errors, data = cls._map_keys(), [], {}
+        spellings: dict[str | int, str] = {}
+        for key, item in value.items():
+            if key not in fields:
+                errors.append(finding((key,), cls.unexpected(key)))
+            elif (first := spellings.setdefault(fields[key], key)) != key:
+                errors.append(finding((key,), f'duplicate key: "{first}" and "{key}" are aliases; remove one.'))
+            elif item is None and not cls.allows_null:
+                errors.append(finding((key,), f"missing value{cls._format_hint(key)}"))
+            else:
+                data[fields[key]] = item
         try:
-            section = handler({k: v for k, v in value.items() if k not in unexpected and k not in empty})
+            section = handler(data)
         except ValidationError as error:
-            details = error.errors(include_url=False)
-            errors += [cls._worded(e) for e in details if not (_is_missing(e) and e["loc"][0] in meant)]
+            attempted = {fields.get(key) or fields.get(nearest(key, fields) or "") for key in value}
+            for details in error.errors(include_url=False):
+                loc = details["loc"]
+                if details["type"] != "missing" or len(loc) != 1:
+                    details["loc"] = loc and (spellings.get(loc[0], loc[0]), *loc[1:])
+                    errors.append(reworded(details))
+                elif loc[0] not in attempted:
+                    key = next(key for key in reversed(fields) if fields[key] == loc[0])  # prefer the alias
+                    errors.append(finding((key,), f"missing required key{cls._format_hint(key)}"))
         if errors:
             raise ValidationError.from_exception_data(cls.__name__, errors)
         return section
 
     @classmethod
     def unexpected(cls, key: str) -> str:
-        """The message for a key that the section does not have."""
-        return unknown(key, cls.key_kind, (*cls.model_fields, *cls.consumed_keys))
+        """Return the error message for an unknown key."""
+        return unknown(key, cls.key_kind, (*cls._map_keys(), *cls.consumed_keys))
 
     @classmethod
     def example(cls) -> str:
-        """The required keys, or else the first two, each with a value."""
-        fields = cls.model_fields
-        keys = [key for key, field in fields.items() if field.is_required()] or list(fields)[:2]
-        return "{" + ", ".join(f"{key}: {cls._sample(key)}" for key in keys) + "}"
+        """Return an example mapping with the required keys, or with the first two keys if none is required."""
+        keys = [key for key, field in cls.model_fields.items() if field.is_required()] or list(cls.model_fields)[:2]
+        return "{" + ", ".join(f"{PREFERRED.get(key, key)}: {cls._get_example(key) or '...'}" for key in keys) + "}"
 
     @classmethod
-    def _worded(cls, error: ErrorDetails) -> InitErrorDetails:
-        if _is_missing(error):
-            key = str(error["loc"][0])
-            return finding((key,), f"is missing{cls._remedy(key)}")
-        return reworded(error)
+    def _map_keys(cls) -> dict[str, str]:
+        """Map each accepted key to its field, with aliases last."""
+        fields = {name: name for name in cls.model_fields}
+        return fields | {alias: name for alias, name in cls._aliases.items() if name in fields}
 
     @classmethod
-    def _remedy(cls, key: str) -> str:
-        sample = cls._sample(key)
-        return f'; write it like "{key}: {sample}".' if sample != "..." else "."
+    def _format_hint(cls, key: str) -> str:
+        return f'; use e.g. "{key}: {example}".' if (example := cls._get_example(key)) else "."
 
     @classmethod
-    def _sample(cls, key: str) -> str:
-        return str((cls.model_fields[key].examples or ["..."])[0])
-
-
-def _is_missing(error: ErrorDetails) -> bool:
-    """Whether a required key of this section itself is absent, not one further down."""
-    return error["type"] == "missing" and len(error["loc"]) == 1
+    def _get_example(cls, key: str) -> str:
+        return str((cls.model_fields[cls._map_keys()[key]].examples or [""])[0])

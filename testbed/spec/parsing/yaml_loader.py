@@ -1,8 +1,9 @@
-"""YAML with the line number of every key and value.
+"""YAML loader that records the line of every key and value.
 
-YAML 1.2: `no` and `on` are strings, `010` is ten. Keys are strings, whatever they look like. Only plain values
-come out (dict, list, str, int, float, bool, None); a tag for anything else is a fault. Tabs count as spaces, except in
-indentation, where their width is undefined.
+Parsing uses libyaml, which runs in linear time and limits nesting to 1,000 levels. Scalars are resolved as in YAML 1.2
+rather than libyaml's 1.1: `no` and `on` are strings, and `010` is ten. Keys are always strings. Values are limited to
+dict, list, str, int, float, bool and None; other tags are errors. Tabs count as spaces, except in indentation, where
+their width is undefined.
 """
 
 from __future__ import annotations
@@ -15,35 +16,59 @@ from typing import Any, TypeVar
 
 from pydantic import ValidationError
 from yaml import MappingNode, MarkedYAMLError, Node, ScalarNode, SequenceNode, YAMLError
+from yaml.cyaml import CParser
+from yaml.resolver import BaseResolver
 
 from testbed.spec.parsing.diagnostics import Fault, Place, SpecError, faults_of, nearest, refuse_if_any
-from testbed.spec.parsing.encoding import read_text
-from testbed.spec.parsing.yaml_nodes import compose
+from testbed.spec.parsing.encoding import read_text, refused
 
 T = TypeVar("T")
 
-_LARGEST = 4_000_000
-"""bytes of a file; a file of results named by mistake should not fill the memory."""
-_MOST_VALUES = 500_000
-"""values of a document with its aliases expanded; a few nested ones can stand for billions."""
-_TOO_MANY = f"has more than {_MOST_VALUES:,} values, counting those of aliases each time; write fewer."
+_MAX_BYTES = 4_000_000
+"""File size limit, which protects against loading a large result file by mistake."""
+_MAX_VALUES = 500_000
+"""Maximum number of values after alias expansion ("billion laughs" protection)."""
 _TABS = re.compile(r"(?<=\S)[ \t]*\t[ \t]*")
-"""Tabs that are not indentation, and spaces around them."""
+"""Runs of whitespace that contain a tab and are not indentation."""
 _UNDECODED = {0xDC00 + byte: 0xF700 + byte for byte in range(0x80, 0x100)}
-"""Maps the lone surrogates that `read_text` leaves of undecodable bytes to private-use characters.
-
-YAML allows these, so that they do no harm in comments.
-"""
+"""Translation of undecodable bytes from lone surrogates to private-use characters, which YAML allows in comments."""
 _UNDECODED_CHARACTER = re.compile("[\uf780-\uf7ff]")
-_NOT_ALLOWED = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
-_LONGEST_QUOTE = 200
-"""characters of a line that a message repeats."""
+_ILLEGAL_CHARACTER = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_MAX_EXCERPT = 200
+"""Maximum number of characters of a source line quoted in a message."""
 _TAGS = {"map", "seq", "str", "int", "float", "bool", "null", "timestamp"}
+_SCALARS = {
+    "null": ("~|null|Null|NULL|", [*"~nN", ""]),
+    "bool": ("true|True|TRUE|false|False|FALSE", [*"tTfF"]),
+    "int": ("[-+]?(0b[01_]+|0o[0-7_]+|0x[0-9a-fA-F_]+|[0-9_]+)", [*"-+0123456789"]),
+    "float": (
+        r"[-+]?([0-9][0-9_]*\.[0-9_]*([eE][-+]?[0-9]+)?|[0-9][0-9_]*[eE][-+]?[0-9]+|\.[0-9_]+([eE][-+][0-9]+)?)"
+        r"|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)",
+        [*"-+0123456789."],
+    ),
+    "merge": ("<<", ["<"]),
+}
+"""Pattern and possible first characters of unquoted non-string scalars, by tag."""
+
+
+class _Composer(CParser, BaseResolver):  # type: ignore[misc]
+    def __init__(self, text: str) -> None:
+        CParser.__init__(self, text)
+        BaseResolver.__init__(self)
+
+
+for _tag, (_pattern, _first) in _SCALARS.items():
+    _Composer.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(rf"(?:{_pattern})\Z"), _first)
+
+
+def compose(text: str) -> Node | None:
+    """Return the root node of a single YAML document, or None if it is empty."""
+    return _Composer(text).get_single_node()
 
 
 @dataclass(frozen=True)
 class Document:
-    """A file's content, with the line of every key and value, counted from 1."""
+    """Parsed YAML file with 1-based line numbers."""
 
     file: str
     value: Any
@@ -51,192 +76,190 @@ class Document:
     """The line of each mapping key."""
     values: dict[Place, int] = field(default_factory=dict)
     """The first line of each value."""
-    faults: tuple[Fault, ...] = ()
-    """Faults in YAML that can still be read: duplicate keys, unknown tags."""
+    diagnostics: tuple[Fault, ...] = ()
+    """Recoverable errors, such as duplicate keys and unsupported tags."""
+    faults = property(lambda self: self.diagnostics, doc="Backward-compatible alias of `diagnostics`.")
 
-    def line(self, place: Place) -> int:
-        """The line that a message about `place` should name; for a missing place, that of its nearest parent.
+    def line(self, loc: Place) -> int:
+        """Return the line to report for `loc`, or for its nearest existing ancestor.
 
-        For a mapping, a list or an empty value this is the line of its key, for any other value its own.
+        Mappings, lists and null values are reported at the line of their key.
         """
-        while place and place not in self.values:
-            place = place[:-1]
+        while loc and loc not in self.values:
+            loc = loc[:-1]
         value = self.value
-        for part in place:
+        for part in loc:
             value = value[part]
-        line = self.values.get(place, 1)
-        return self.keys.get(place, line) if value is None or isinstance(value, (dict, list)) else line
+        line = self.values.get(loc, 1)
+        return self.keys.get(loc, line) if value is None or isinstance(value, (dict, list)) else line
 
 
 def read(path: Path) -> Document:
-    """Read a YAML file; SpecError if that is not possible."""
+    """Read a YAML file.
+
+    Raises:
+        SpecError: If the file is unreadable or not valid YAML.
+    """
     try:
         if path.is_dir():
-            raise _refused(path, None, "is a folder; name a YAML file in it.")
+            raise refused(path, None, "expected a YAML file, got a directory.")
         if not path.exists():
             files = {file.stem: file for file in sorted(path.parent.glob("*.y*ml"))}
-            meant = nearest(path.stem, files)
-            remedy = f'did you mean "{files[meant]}"?' if meant else "check the path."
-            raise _refused(path, None, f"there is no such file; {remedy}")
+            closest = nearest(path.stem, files)
+            hint = f'did you mean "{files[closest]}"?' if closest else "check the path."
+            raise refused(path, None, f"no such file; {hint}")
         if not path.is_file():
-            raise _refused(path, None, "is not a regular file; name a YAML file.")
-        if path.stat().st_size > _LARGEST:
-            what = f"is larger than {_LARGEST // 1_000_000} MB"
-            raise _refused(path, None, f"{what}; name another file, or move its tables to CSV files.")
+            raise refused(path, None, "not a regular file; expected a YAML file.")
+        if path.stat().st_size > _MAX_BYTES:
+            raise refused(path, None, f"file exceeds {_MAX_BYTES // 1_000_000} MB; move large tables to CSV files.")
     except (OSError, ValueError) as error:
-        reason = getattr(error, "strerror", None) or str(error)
-        raise _refused(path, None, f"cannot be read: {reason}.") from None
-    try:
-        text = read_text(path)
-    except SpecError as error:  # its remedies are about tables
-        what = error.faults[0].message.partition(";")[0].removesuffix(".")
-        raise _refused(path, None, f"{what}; name a YAML file, which is plain text in UTF-8.") from None
+        raise refused(path, None, f"cannot read file: {getattr(error, 'strerror', None) or error}.") from None
+    text = read_text(path, hint="use a UTF-8 encoded YAML file")
     return parse(text.translate(_UNDECODED), str(path))
 
 
 def parse(text: str, file: str) -> Document:
-    """Parse YAML text; SpecError if it is not YAML. `file` is its name in messages."""
+    """Parse YAML text, using `file` as its name in messages.
+
+    Raises:
+        SpecError: If the text is not valid YAML.
+    """
     text = _TABS.sub(lambda gap: " " * len(gap[0]), text)
-    if odd := _NOT_ALLOWED.search(text):
-        line = text.count("\n", 0, odd.start()) + 1
-        raise _refused(file, line, f"character {odd[0]!r} is not allowed; remove it.")
+    if illegal := _ILLEGAL_CHARACTER.search(text):
+        line = text.count("\n", 0, illegal.start()) + 1
+        raise refused(file, line, f"character {illegal[0]!r} is not allowed; remove it.")
     try:
         node = compose(text)
         builder = _Builder(file)
         value = None if node is None else builder.build(node, ())
     except RecursionError:
-        raise _refused(file, None, "is nested too deeply; use fewer levels.") from None
+        raise refused(file, None, "maximum nesting depth exceeded.") from None
     except MarkedYAMLError as error:
-        raise _syntax(text, file, error) from None
+        raise _convert_syntax_error(text, file, error) from None
     except (YAMLError, ValueError) as error:
-        raise _refused(file, None, f"is not YAML: {error}.") from None
-    return Document(file, value, builder.keys, builder.values, tuple(builder.faults))
+        raise refused(file, None, f"invalid YAML: {error}.") from None
+    return Document(file, value, builder.keys, builder.values, tuple(builder.diagnostics))
 
 
-def validated(document: Document, make: Callable[[], T]) -> T:
-    """Return `make()`; SpecError lists everything that is wrong with the document, the YAML's own faults first."""
-    faults = list(document.faults)
+def validated(document: Document, validate: Callable[[], T]) -> T:
+    """Return the result of `validate()`.
+
+    Raises:
+        SpecError: With the document's recoverable YAML errors and all validation errors.
+    """
     try:
-        result = make()
+        result = validate()
     except ValidationError as error:
-        refuse_if_any([*faults, *faults_of(error, document.file, document.line)], document.file)
+        refuse_if_any([*document.diagnostics, *faults_of(error, document.file, document.line)], document.file)
         raise
-    refuse_if_any(faults, document.file)
+    refuse_if_any(document.diagnostics, document.file)
     return result
 
 
-def _refused(file: Path | str, line: int | None, message: str) -> SpecError:
-    return SpecError([Fault(str(file), line, (), message)])
-
-
-def _syntax(text: str, file: str, error: MarkedYAMLError) -> SpecError:
+def _convert_syntax_error(text: str, file: str, error: MarkedYAMLError) -> SpecError:
     if "nesting" in str(error.problem):
-        return _refused(file, None, "is nested too deeply; use fewer levels.")
+        return refused(file, None, "maximum nesting depth exceeded.")
     mark = error.problem_mark or error.context_mark
     lines = text.splitlines() or [""]
     if mark and mark.line >= len(lines) and error.context_mark:
-        mark = error.context_mark  # an unclosed quote or bracket says more than the end of the file
+        mark = error.context_mark  # point at the unclosed quote or bracket rather than at EOF
     line = min(mark.line + 1 if mark else 1, len(lines))
     content = lines[line - 1]
     indent = content[: len(content) - len(content.lstrip())]
     if "\t" in indent or "\\t" in str(error.problem):
-        return _refused(file, line, "tabs are not allowed in indentation; use spaces.")
+        return refused(file, line, "tabs are not allowed in indentation; use spaces.")
     problem = " ".join(str(error.problem or error.context).split())
     if "mapping values are not allowed" in problem:
-        problem += " (a second colon, or an indentation that differs from the line above)"
-    opened = error.context_mark
-    if "flow" in str(error.context) and opened and opened.line + 1 < line:
-        problem += f" (the bracket of line {opened.line + 1} is still open)"
-    return _refused(file, line, f"is not YAML: {problem}. The line reads: {_shortened(content)}")
-
-
-def _shortened(line: str) -> str:
-    line = line.strip()
-    return line if len(line) <= _LONGEST_QUOTE else f"{line[:_LONGEST_QUOTE]}..."
+        problem += " (check for a second colon or inconsistent indentation)"
+    start = error.context_mark
+    if "flow" in str(error.context) and start and start.line + 1 < line:
+        problem += f" (unclosed bracket on line {start.line + 1})"
+    excerpt = content.strip()[:_MAX_EXCERPT] + ("..." if len(content.strip()) > _MAX_EXCERPT else "")
+    return refused(file, line, f"invalid YAML: {problem}. Offending line: {excerpt}")
 
 
 class _Builder:
-    """Converts nodes to plain values and records their lines."""
+    """Converter from YAML nodes to plain values that records line numbers."""
 
     def __init__(self, file: str) -> None:
         self.file = file
         self.keys: dict[Place, int] = {}
         self.values: dict[Place, int] = {}
-        self.faults: list[Fault] = []
-        self._open: set[int] = set()
+        self.diagnostics: list[Fault] = []
+        self._ancestors: set[int] = set()
 
-    def build(self, node: Node, place: Place) -> Any:
-        self.values[place] = node.start_mark.line + 1
-        if len(self.values) > _MOST_VALUES:
-            raise _refused(self.file, self.values[place], _TOO_MANY)
-        if id(node) in self._open:
-            raise _refused(self.file, self.values[place], "an alias contains itself; write the values out.")
+    def build(self, node: Node, loc: Place) -> Any:
+        self.values[loc] = node.start_mark.line + 1
+        if len(self.values) > _MAX_VALUES:
+            raise refused(self.file, self.values[loc], f"more than {_MAX_VALUES:,} values after alias expansion.")
+        if id(node) in self._ancestors:
+            raise refused(self.file, self.values[loc], "recursive aliases are not supported.")
         if str(node.tag).removeprefix("tag:yaml.org,2002:") not in _TAGS:
-            self._fault(self.values[place], place, f"tag {node.tag} is not supported; remove it.")
-        self._open.add(id(node))
+            self._report(self.values[loc], loc, f"tag {node.tag} is not supported; remove it.")
+        self._ancestors.add(id(node))
         try:
             if isinstance(node, MappingNode):
-                return self._mapping(node, place)
+                return self._build_mapping(node, loc)
             if isinstance(node, SequenceNode):
-                return [self.build(item, (*place, number)) for number, item in enumerate(node.value)]
-            return self._scalar(node, place)
+                return [self.build(item, (*loc, index)) for index, item in enumerate(node.value)]
+            return self._build_scalar(node, loc)
         finally:
-            self._open.discard(id(node))
+            self._ancestors.discard(id(node))
 
-    def _mapping(self, node: MappingNode, place: Place) -> dict[str, Any]:
+    def _build_mapping(self, node: MappingNode, loc: Place) -> dict[str, Any]:
         result: dict[str, Any] = {}
-        last: Node | None = None
+        previous: Node | None = None
         for key_node, value_node in node.value:
             line = key_node.start_mark.line + 1
             if not isinstance(key_node, ScalarNode):
-                self._fault(line, place, "a list or mapping cannot be a key; write a name.")
+                self._report(line, loc, "keys must be scalars, not lists or mappings.")
                 continue
             key = str(key_node.value)
-            if last is not None and _is_after_decimal_comma(last, key_node, value_node):
-                name, decimal = next(reversed(result)), f"{last.value}.{key}"
-                readings = _readings(str(last.value), key)
-                self._fault(line, (*place, name), f"a comma ends a value in braces; write {readings}.")
+            if previous is not None and _is_after_decimal_comma(previous, key_node, value_node):
+                name, decimal = next(reversed(result)), f"{previous.value}.{key}"
+                candidates = _format_candidates(str(previous.value), key)
+                self._report(line, (*loc, name), f"commas separate entries inside braces; use {candidates}.")
                 result[name] = float(decimal) if re.fullmatch(r"[-+]?\d+\.\d+", decimal) else decimal
                 continue
             if str(key_node.tag).endswith(":merge"):
-                self._fault(line, place, 'merging with "<<" is not supported; write the values out, or use an alias.')
+                self._report(line, loc, 'merge keys ("<<") are not supported; repeat the values or use an alias.')
                 continue
-            self._refuse_undecoded(key, line)
+            self._check_encoding(key, line)
             if key in result:
-                first = self.keys[(*place, key)]
-                self._fault(line, (*place, key), f"duplicate key, first defined on line {first}; keep one.")
+                first = self.keys[(*loc, key)]
+                self._report(line, (*loc, key), f"duplicate key, first defined on line {first}; remove one.")
                 continue
-            self.keys[(*place, key)] = line
-            result[key] = self.build(value_node, (*place, key))
-            last = value_node
+            self.keys[(*loc, key)] = line
+            result[key] = self.build(value_node, (*loc, key))
+            previous = value_node
         return result
 
-    def _scalar(self, node: Node, place: Place) -> Any:
+    def _build_scalar(self, node: Node, loc: Place) -> Any:
         text, tag = str(node.value), str(node.tag).rpartition(":")[2]
-        self._refuse_undecoded(text, self.values[place])
+        self._check_encoding(text, self.values[loc])
         if tag == "null":
             return None
         if tag == "bool" and text.lower() in ("true", "false"):
             return text.lower() == "true"
         try:
             if tag == "int":
-                return _whole(text)
+                return _parse_int(text)
             if tag == "float":
                 return float(text.replace("_", "").lower().replace(".inf", "inf").replace(".nan", "nan"))
         except ValueError:
-            self._fault(self.values[place], place, f"{text[:60]} is not a valid number; correct it.")
+            self._report(self.values[loc], loc, f"invalid number: {text[:60]}.")
         return text
 
-    def _refuse_undecoded(self, text: str, line: int) -> None:
+    def _check_encoding(self, text: str, line: int) -> None:
         if match := _UNDECODED_CHARACTER.search(text):
-            raise _refused(self.file, line, f"byte {ord(match[0]) - 0xF700:#04x} is not UTF-8; save the file as UTF-8.")
+            raise refused(self.file, line, f"byte {ord(match[0]) - 0xF700:#04x} is not UTF-8; save the file as UTF-8.")
 
-    def _fault(self, line: int, place: Place, message: str) -> None:
-        self.faults.append(Fault(self.file, line, place, message))
+    def _report(self, line: int, loc: Place, message: str) -> None:
+        self.diagnostics.append(Fault(self.file, line, loc, message))
 
 
-def _readings(before: str, after: str) -> str:
-    """What a number with a comma may mean: "0.5 s", or with three digits after it "3600 s or 3.6 s"."""
+def _format_candidates(before: str, after: str) -> str:
+    """Format the possible meanings of a number with a comma, such as "0.5 s" or "3600 s or 3.6 s"."""
     thousands = re.match(r"\d{3}(?!\d)", after)
     if thousands is None or not int(before):
         return f"{before}.{after}"
@@ -244,14 +267,14 @@ def _readings(before: str, after: str) -> str:
     return f"{before}{after} or {f'{before}.{thousands[0]}'.rstrip('0').rstrip('.')}{unit}"
 
 
-def _is_after_decimal_comma(last: Node, key: Node, value: Node) -> bool:
-    """Whether a key without a value is what follows the comma of a number: the "1" of {lr: 0,1}."""
-    if value.value != "" or not re.fullmatch(r"[-+]?\d+", str(last.value)) or not re.match(r"\d", str(key.value)):
+def _is_after_decimal_comma(previous: Node, key: Node, value: Node) -> bool:
+    """Return whether a key without a value is really the fractional part of a number, as in `{lr: 0,1}`."""
+    if value.value != "" or not re.fullmatch(r"[-+]?\d+", str(previous.value)) or not re.match(r"\d", str(key.value)):
         return False
-    end, start = last.end_mark, key.start_mark
+    end, start = previous.end_mark, key.start_mark
     return bool(end.line == start.line and end.column + 1 == start.column)
 
 
-def _whole(text: str) -> int:
+def _parse_int(text: str) -> int:
     digits = text.replace("_", "")
     return int(digits, 0) if digits.lstrip("+-")[:2].lower() in ("0x", "0o", "0b") else int(digits, 10)

@@ -1,13 +1,13 @@
-"""The `energy` section of an experiment: what its devices use.
+"""The `energy` section: power consumption of the hosts.
 
-    energy: {computing: 10 W, waiting: 3 W, sent: 5 J/MB, received: 4 J/MB}     each worker
-    energy: raspberry-pi-4                            or a published device, see `testbed profiles`
-    energy: ./laptop.yaml                             or a profile with the key `energy`
-    energy: {device: raspberry-pi-4, sent: 5 J/MB}    or a device with other values for some keys
-    energy: [raspberry-pi-4, orange-pi-5]             or one of these for each worker
-    energy: {workers: raspberry-pi-4, server: {waiting: 60 W}}      and the server, which else does not count
+    energy: {computing: 10 W, waiting: 3 W, sent: 5 J/MB, received: 4 J/MB}     applies to every worker
+    energy: raspberry-pi-4                            or a built-in device; see `testbed profiles`
+    energy: ./laptop.yaml                             or a profile with an `energy` key
+    energy: {device: raspberry-pi-4, sent: 5 J/MB}    or a device with overrides
+    energy: [raspberry-pi-4, orange-pi-5]             or one entry per worker
+    energy: {workers: raspberry-pi-4, server: {waiting: 60 W}}      the server is excluded unless listed
 
-It changes no run, only what is made of its records.
+This section affects only the analysis, not the runs.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo
 
 from testbed.network.model import Network
 from testbed.spec.catalogue import Context
-from testbed.spec.parsing.diagnostics import Place, shown, unknown
+from testbed.spec.parsing.diagnostics import refusal, shown, unknown, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import JoulesPerByte, Watts
@@ -29,51 +29,48 @@ from testbed.spec.sections.profiles import published, read_profile
 
 @dataclass(frozen=True)
 class Energy:
-    """Who uses what."""
+    """Power models of the workers and the server."""
 
     workers: Power | tuple[Power, ...]
-    """of every worker, or of each in rank order."""
+    """One model for all workers, or one per worker in rank order."""
     server: Power | None = None
-    """None leaves it out."""
+    """Power model of the server, or None to exclude it."""
 
-    def finding(self, network: Network) -> tuple[Place, str] | None:
-        """What does not fit the network, and the remedy."""
+    def check(self, network: Network) -> None:
+        """Raise a `ValidationError` if the section does not match the hosts of `network`."""
         if isinstance(self.workers, tuple) and len(self.workers) != len(network.workers):
-            fault = f"has {len(self.workers)} for {len(network.workers)} workers"
-            return (), f"{fault}; write one for each, or a single one for all."
+            raise refusal(f"expected one entry per worker ({len(network.workers)}), got {len(self.workers)}.")
         if self.server is not None and network.server is None:
-            return ("server",), "the network has no server; remove it."
+            raise refusal("the network has no server; remove this key.", "server")
         if self.server is not None and network.server in network.workers:
-            return ("server",), f"{network.server} is also a worker, whose energy counts already; remove it."
-        return None
+            raise refusal(f"{network.server} is already counted as a worker; remove this key.", "server")
 
     def of(self, network: Network) -> dict[str, Power]:
-        """The power of each host that counts."""
-        each = self.workers if isinstance(self.workers, tuple) else (self.workers,) * len(network.workers)
+        """Return the power model of each metered host."""
+        models = self.workers if isinstance(self.workers, tuple) else (self.workers,) * len(network.workers)
         server = {} if self.server is None or network.server is None else {network.server: self.server}
-        return dict(zip(network.workers, each, strict=True)) | server
+        return dict(zip(network.workers, models, strict=True)) | server
 
 
-def _device(value: Any, info: ValidationInfo) -> Power:
-    """The power in a profile."""
+def _load_device(value: Any, info: ValidationInfo) -> Power:
+    """Load the power model of a built-in or custom device profile."""
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
-        own = read_relative(value, Context.of(info).folder, read_profile, 'its path, like "./laptop.yaml",')
-        if own.energy is None:
-            raise ValueError(f'{shown(value)} has no energy; add it there, like "energy: {PowerSection.example()}".')
-        return own.energy.power
-    known = {name: profile.energy.power for name, profile in published().items() if profile.energy}
-    sample = PowerSection.example()
+        custom = read_relative(value, Context.of(info).folder, read_profile, "a device profile")
+        if custom.energy is None:
+            raise ValueError(f'{shown(value)} has no power data; add e.g. "energy: {PowerSection.example()}".')
+        return custom.energy.power
+    devices = {name: profile.energy.power for name, profile in published().items() if profile.energy}
     if not isinstance(value, str):
-        raise ValueError(f"{shown(value)} is not a device; write {sample}, or a name like {min(known)}.")
-    if value not in known:
-        raise ValueError(unknown(value, f"a device, or a mapping like {sample}", known))
-    return known[value]
+        raise value_error(f"a device such as {min(devices)} or a mapping such as {PowerSection.example()}", value)
+    if value not in devices:
+        raise ValueError(unknown(value, f"a device or a mapping such as {PowerSection.example()}", devices))
+    return devices[value]
 
 
-class _Adjusted(Section):
-    """A device with other values for some keys."""
+class _DeviceOverrides(Section):
+    """Device profile with overrides."""
 
-    device: Annotated[Power, PlainValidator(_device), Field(examples=["raspberry-pi-4"])]
+    device: Annotated[Power, PlainValidator(_load_device), Field(examples=["raspberry-pi-4"])]
     computing: Annotated[Watts | None, Field(examples=["10 W"])] = None
     waiting: Annotated[Watts | None, Field(examples=["3 W"])] = None
     sent: Annotated[JoulesPerByte | None, Field(examples=["5 J/MB"])] = None
@@ -81,47 +78,47 @@ class _Adjusted(Section):
 
     @property
     def power(self) -> Power:
-        """The device's, with these values."""
+        """Power model of the device with the overrides applied."""
         return replace(self.device, **self.model_dump(exclude={"device"}, exclude_none=True))
 
 
 class _ServerSection(PowerSection):
-    """What a server uses; averaging takes no time, so that it need not say what it uses meanwhile."""
+    """Server power model. `computing` is optional because aggregation takes no time by default."""
 
     computing: Annotated[Watts, Field(examples=["100 W"])] = 0.0
     waiting: Annotated[Watts, Field(examples=["60 W"])]
 
 
-def _power(value: Any, info: ValidationInfo, section: type[PowerSection] = PowerSection) -> Power:
+def _parse_power(value: Any, info: ValidationInfo, section: type[PowerSection] = PowerSection) -> Power:
     if not isinstance(value, dict):
-        return _device(value, info)
+        return _load_device(value, info)
     if "device" in value:
-        return _Adjusted.model_validate(value, context=info.context).power
+        return _DeviceOverrides.model_validate(value, context=info.context).power
     return section.model_validate(value, context=info.context).power
 
 
-def _server(value: Any, info: ValidationInfo) -> Power:
-    return _power(value, info, _ServerSection)
+def _parse_server(value: Any, info: ValidationInfo) -> Power:
+    return _parse_power(value, info, _ServerSection)
 
 
-_each = TypeAdapter(tuple[Annotated[Power, PlainValidator(_power)], ...])
+_POWER_LIST = TypeAdapter(tuple[Annotated[Power, PlainValidator(_parse_power)], ...])
 
 
-def _workers(value: Any, info: ValidationInfo) -> Power | tuple[Power, ...]:
-    """One power for all workers, or one for each in rank order."""
+def _parse_workers(value: Any, info: ValidationInfo) -> Power | tuple[Power, ...]:
+    """Parse one power model for all workers, or a list in rank order."""
     if isinstance(value, list):
-        return _each.validate_python(value, context=info.context)
-    return _power(value, info)
+        return _POWER_LIST.validate_python(value, context=info.context)
+    return _parse_power(value, info)
 
 
-class _WithServer(Section):
-    workers: Annotated[Power | tuple[Power, ...], PlainValidator(_workers), Field(examples=["raspberry-pi-4"])]
-    server: Annotated[Power | None, PlainValidator(_server), Field(examples=["{waiting: 60 W}"])] = None
+class _RolesSection(Section):
+    workers: Annotated[Power | tuple[Power, ...], PlainValidator(_parse_workers), Field(examples=["raspberry-pi-4"])]
+    server: Annotated[Power | None, PlainValidator(_parse_server), Field(examples=["{waiting: 60 W}"])] = None
 
 
 def read_energy(value: Any, info: ValidationInfo) -> Energy:
-    """The validator of the section."""
-    if isinstance(value, dict) and value.keys() & _WithServer.model_fields.keys():
-        section = _WithServer.model_validate(value, context=info.context)
+    """Parse the `energy` section."""
+    if isinstance(value, dict) and value.keys() & _RolesSection.model_fields.keys():
+        section = _RolesSection.model_validate(value, context=info.context)
         return Energy(section.workers, section.server)
-    return Energy(_workers(value, info))
+    return Energy(_parse_workers(value, info))

@@ -1,0 +1,27 @@
+"""Alternative spellings of YAML keys.
+
+Messages and examples use the aliases. Run specs, result directories and table columns use the canonical keys, so
+respelling a key does not invalidate existing results.
+"""
+
+from typing import Any
+
+ALIASES = {"bandwidth": "rate", "batch_size": "batch", "optimizer": "optimiser"}
+"""Canonical key for each alias."""
+PREFERRED = {key: alias for alias, key in ALIASES.items()}
+"""Alias for each canonical key."""
+
+
+def canonicalise(path: str) -> str:
+    """Return a key or dotted path with its last component in the canonical spelling."""
+    parent, dot, key = path.rpartition(".")
+    return parent + dot + ALIASES.get(key, key)
+
+
+def merge_keys(base: dict[str, Any], overrides: dict[str, Any]) -> dict[str, Any]:
+    """Return `base | overrides`, where an override also replaces the other spelling of its key.
+
+    A base that contains both spellings keeps both, so that validation still rejects it.
+    """
+    replaced = {(ALIASES | PREFERRED).get(key) for key in overrides if key not in base}
+    return {key: value for key, value in base.items() if key not in replaced} | overrides
