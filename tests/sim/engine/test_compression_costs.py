@@ -1,4 +1,4 @@
-"""Compressed messages have the payload model's sizes, and compression and aggregation take the configured time."""
+"""Tests of compressed message sizes and of the time charged for compression and aggregation."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ def build_run(compute: dict[str, Any] | None = None, **workload: Any) -> RunSpec
 
 
 def simulate(name: str, run: RunSpec, horizon: float = 0.3, **hyper: Any) -> Trial:
-    kind = find_algorithm(AlgorithmChoice(name, name))
+    algorithm = find_algorithm(AlgorithmChoice(name, name))
     sections = {key: getattr(run, key) for key in ("network", "tcp", "workload", "compute", "sim")}
-    return trial(kind, kind.Hyper(**hyper), horizon=horizon, **sections)
+    return trial(algorithm, algorithm.Hyper(**hyper), horizon=horizon, **sections)
 
 
 def find_first_round(result: Trial) -> float:
@@ -76,7 +76,7 @@ def test_powersgd_sends_the_factors_of_resnet18(model: str, scale: float, stream
         ("decoupled_diloco", {"local_steps": 4, "bits": 4}),
     ],
 )
-def test_a_named_payload_sends_what_training_that_model_sends(name: str, hyper: dict[str, Any]) -> None:
+def test_named_payload_matches_real_model_sizes(name: str, hyper: dict[str, Any]) -> None:
     def list_sizes(run: RunSpec) -> list[int]:
         return sorted(row["bytes"] for row in simulate(name, run, **hyper).messages)
 
@@ -87,14 +87,14 @@ def test_a_named_payload_sends_what_training_that_model_sends(name: str, hyper: 
 
 @pytest.mark.parametrize("bits", [None, 2, 32])
 @pytest.mark.parametrize(("size", "count"), [(5, 9), (4096, 1), (4099, 7), (50_000, 333)])
-def test_counted_bytes_are_those_of_the_encoder(size: int, count: int, bits: int | None) -> None:
+def test_sparse_byte_count_matches_encoder(size: int, count: int, bits: int | None) -> None:
     vector = np.random.default_rng(0).standard_normal(size, np.float32)
     indices = largest(vector, count)
     message = sparse_vector(indices, vector[indices], bits=bits)
     assert count_sparse_bytes(count_largest(size, count), size, bits=bits) == message.nbytes
 
 
-def test_shapes_are_stored_and_compared_unless_the_run_predates_them() -> None:
+def test_payload_shapes_are_stored_and_compared_if_present() -> None:
     named = build_run({"compression": {"dct": "1 GB/s"}}, payload="resnet18")
     assert read_spec_yaml(write_spec_yaml(named)) == named
     assert not differences(replace(named, workload=replace(named.workload, payload_shapes=None)), named)
@@ -117,7 +117,7 @@ def test_shapes_are_stored_and_compared_unless_the_run_predates_them() -> None:
         ("dgc", {}, {"compression": "10 MB/s", "slowdown": 3}, 3),
     ],
 )
-def test_a_round_grows_by_bytes_over_throughput(
+def test_round_time_includes_processing_cost(
     name: str, hyper: dict[str, Any], compute: dict[str, Any], models: float, scale: float
 ) -> None:
     free, charged = (
@@ -135,7 +135,7 @@ def test_every_algorithm_makes_progress_with_both_costs(name: str) -> None:
     assert any(row["phase"] == "aggregate" for row in result.spans) == bool(result.messages)
 
 
-def test_messages_that_await_aggregation_keep_their_order_and_outlive_their_sender() -> None:
+def test_aggregation_queue_preserves_order_after_sender_failure() -> None:
     events: list[int | str] = []
 
     class Pair(Algorithm[NoHyper]):

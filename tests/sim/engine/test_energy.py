@@ -1,4 +1,4 @@
-"""Energy of SSGD on a quadratic, where every round takes the same steps and messages."""
+"""Tests of energy accounting, using SSGD on a quadratic so that all rounds are identical."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ from tests.support.quadratic import solve
 from tests.support.result_factory import run_spec
 
 STEP, MEGABYTES = 0.02, 2648e-6
-"""Seconds of a step, and what 650 parameters and the head of their message weigh."""
+"""Step time in seconds, and the size in MB of a message with 650 parameters."""
 
 
-def test_energy_follows_from_rounds() -> None:
-    """When version k is there, each of two workers has computed k steps, received k models and sent k gradients."""
-    left, _ = solve(SSGD, workers=2, step=STEP, horizon=2.0)
+def test_energy_matches_analytic_value() -> None:
+    """At version k, each of two workers has computed k steps, received k models and sent k gradients."""
+    trial, _ = solve(SSGD, workers=2, step=STEP, horizon=2.0)
     rows = {
-        name: [tuple(row.get(column) for column in TABLES[name]) for row in getattr(left, name)]
+        name: [tuple(row.get(column) for column in TABLES[name]) for row in getattr(trial, name)]
         for name in ("spans", "messages")
     }
     run = replace(run_spec("ssgd", 1), horizon=Horizon(2.0, 0.1, 0.8))
     power = dict.fromkeys(("w1", "w2"), Power(computing=10, waiting=3, sent=5e-6, received=4e-6))
     results = replace(recorded(run, **rows), power=power)
-    times = {shot.version: shot.time for shot in left.snapshots}
+    times = {snapshot.version: snapshot.time for snapshot in trial.snapshots}
     for version in (1, 10, max(times)):
-        computing = version * STEP
-        each = 10 * computing + 3 * (times[version] - computing) + version * MEGABYTES * (5 + 4)
-        assert energy_until(results, "ssgd", 1, [times[version]])[0] == pytest.approx(2 * each)
-    whole = energy_frame(results)
-    assert (whole["computing"] + whole["waiting"]).tolist() == pytest.approx([2.0, 2.0])
+        compute_time = version * STEP
+        per_worker = 10 * compute_time + 3 * (times[version] - compute_time) + version * MEGABYTES * (5 + 4)
+        assert energy_until(results, "ssgd", 1, [times[version]])[0] == pytest.approx(2 * per_worker)
+    totals = energy_frame(results)
+    assert (totals["computing"] + totals["waiting"]).tolist() == pytest.approx([2.0, 2.0])
     assert energy_by_host(results, "ssgd", 1, [times[10]])["computing"].tolist() == pytest.approx([0.2, 0.2])

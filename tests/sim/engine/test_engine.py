@@ -1,4 +1,4 @@
-"""The sim engine as the command uses it: a process per run, folders, byte-identical records."""
+"""Tests of the sim engine's process handling and reproducibility."""
 
 from __future__ import annotations
 
@@ -26,30 +26,28 @@ import sys
 from pathlib import Path
 from testbed.engines.sim.engine import SimEngine
 from testbed.record.run_dir import RunFolder
-from tests.sim.engine.test_engine import busy
+from tests.sim.engine.test_engine import build_runs
 if __name__ == "__main__":
-    sys.exit(SimEngine(lambda progress: None).run([(run, RunFolder.of(Path(sys.argv[1]), run)) for run in busy()]))
+    sys.exit(SimEngine(lambda progress: None).run([(run, RunFolder.of(Path(sys.argv[1]), run)) for run in build_runs()]))
 """
 
 
-def busy() -> list[RunSpec]:
-    """Runs of a server, and of exchanges, pulls and groups among peers."""
+def build_runs() -> list[RunSpec]:
+    """Build a parameter server run and a run with exchanges, pulls and collectives."""
     return [small("fedavg", engine="sim"), scenes("awkward_sharing", 330, engine="sim")]
 
 
-@pytest.mark.parametrize("number", range(2))
+@pytest.mark.parametrize("index", range(2))
 @pytest.mark.parametrize("name", sorted(TABLES))
-def test_records_are_equal_to_the_last_byte_whatever_the_hash_seed(
-    twice: list[list[RunFolder]], name: str, number: int
-) -> None:
-    first, second = (folders[number].table(name).read_bytes() for folders in twice)
+def test_results_are_independent_of_hash_seed(repeated_runs: list[list[RunFolder]], name: str, index: int) -> None:
+    first, second = (folders[index].table(name).read_bytes() for folders in repeated_runs)
     assert first == second
 
 
 @pytest.fixture(scope="module")
-def twice(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFolder]]:
-    """The same runs in two processes with different hash seeds."""
-    found = []
+def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFolder]]:
+    """Run directories from two processes with different hash seeds."""
+    run_dirs = []
     for seed in ("1", "77"):
         folder = tmp_path_factory.mktemp(f"hash{seed}")
         (folder / "script.py").write_text(SCRIPT)
@@ -57,46 +55,46 @@ def twice(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFolder]]:
         subprocess.run(
             [sys.executable, str(folder / "script.py"), str(folder)], env=environment, check=True, timeout=120
         )
-        found.append([RunFolder.of(folder, run) for run in busy()])
-    assert all(folder.done for folders in found for folder in folders)
-    return found
+        run_dirs.append([RunFolder.of(folder, run) for run in build_runs()])
+    assert all(folder.done for folders in run_dirs for folder in folders)
+    return run_dirs
 
 
-def tell_whether_interrupts_are_blocked(pipe: Connection) -> None:
+def report_sigint_blocked(pipe: Connection) -> None:
     pipe.send(signal.SIGINT in signal.pthread_sigmask(signal.SIG_BLOCK, []))
 
 
-def test_an_interrupt_cannot_end_a_new_process_before_it_can_ignore_it() -> None:
+def test_child_starts_with_sigint_blocked() -> None:
     start_server([])
-    ours, theirs = FORKED.Pipe(duplex=False)
-    process = FORKED.Process(target=tell_whether_interrupts_are_blocked, args=(theirs,))
+    reader, writer = FORKED.Pipe(duplex=False)
+    process = FORKED.Process(target=report_sigint_blocked, args=(writer,))
     process.start()
-    assert ours.poll(60) and ours.recv() is True
+    assert reader.poll(60) and reader.recv() is True
     process.join()
 
 
-def test_a_stopped_and_continued_command_goes_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """For the command, a pause is a clock that jumps between two turns of its loop."""
-    shown: list[Progress] = []
+def test_suspension_does_not_count_towards_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Suspension is simulated by a clock jump between two scheduler iterations."""
+    updates: list[Progress] = []
     clock = time.monotonic
 
-    def show(progress: Progress) -> None:
-        shown.append(progress)
+    def on_progress(progress: Progress) -> None:
+        updates.append(progress)
         if progress.state == "starting":
             monkeypatch.setattr(time, "monotonic", lambda: clock() + 100_000)
 
     run = small("ssgd", engine="sim")
-    assert SimEngine(show, limit=1000).run([(run, RunFolder.of(tmp_path, run))]) == 0
-    assert shown[-1].state == "done"
-    assert shown[-1].machine_seconds < 1000
+    assert SimEngine(on_progress, limit=1000).run([(run, RunFolder.of(tmp_path, run))]) == 0
+    assert updates[-1].state == "done"
+    assert updates[-1].machine_seconds < 1000
 
 
-def test_a_run_that_fails_says_why_and_does_not_take_the_other_along(tmp_path: Path) -> None:
+def test_failed_run_is_reported_and_isolated(tmp_path: Path) -> None:
     good = small("ssgd", engine="sim")
-    wild = dataclasses.replace(good.workload, lr=1e30)
-    bad = dataclasses.replace(good, workload=wild, algorithm=AlgorithmChoice("ssgd", "bad", {}))
-    shown: list[Progress] = []
-    work = [(run, RunFolder.of(tmp_path, run)) for run in (bad, good)]
-    assert SimEngine(shown.append).run(work) == 1
-    assert work[1][1].done and "the loss is nan" in (work[0][1].failure or "")
-    assert {(progress.label, progress.state) for progress in shown} >= {("bad", "failed"), ("ssgd", "done")}
+    divergent = dataclasses.replace(good.workload, lr=1e30)
+    bad = dataclasses.replace(good, workload=divergent, algorithm=AlgorithmChoice("ssgd", "bad", {}))
+    updates: list[Progress] = []
+    jobs = [(run, RunFolder.of(tmp_path, run)) for run in (bad, good)]
+    assert SimEngine(updates.append).run(jobs) == 1
+    assert jobs[1][1].done and "the loss is nan" in (jobs[0][1].failure or "")
+    assert {(progress.label, progress.state) for progress in updates} >= {("bad", "failed"), ("ssgd", "done")}

@@ -1,4 +1,4 @@
-"""Bytes of every algorithm, on the simulated network."""
+"""Tests of each algorithm's payload size in simulation."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ from tests.sim.payload import refuse_other_payload
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_payload_is_that_of_the_table(name: str) -> None:
-    left = run(name, 10.0, speeds=(1.0, 1.1, 1.3, 1.7, 2.0, 2.1, 3.0, 4.0))
-    refuse_other_payload(name, left.messages, left.notes, 4 * 650, 8)
+def test_payload_matches_expected_size(name: str) -> None:
+    result = run(name, 10.0, speeds=(1.0, 1.1, 1.3, 1.7, 2.0, 2.1, 3.0, 4.0))
+    refuse_other_payload(name, result.messages, result.notes, 4 * 650, 8)

@@ -1,4 +1,4 @@
-"""Roles that every site has for itself: where they run, and which one a worker finds."""
+"""Tests of the placement and lookup of per-site roles."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ NETWORK = Network(
 
 
 class Regional(Algorithm[NoHyper]):
-    """Every worker greets the nearest region."""
+    """Workers that each send one message to the nearest `region` node."""
 
     roles = ("server", "region")
     site_roles = ("region",)
@@ -35,20 +35,20 @@ class Regional(Algorithm[NoHyper]):
         await node.send(node.nearest("region"), "hello")
 
 
-def greeted(network: Network) -> dict[str, str]:
+def find_targets(network: Network) -> dict[str, str]:
     return {row["source"]: row["target"] for row in trial(Regional, network=network).messages}
 
 
 @pytest.mark.parametrize(
     ("network", "expected"),
     [
-        # One in each site that has workers, with the first of them.
+        # By default, the role runs on the first worker of each site.
         (NETWORK, ("region@w1", "region@w1", "region@w3", "region@w4")),
-        # With the server where that is.
+        # The server host takes precedence in its site.
         (replace(NETWORK, server="spare"), ("region@w1", "region@w1", "region@spare", "region@w4")),
-        # As placed: w4 has none in its site, and b is nearer than a.
+        # Explicit placement: the site of w4 has no region, and b is closer than a.
         (replace(NETWORK, roles=(Placement("region", ("w2", "spare")),)), ("region@w2", "region@w2", "spare", "spare")),
     ],
 )
-def test_each_worker_finds_the_region_of_its_site(network: Network, expected: tuple[str, ...]) -> None:
-    assert greeted(network) == dict(zip(NETWORK.workers, expected, strict=True))
+def test_workers_find_nearest_region(network: Network, expected: tuple[str, ...]) -> None:
+    assert find_targets(network) == dict(zip(NETWORK.workers, expected, strict=True))

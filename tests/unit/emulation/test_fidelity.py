@@ -1,4 +1,4 @@
-"""What is measured of a network, and whether three counts of the same bytes agree."""
+"""Tests of network fidelity checks and byte accounting."""
 
 from __future__ import annotations
 
@@ -18,50 +18,52 @@ from testbed.spec.run import Fidelity
 from tests.support.result_factory import run_spec
 
 
-def test_of_many_ports_the_seed_chooses_one_in_each_part() -> None:
+def test_bottleneck_sampling_is_seeded() -> None:
     link = Channel(10e6, 0.01)
-    whole = plan(mesh(6, UNSHAPED, (link, link)), Tcp())
-    every = bottleneck_pairs(whole)
-    assert len({one.bottleneck for one in every}) == 30
-    first, again, other = (bottleneck_pairs(whole, 7, seed) for seed in (1, 1, 2))
-    assert len(first) == 7 and first == again != other and set(first) | set(other) <= set(every)
-    assert bottleneck_pairs(whole, 30, 1) == every and bottleneck_pairs(whole, 0, 1) == ()
+    net_plan = plan(mesh(6, UNSHAPED, (link, link)), Tcp())
+    all_pairs = bottleneck_pairs(net_plan)
+    assert len({entry.bottleneck for entry in all_pairs}) == 30
+    first, repeated, other = (bottleneck_pairs(net_plan, 7, seed) for seed in (1, 1, 2))
+    assert len(first) == 7 and first == repeated != other and set(first) | set(other) <= set(all_pairs)
+    assert bottleneck_pairs(net_plan, 30, 1) == all_pairs and bottleneck_pairs(net_plan, 0, 1) == ()
 
 
-def test_what_is_off_stands_in_a_table() -> None:
-    trips = (RoundTrip("w1", "w2", 0.040, 0.0402, 0.0, 1), RoundTrip("w1", "server", 0.040, None, 0.0, 1))
+def test_formats_mismatches_as_table() -> None:
+    rtts = (RoundTrip("w1", "w2", 0.040, 0.0402, 0.0, 1), RoundTrip("w1", "server", 0.040, None, 0.0, 1))
     flows = (Goodput("w2", "w1", "b>a", 10e6, 9.5e6, 1),)
-    found = disagreements(trips, flows)
-    assert listed(found).splitlines() == [
-        "from  to      what              measured      expected",
-        "w1    w2      round trip        40.200 ms     40.000 ms",
-        "w1    server  round trip        no answer     40.000 ms",
+    mismatches = disagreements(rtts, flows)
+    assert listed(mismatches).splitlines() == [
+        "from  to      metric            measured      expected",
+        "w1    w2      RTT               40.200 ms     40.000 ms",
+        "w1    server  RTT               no reply      40.000 ms",
         "w2    w1      goodput over b>a  9.500 Mbit/s  10.000 Mbit/s",
     ]
-    assert str(found[0]) == "w1 to w2: round trip 40.200 ms, expected 40.000 ms"
-    assert len(disagreements(trips, flows, Fidelity(round_trip=1e-3, goodput=0.1))) == 1
+    assert str(mismatches[0]) == "w1 to w2: RTT 40.200 ms, expected 40.000 ms"
+    assert len(disagreements(rtts, flows, Fidelity(round_trip=1e-3, goodput=0.1))) == 1
 
 
-def test_round_trips_that_a_busy_machine_made_longer_are_measured_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    found = iter((0.0415, 0.0402, 1.0))
-    monkeypatch.setattr(probe, "round_trips", lambda *_, **__: (RoundTrip("w1", "w2", 0.040, next(found), 0.0, 9),))
+def test_retries_rtt_outside_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
+    rtts = iter((0.0415, 0.0402, 1.0))
+    monkeypatch.setattr(
+        probe, probe.round_trips.__name__, lambda *_, **__: (RoundTrip("w1", "w2", 0.040, next(rtts), 0.0, 9),)
+    )
     network, tolerance = plan(mesh(2, UNSHAPED, (Channel(), Channel())), Tcp()), Fidelity(round_trip=1e-3, flows=0)
-    record, faults = measure(None, network, tolerance, 1, settings=ProbeSettings(attempts=3))
-    assert record["round_trips"][0]["measured"] == 0.0402 and faults == []
+    record, mismatches = measure(None, network, tolerance, 1, settings=ProbeSettings(attempts=3))
+    assert record["round_trips"][0]["measured"] == 0.0402 and mismatches == []
 
 
-def test_a_link_that_no_memory_can_fill_is_not_taken_for_a_faulty_one() -> None:
-    """25 Gbit/s and 200 ms have 625 MB under way."""
+def test_skips_goodput_if_bdp_exceeds_memory() -> None:
+    """The bandwidth-delay product of 25 Gbit/s and 200 ms is 625 MB."""
     channel = Channel(25e9, 0.1)
     sites = (Site("a", ("w1",)), Site("b", ("w2",)))
-    planned = plan(Network("fat", sites, (Link("a", "b", channel, channel),), ("w1", "w2")), Tcp())
-    flow = probe.goodput(None, planned, "w1", "w2")
+    net_plan = plan(Network("fat", sites, (Link("a", "b", channel, channel),), ("w1", "w2")), Tcp())
+    flow = probe.goodput(None, net_plan, "w1", "w2")
     assert (flow.expected, flow.measured, flow.bytes) == (25e9 * 1448 / 1514, None, 0)
     assert disagreements((), (flow,)) == []
 
 
-def test_a_port_carries_what_tcp_sent_over_it_and_its_headers() -> None:
-    """a - b - c: what w1 sends to w3 crosses two links, the answers of w3 the same two the other way."""
+def test_port_bytes_equal_tcp_bytes_plus_headers() -> None:
+    """On the line a - b - c, data from w1 to w3 and the returning ACKs each traverse two links."""
     link = Channel(10e6, 0.01)
     sites = (Site("a", ("w1",)), Site("b", ("w2",)), Site("c", ("w3",)))
     network = Network("line", sites, (Link("a", "b", link, link), Link("b", "c", link, link)), ("w1", "w2", "w3"))
@@ -70,20 +72,27 @@ def test_a_port_carries_what_tcp_sent_over_it_and_its_headers() -> None:
         {"node": "w3", "peer": "w1", "bytes": 0, "again": 0, "segments": 50},
         {"node": "server@w1", "peer": "w2", "bytes": 28_960, "again": 0, "segments": 20},
     ]
-    read = (("a>b", 0.0, 0), ("a>b", 9.0, 181_680), ("a>b", 5.0, 7), ("b>a", 9.0, 0), ("b>c", 9.0, 0), ("c>b", 9.0, 0))
-    links = [{"port": port, "time": time, "bytes": size, "queue": 0} for port, time, size in read]
+    samples = (
+        ("a>b", 0.0, 0),
+        ("a>b", 9.0, 181_680),
+        ("a>b", 5.0, 7),
+        ("b>a", 9.0, 0),
+        ("b>c", 9.0, 0),
+        ("c>b", 9.0, 0),
+    )
+    links = [{"port": port, "time": time, "bytes": size, "queue": 0} for port, time, size in samples]
     hosts = {"w1": "w1", "w2": "w2", "w3": "w3", "server@w1": "w1"}
     run = replace(run_spec("ssgd", 1), network=network)
-    found = reconcile(run, hosts, connections, [{"bytes": 170_000}], links)
-    assert (found["messages"], found["tcp"], found["sent_again"]) == (170_000, 173_760, 1448)
-    ports = {port["port"]: port for port in found["ports"]}
+    totals = reconcile(run, hosts, connections, [{"bytes": 170_000}], links)
+    assert (totals["messages"], totals["tcp"], totals["sent_again"]) == (170_000, 173_760, 1448)
+    ports = {port["port"]: port for port in totals["ports"]}
     assert ports["a>b"] == {"port": "a>b", "tcp": 173_760 + 66 * 120, "wire": 181_680, "agree": True}
     assert ports["b>c"]["tcp"] == 144_800 + 66 * 100 and not ports["b>c"]["agree"]
     assert ports["c>b"]["tcp"] == ports["b>a"]["tcp"] == 66 * 50
 
 
-def test_a_port_is_measured_against_what_it_could_have_carried_while_its_rate_changed() -> None:
-    """8 Mbit/s for half a second, then 2: 625,000 bytes in the first second, 250,000 in the next."""
+def test_utilisation_accounts_for_rate_changes() -> None:
+    """With 8 Mbit/s for 0.5 s and 2 Mbit/s afterwards, the first two seconds allow 625,000 and 250,000 bytes."""
     port = Utilisation(8e6)
     assert port.used(0.0, 0) is None
     port.change(0.5, 2e6)
@@ -92,10 +101,10 @@ def test_a_port_is_measured_against_what_it_could_have_carried_while_its_rate_ch
     assert Utilisation(None).used(1.0, 5) is None
 
 
-def test_sockets_have_room_for_a_delay_that_grows_on_a_path_that_stays() -> None:
-    """A triangle: the direct link gets 200 ms each way, and packets keep to it. 100 Mbit/s * 0.4 s / 8 = 5 MB."""
-    link, far = Channel(100e6, 0.010), Channel(100e6, 0.200)
+def test_buffers_cover_delay_increase_on_static_route() -> None:
+    """The direct route remains in use when its delay rises to 200 ms: 100 Mbit/s * 0.4 s / 8 = 5 MB."""
+    link, slow = Channel(100e6, 0.010), Channel(100e6, 0.200)
     network = mesh(3, UNSHAPED, (link, link))
-    long = replace(network.links[0], forward=far, backward=far)
-    settings = {one.key: one.value for one in plan(network, Tcp(), [Change(1.0, long)]).sysctls}
+    slow_link = replace(network.links[0], forward=slow, backward=slow)
+    settings = {entry.key: entry.value for entry in plan(network, Tcp(), [Change(1.0, slow_link)]).sysctls}
     assert settings["net/ipv4/tcp_wmem"].split()[-1] == str(4 * 5_000_000)

@@ -1,4 +1,4 @@
-"""The flow model: each value follows from capacity, bytes and the definition of max-min fairness."""
+"""Tests of the fluid model against the definition of max-min fairness."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from testbed.engines.sim.fluid import Flow, Fluid
 PORTS = st.lists(st.sampled_from([1.0, 2.0, 5.0, 10.0, 100.0]), min_size=1, max_size=5)
 
 
-def test_a_flow_alone_takes_bytes_by_rate() -> None:
+def test_single_flow_runs_at_bottleneck_rate() -> None:
     fluid = Fluid([100.0, 25.0, math.inf])
     flow = fluid.start(3.0, (0, 1, 2), 50.0)
     assert fluid.rate(flow) == 25.0
@@ -23,13 +23,13 @@ def test_a_flow_alone_takes_bytes_by_rate() -> None:
 
 
 def test_parking_lot() -> None:
-    # One flow over both ports, one on each: the narrow port gives 2 and 2, the wide one what is left.
+    # The bottleneck is split 2:2, and the third flow gets the residual capacity of the other port.
     fluid = Fluid([4.0, 10.0])
     both, first, second = fluid.start(0, (0, 1), 80), fluid.start(0, (0,), 80), fluid.start(0, (1,), 80)
     assert [fluid.rate(flow) for flow in (both, first, second)] == [2.0, 2.0, 8.0]
 
 
-def test_the_rest_speeds_up_when_one_ends() -> None:
+def test_completion_frees_bandwidth() -> None:
     fluid = Fluid([10.0])
     short, long = fluid.start(0, (0,), 10), fluid.start(0, (0,), 30)
     assert fluid.next_completion() == 2.0
@@ -38,7 +38,7 @@ def test_the_rest_speeds_up_when_one_ends() -> None:
     assert fluid.advance(4.0) == [long]
 
 
-def test_a_change_elsewhere_touches_nobody_here() -> None:
+def test_unrelated_flows_are_not_recomputed() -> None:
     fluid = Fluid([10.0, 10.0])
     for _ in range(50):
         fluid.start(0, (0,), 100)
@@ -49,7 +49,7 @@ def test_a_change_elsewhere_touches_nobody_here() -> None:
     assert fluid.settled == before + 1
 
 
-def test_a_port_without_capacity_stands_still_and_goes_on() -> None:
+def test_flow_stalls_at_zero_capacity_and_resumes() -> None:
     fluid = Fluid([10.0])
     flow = fluid.start(0, (0,), 100)
     fluid.next_completion()
@@ -63,41 +63,41 @@ def test_a_port_without_capacity_stands_still_and_goes_on() -> None:
 @given(PORTS, st.data())
 def test_rates_are_max_min_fair_and_work_is_conserved(capacities: list[float], data: st.DataObject) -> None:
     fluid = Fluid(capacities)
-    alive: dict[Flow, list[int]] = {}
+    active: dict[Flow, list[int]] = {}
     sizes: dict[Flow, float] = {}
     delivered, now = 0.0, 0.0
     for _ in range(data.draw(st.integers(1, 12))):
-        if alive and data.draw(st.booleans()):
+        if active and data.draw(st.booleans()):
             due = fluid.next_completion()
-            rates = {flow: fluid.rate(flow) for flow in alive}
+            rates = {flow: fluid.rate(flow) for flow in active}
             delivered += sum(rate * (due - now) for rate in rates.values())
             now = due
             for flow in fluid.advance(now):
-                del alive[flow]
+                del active[flow]
         else:
             path = data.draw(st.lists(st.integers(0, len(capacities) - 1), min_size=1, max_size=3, unique=True))
             size = float(data.draw(st.integers(1, 1000)))
             flow = fluid.start(now, tuple(path), size)
-            alive[flow], sizes[flow] = path, size
-        check_max_min(fluid, capacities, alive)
-    while alive:
+            active[flow], sizes[flow] = path, size
+        check_max_min(fluid, capacities, active)
+    while active:
         due = fluid.next_completion()
         assert due < math.inf
-        delivered += sum(fluid.rate(flow) * (due - now) for flow in alive)
+        delivered += sum(fluid.rate(flow) * (due - now) for flow in active)
         now = due
         for flow in fluid.advance(now):
-            del alive[flow]
+            del active[flow]
     assert delivered == pytest.approx(sum(sizes.values()), rel=1e-6)
 
 
-def check_max_min(fluid: Fluid, capacities: list[float], alive: dict[Flow, list[int]]) -> None:
-    """No port is overfull, and each flow crosses a full port on which nobody is faster."""
-    rates = {flow: fluid.rate(flow) for flow in alive}
-    used = [sum(rates[f] for f, path in alive.items() if port in path) for port in range(len(capacities))]
+def check_max_min(fluid: Fluid, capacities: list[float], active: dict[Flow, list[int]]) -> None:
+    """Assert that no port is overloaded and that each flow has the highest rate on some saturated port."""
+    rates = {flow: fluid.rate(flow) for flow in active}
+    used = [sum(rates[f] for f, path in active.items() if port in path) for port in range(len(capacities))]
     assert all(u <= c * (1 + 1e-9) for u, c in zip(used, capacities, strict=True))
-    for flow, path in alive.items():
+    for flow, path in active.items():
         assert any(
             used[port] >= capacities[port] * (1 - 1e-9)
-            and rates[flow] >= max(rates[f] for f, other in alive.items() if port in other) * (1 - 1e-9)
+            and rates[flow] >= max(rates[f] for f, other in active.items() if port in other) * (1 - 1e-9)
             for port in path
         )

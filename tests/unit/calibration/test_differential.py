@@ -1,4 +1,4 @@
-"""The generator of differential tests and its analytic times."""
+"""Tests of the differential case generator and its analytic bounds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What becomes of links: effects that overlap, a slowness that wanders, and how a file says it."""
+"""Tests of link effects, event expansion and event parsing."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from testbed.spec.network.topology import topology
 from testbed.spec.parsing.diagnostics import faults_of
 from tests.support.result_factory import changes
 
-EVER = math.inf
+FOREVER = math.inf
 NETWORK = Network(
     "line", (Site("a", ("h1",)), Site("b", ()), Site("c", ("h2",))),
     (Link("a", "b", Channel(10e6, 0.01), Channel(20e6, 0.03)), Link("b", "c", Channel(8e6, 0.02), Channel(8e6, 0.02))),
@@ -27,82 +27,92 @@ NETWORK = Network(
 )  # fmt: skip
 
 
-def rates(changes: tuple[Change, ...]) -> list[tuple[float, str, float | None, float | None]]:
-    return [(one.time, one.link.a, one.link.forward.rate, one.link.backward.rate) for one in changes]
+def list_rates(changes: tuple[Change, ...]) -> list[tuple[float, str, float | None, float | None]]:
+    return [(change.time, change.link.a, change.link.forward.rate, change.link.backward.rate) for change in changes]
 
 
-def test_an_effect_that_ends_takes_back_its_own_change_only() -> None:
+def test_expiring_effect_reverts_only_its_change() -> None:
     slow, slower = Effect(10, 40, "a", "b", slow=2), Effect(20, 30, "b", "a", slow=5)
-    assert rates(timeline(NETWORK, [slower, slow], 100)) == [
+    assert list_rates(timeline(NETWORK, [slower, slow], 100)) == [
         (10, "a", 5e6, 10e6), (20, "a", 1e6, 2e6), (30, "a", 5e6, 10e6), (40, "a", 10e6, 20e6),
     ]  # fmt: skip
 
 
-def test_a_value_replaces_what_stands_there_and_what_is_not_said_stays() -> None:
-    (change,) = timeline(NETWORK, [Effect(5, EVER, "b", "c", delay=0.2, loss=0.01)], 100)
+def test_effect_overrides_only_given_fields() -> None:
+    (change,) = timeline(NETWORK, [Effect(5, FOREVER, "b", "c", delay=0.2, loss=0.01)], 100)
     assert change == Change(5, Link("b", "c", Channel(8e6, 0.2, loss=0.01), Channel(8e6, 0.2, loss=0.01)))
-    # An earlier factor is part of what a later value replaces, a later factor counts on top of it.
+    # An absolute rate overrides earlier slowdowns, and later slowdowns apply on top of it.
     effects = [
-        Effect(1, EVER, "a", "b", slow=4),
-        Effect(2, EVER, "a", "b", rate=6e6),
-        Effect(3, EVER, "a", "b", slow=3),
+        Effect(1, FOREVER, "a", "b", slow=4),
+        Effect(2, FOREVER, "a", "b", rate=6e6),
+        Effect(3, FOREVER, "a", "b", slow=3),
     ]
-    assert [rate for _, _, rate, _ in rates(timeline(NETWORK, effects, 100))] == [2.5e6, 6e6, 2e6]
+    assert [rate for _, _, rate, _ in list_rates(timeline(NETWORK, effects, 100))] == [2.5e6, 6e6, 2e6]
 
 
-def test_a_cut_link_stays_cut_and_traced_rates_are_slowed_down() -> None:
-    cut = [Effect(5, 55, "a", "b", loss=1), Effect(10, 12, "a", "b", loss=0.2), Effect(20, EVER, "a", "b", loss=0.01)]
-    assert [(one.time, one.link.forward.loss) for one in timeline(NETWORK, cut, 100)] == [(5, 1), (55, 0.01)]
-    steps = [Effect(begin, begin + 10, "b", "c", rate=rate, order=0) for begin, rate in ((0, 8e6), (10, 4e6))]
+def test_link_down_takes_precedence_and_traces_apply_first() -> None:
+    cut = [
+        Effect(5, 55, "a", "b", loss=1),
+        Effect(10, 12, "a", "b", loss=0.2),
+        Effect(20, FOREVER, "a", "b", loss=0.01),
+    ]
+    assert [(change.time, change.link.forward.loss) for change in timeline(NETWORK, cut, 100)] == [(5, 1), (55, 0.01)]
+    steps = [Effect(start, start + 10, "b", "c", rate=rate, order=0) for start, rate in ((0, 8e6), (10, 4e6))]
     slowed = timeline(NETWORK, [*steps, Effect(5, 15, "b", "c", slow=2)], 100)
-    assert [(time, rate) for time, _, rate, _ in rates(slowed)] == [(5, 4e6), (10, 2e6), (15, 4e6), (20, 8e6)]
+    assert [(time, rate) for time, _, rate, _ in list_rates(slowed)] == [(5, 4e6), (10, 2e6), (15, 4e6), (20, 8e6)]
 
 
-def test_links_change_in_the_order_of_time_until_the_horizon() -> None:
-    effects = [Effect(50, 60, "a", "b", slow=2), Effect(10, EVER, "b", "c", slow=2), Effect(99, EVER, "a", "b", slow=9)]
-    assert [time for time, *_ in rates(timeline(NETWORK, effects, 60))] == [10, 50]
+def test_timeline_is_sorted_and_truncated() -> None:
+    effects = [
+        Effect(50, 60, "a", "b", slow=2),
+        Effect(10, FOREVER, "b", "c", slow=2),
+        Effect(99, FOREVER, "a", "b", slow=9),
+    ]
+    assert [time for time, *_ in list_rates(timeline(NETWORK, effects, 60))] == [10, 50]
     assert timeline(NETWORK, [Effect(10, 20, "a", "b", slow=1.0)], 60) == ()
 
 
-EIGHT = star([(Channel(1e6, 0.01), Channel(1e6, 0.01))] * 8)
-ENDS = [(link.a, link.b) for link in EIGHT.links]
+STAR_NETWORK = star([(Channel(1e6, 0.01), Channel(1e6, 0.01))] * 8)
+SITE_PAIRS = [(link.a, link.b) for link in STAR_NETWORK.links]
 
 
-def test_one_link_is_slow_at_a_time_and_never_the_same_twice() -> None:
-    effects = wandering(ENDS, np.random.default_rng(1), 300.0 * 2000, start=0.0, period=300.0, least=2.0, most=100.0)
+def test_moving_slowdown_never_repeats_link() -> None:
+    effects = wandering(
+        SITE_PAIRS, np.random.default_rng(1), 300.0 * 2000, start=0.0, period=300.0, least=2.0, most=100.0
+    )
     assert len(effects) == 2000
-    assert all(one.end == other.start and one.a != other.a for one, other in pairwise(effects))
+    assert all(item.end == successor.start and item.a != successor.a for item, successor in pairwise(effects))
     slow = [effect.slow for effect in effects]
     # Uniform from 2 to 100: mean 51, standard error 98 / sqrt(12 * 2000).
     assert 2 <= min(slow) < 4 < 98 < max(slow) <= 100 and np.mean(slow) == pytest.approx(51, abs=4 * 0.63)
-    assert {effect.a for effect in effects} == {f"site{number}" for number in range(1, 9)}
-    found = timeline(EIGHT, effects, 1000.0)
-    assert [one.time for one in found] == [0, 300, 300, 600, 600, 900, 900]
+    assert {effect.a for effect in effects} == {f"site{i}" for i in range(1, 9)}
+    result = timeline(STAR_NETWORK, effects, 1000.0)
+    assert [item.time for item in result] == [0, 300, 300, 600, 600, 900, 900]
 
 
-def test_an_only_link_is_never_itself_between_two_spells() -> None:
-    effects = wandering(ENDS[:1], np.random.default_rng(1), 50.0, start=0.1, period=0.7, least=10.0, most=10.0)
-    assert [one.end for one in effects[:-1]] == [one.start for one in effects[1:]]
+def test_moving_slowdown_on_single_link_has_no_gaps() -> None:
+    effects = wandering(SITE_PAIRS[:1], np.random.default_rng(1), 50.0, start=0.1, period=0.7, least=10.0, most=10.0)
+    assert [effect.end for effect in effects[:-1]] == [effect.start for effect in effects[1:]]
 
 
-def test_bursts_last_and_come_as_often_as_asked() -> None:
-    found = bursts(ENDS[:1], np.random.default_rng(1), 1e6, every=50.0, last=5.0, loss=0.2)
-    lengths = np.array([effect.end - effect.start for effect in found])
-    # 20,000 of them; exponential lengths, so the standard error of their mean is the mean / sqrt(20,000).
-    assert len(found) == pytest.approx(20_000, rel=0.03)
+def test_burst_frequency_and_duration() -> None:
+    effects = bursts(SITE_PAIRS[:1], np.random.default_rng(1), 1e6, every=50.0, last=5.0, loss=0.2)
+    lengths = np.array([effect.end - effect.start for effect in effects])
+    # About 20,000 exponential durations, so the standard error is mean / sqrt(20,000).
+    assert len(effects) == pytest.approx(20_000, rel=0.03)
     assert lengths.mean() == pytest.approx(5.0, abs=4 * 5.0 / 20_000**0.5)
-    assert all(one.end < other.start and one.loss == 0.2 for one, other in pairwise(found))
+    assert all(first.end < second.start and first.loss == 0.2 for first, second in pairwise(effects))
 
 
-def test_a_day_is_slowest_at_its_middle() -> None:
-    found = timeline(EIGHT, daily(ENDS[:1], np.random.default_rng(1), 48.0, day=24.0, slow=4.0), 48.0)
-    rates = {change.time: change.link.forward.rate for change in found}
-    assert len(rates) == len(found) == 47  # an hour is another rate than the one before; the first is the file's own
+def test_diurnal_minimum_is_at_half_period() -> None:
+    result = timeline(STAR_NETWORK, daily(SITE_PAIRS[:1], np.random.default_rng(1), 48.0, day=24.0, slow=4.0), 48.0)
+    rates = {change.time: change.link.forward.rate for change in result}
+    assert len(rates) == len(result) == 47  # one change per hour, except for the first
     assert [rates[12.0], rates[36.0], min(rates.values())] == pytest.approx([1e6 / 4] * 3)
     assert [rates[24.0], rates[6.0], rates[18.0]] == pytest.approx([1e6, 5e6 / 8, 5e6 / 8])
 
 
-def test_sockets_have_room_for_a_link_at_its_longest_and_fastest() -> None:
+def test_plan_accounts_for_later_changes() -> None:
     long, fast = (
         Link("a", "b", Channel(1e6, 0.5), Channel(1e6, 0.5)),
         Link("a", "b", Channel(9e8, 0.0), Channel(9e8, 0.0)),
@@ -118,63 +128,69 @@ def test_sockets_have_room_for_a_link_at_its_longest_and_fastest() -> None:
 STAR = {"preset": "star", "workers": 2, "links": {"rate": "8 Mbit/s", "delay": "5 ms"}}
 
 
-def test_a_file_says_it_in_units_and_the_seed_decides_the_rest() -> None:
-    written = [
+def test_parses_events_and_seeds_expansion() -> None:
+    events = [
         {"at": "1 min", "between": ["hub", "site2"], "slow": 4, "lasts": "30 s"},
         {"at": "70 s", "between": ["site1", "hub"], "rate": "1 Mbit/s", "loss": "1 %"},
     ]
-    found = changes(topology({**STAR, "events": written}, ()), 1, 120.0)
+    result = changes(topology({**STAR, "events": events}, ()), 1, 120.0)
     lossy = Channel(1e6, 0.005, loss=0.01)
     slow, normal = Channel(2e6, 0.005), Channel(8e6, 0.005)
-    assert found == (
+    assert result == (
         Change(60, Link("site2", "hub", slow, slow)),
         Change(70, Link("site1", "hub", lossy, lossy)),
         Change(90, Link("site2", "hub", normal, normal)),
     )
-    found = topology({**STAR, "events": [{"every": "5 s", "slow": [2, 100], "after": "3 s"}]}, ())
-    assert changes(found, 1, 120.0) == changes(found, 1, 120.0) != changes(found, 2, 120.0)
-    assert changes(found, 1, 120.0)[0].time == 3
+    result = topology({**STAR, "events": [{"every": "5 s", "slow": [2, 100], "after": "3 s"}]}, ())
+    assert changes(result, 1, 120.0) == changes(result, 1, 120.0) != changes(result, 2, 120.0)
+    assert changes(result, 1, 120.0)[0].time == 3
 
 
-def test_a_site_is_cut_off_and_a_link_flaps() -> None:
-    written = [{"at": "10 s", "site": "hub", "cut": True, "lasts": "5 s"},
+def test_site_outage_and_link_flapping() -> None:
+    events = [{"at": "10 s", "site": "hub", "cut": True, "lasts": "5 s"},
                {"at": "20 s", "between": ["site1", "hub"], "flap": "2 s", "lasts": "7 s"}]  # fmt: skip
-    found = changes(topology({**STAR, "events": written}, ()), 1, 120.0)
-    losses = [(one.time, one.link.a, one.link.forward.loss, one.link.backward.loss) for one in found]
+    result = changes(topology({**STAR, "events": events}, ()), 1, 120.0)
+    losses = [(change.time, change.link.a, change.link.forward.loss, change.link.backward.loss) for change in result]
     assert losses == [
         (10, "site1", 1, 1), (10, "site2", 1, 1), (15, "site1", 0, 0), (15, "site2", 0, 0),
         (20, "site1", 1, 1), (22, "site1", 0, 0), (24, "site1", 1, 1), (26, "site1", 0, 0),
     ]  # fmt: skip
 
 
-def traced(folder: Path, trace: str, horizon: float) -> tuple[Change, ...]:
-    """What becomes of a link of 8 Mbit/s."""
+def replay_trace(folder: Path, trace: str, horizon: float) -> tuple[Change, ...]:
+    """Return the changes that a trace causes on an 8 Mbit/s link."""
     (folder / "lte.csv").write_text(trace)
-    written = [{"trace": str(folder / "lte.csv"), "between": ["site1", "hub"]}]
-    return changes(topology({**STAR, "events": written}, ()), 1, horizon)
+    events = [{"trace": str(folder / "lte.csv"), "between": ["site1", "hub"]}]
+    return changes(topology({**STAR, "events": events}, ()), 1, horizon)
 
 
-def test_a_trace_begins_anew_when_it_is_over(tmp_path: Path) -> None:
-    found = traced(tmp_path, "time_s,mbit_per_s\n10,2\n13,1\n15,\n", 12.0)
-    assert [(one.time, one.link.forward.rate) for one in found] == [(0, 2e6), (3, 1e6), (5, 2e6), (8, 1e6), (10, 2e6)]
+def test_trace_loops(tmp_path: Path) -> None:
+    result = replay_trace(tmp_path, "time_s,mbit_per_s\n10,2\n13,1\n15,\n", 12.0)
+    assert [(change.time, change.link.forward.rate) for change in result] == [
+        (0, 2e6),
+        (3, 1e6),
+        (5, 2e6),
+        (8, 1e6),
+        (10, 2e6),
+    ]
 
 
-def test_an_outage_of_a_trace_cuts_the_link(tmp_path: Path) -> None:
-    """What waits there leaves at the rate before, in each round: the link's own 8 Mbit/s never come back."""
-    found = traced(tmp_path, "time_s,mbit_per_s\n0,0\n1,2\n2,0\n4,1\n5,\n", 10.0)
-    assert [(one.time, one.link.forward.rate, one.link.backward.loss) for one in found] == [
+def test_trace_outage_takes_link_down(tmp_path: Path) -> None:
+    """Queues drain at the previous trace rate in every repetition, never at the configured 8 Mbit/s."""
+    result = replay_trace(tmp_path, "time_s,mbit_per_s\n0,0\n1,2\n2,0\n4,1\n5,\n", 10.0)
+    assert [(change.time, change.link.forward.rate, change.link.backward.loss) for change in result] == [
         (0, 1e6, 1), (1, 2e6, 0), (2, 2e6, 1), (4, 1e6, 0), (5, 1e6, 1), (6, 2e6, 0), (7, 2e6, 1), (9, 1e6, 0)
     ]  # fmt: skip
 
 
-def test_a_steady_trace_changes_a_link_once(tmp_path: Path) -> None:
+def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
     """One packet of 12,000 bits each millisecond, for a day."""
-    (change,) = traced(tmp_path, "1\n", 86_400.0)
+    (change,) = replay_trace(tmp_path, "1\n", 86_400.0)
     assert (change.time, change.link.forward.rate) == (0, pytest.approx(12e6))
 
 
 @pytest.mark.parametrize(
-    ("events", "fault"),
+    ("events", "message"),
     [
         ({"at": "1 s"},
          'events: a mapping is not a list of events; write each like {at: 60 s, between: [paris, tokyo], slow: 20}.'),
@@ -204,7 +220,7 @@ def test_a_steady_trace_changes_a_link_once(tmp_path: Path) -> None:
         ),
     ],
 )  # fmt: skip
-def test_what_is_wrong_is_said_with_its_place(events: object, fault: str) -> None:
-    with pytest.raises(ValidationError) as refused:
+def test_rejects_invalid_events(events: object, message: str) -> None:
+    with pytest.raises(ValidationError) as exc_info:
         topology({**STAR, "events": events}, ())
-    assert [str(one) for one in faults_of(refused.value, "x.yaml", lambda place: 1)] == [f"x.yaml:1: {fault}"]
+    assert [str(error) for error in faults_of(exc_info.value, "x.yaml", lambda path: 1)] == [f"x.yaml:1: {message}"]

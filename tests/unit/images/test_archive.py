@@ -1,4 +1,4 @@
-"""Repacked and truncated image archives, and their IDs in Docker's containerd image store."""
+"""Tests of repacked and truncated archives, and of image IDs in Docker's containerd store."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_member_names_may_start_with_a_dot(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("oci", [False, True])
-def test_truncation_anywhere_gives_one_message(oci: bool, tmp_path: Path) -> None:
+def test_rejects_truncated_archive(oci: bool, tmp_path: Path) -> None:
     file = write_dotted_archive(tmp_path) if oci else write_archive(tmp_path / "image.tar", LAYERS)
     content = file.read_bytes().rstrip(b"\0")
     for size in range(0, len(content), 64):
@@ -46,7 +46,7 @@ def test_truncation_anywhere_gives_one_message(oci: bool, tmp_path: Path) -> Non
 
 
 class ContainerdStore(BaseHTTPRequestHandler):
-    """A stand-in for the Engine API that resolves an image by its tag or manifest digest, never by its config's."""
+    """A mock Engine API that resolves images by tag or manifest digest, but not by configuration digest."""
 
     def do_GET(self) -> None:
         known = self.server.loads and (self.server.digest in self.path or "test:latest" in self.path)
@@ -77,7 +77,7 @@ def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
         server.shutdown()
 
 
-def test_id_is_the_one_that_the_daemon_assigns(store: HTTPServer, tmp_path: Path) -> None:
+def test_import_returns_daemon_image_id(store: HTTPServer, tmp_path: Path) -> None:
     assert handed_in(str(write_archive(tmp_path / "image.tar", LAYERS))) == store.digest
 
 

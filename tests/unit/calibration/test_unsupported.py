@@ -1,4 +1,4 @@
-"""What a simulated run is told to have left out: by its record, and by its network where there is no record."""
+"""Tests of the detection and reporting of settings that the sim engine ignores."""
 
 from __future__ import annotations
 
@@ -21,58 +21,58 @@ PLAIN = Channel(10e6, 0.01)
 
 
 def with_link(**settings: object) -> RunSpec:
-    """A run over two links of which one direction of the second has these settings."""
+    """Build a two-link run with `settings` applied to one direction of the second link."""
     return run_spec("ssgd", 1, network=star([(PLAIN, PLAIN), (PLAIN, replace(PLAIN, **settings))]))  # type: ignore[arg-type]
 
 
-def with_event(network: Network, kind: str = "moment", **numbers: float) -> RunSpec:
-    ends = (network.links[0].a, network.links[0].b)
-    return replace(run_spec("ssgd", 1, network=network), events=(Event(kind, (ends,), numbers),))
+def with_event(network: Network, kind: str = "moment", **params: float) -> RunSpec:
+    pair = (network.links[0].a, network.links[0].b)
+    return replace(run_spec("ssgd", 1, network=network), events=(Event(kind, (pair,), params),))
 
 
-def test_a_plain_network_asks_for_nothing_that_could_be_left_out() -> None:
+def test_plain_network_is_fully_supported() -> None:
     assert asked_for(with_link()) == []
     assert asked_for(with_event(with_link().network, at=5.0, slow=20.0, delay=0.1)) == []
 
 
 @pytest.mark.parametrize(
-    ("settings", "found"),
+    ("settings", "expected"),
     [({"loss": 0.01}, "loss"), ({"jitter": 0.001}, "jitter"), ({"discipline": "red"}, "red"),
      ({"discipline": "fq_codel"}, "fq_codel")],
 )  # fmt: skip
-def test_one_direction_of_one_link_is_enough(settings: dict[str, object], found: str) -> None:
-    assert asked_for(with_link(**settings)) == [found]
+def test_detects_setting_on_single_channel(settings: dict[str, object], expected: str) -> None:
+    assert asked_for(with_link(**settings)) == [expected]
 
 
-def test_losses_may_come_with_an_event() -> None:
+def test_detects_loss_in_events() -> None:
     network = with_link().network
     assert asked_for(with_event(network, "bursts", every=60.0, last=2.0, loss=0.2)) == ["loss"]
     assert asked_for(with_event(network, at=5.0, loss=0.01)) == ["loss"]
-    assert asked_for(with_event(network, at=120.0, loss=0.01)) == []  # when the run is over
-    assert asked_for(with_event(network, at=5.0, loss=1.0)) == []  # a cut, at which the model stands still
+    assert asked_for(with_event(network, at=120.0, loss=0.01)) == []  # after the horizon
+    assert asked_for(with_event(network, at=5.0, loss=1.0)) == []  # link failures are modelled
 
 
-def test_switches_find_a_way_round_a_cut_link_only_where_there_is_one() -> None:
-    round_about, dead_end = ring(4, Channel(), (PLAIN, PLAIN)), star([(PLAIN, PLAIN)] * 3)
-    for numbers in ({"at": 5.0, "loss": 1.0}, {"at": 5.0, "flap": 1.0}):
-        assert asked_for(with_event(replace(round_about, forwarding="sdn"), **numbers)) == ["ways round a cut link"]
-        assert asked_for(with_event(round_about, **numbers)) == []
-        assert asked_for(with_event(replace(dead_end, forwarding="sdn"), **numbers)) == []
+def test_sdn_rerouting_requires_alternative_path() -> None:
+    ring_net, star_net = ring(4, Channel(), (PLAIN, PLAIN)), star([(PLAIN, PLAIN)] * 3)
+    for params in ({"at": 5.0, "loss": 1.0}, {"at": 5.0, "flap": 1.0}):
+        assert asked_for(with_event(replace(ring_net, forwarding="sdn"), **params)) == ["ways round a cut link"]
+        assert asked_for(with_event(ring_net, **params)) == []
+        assert asked_for(with_event(replace(star_net, forwarding="sdn"), **params)) == []
 
 
-def test_without_tcps_windows_everything_is_left_out() -> None:
+def test_all_settings_are_unsupported_without_slow_start() -> None:
     run = replace(with_link(loss=0.01, jitter=0.001), sim=FlowModel(slow_start=False), tcp=Tcp(buffer=100_000))
     assert left_out(run) == asked_for(run) == ["loss", "jitter", "tcp buffer"]
 
 
-def test_losses_are_modelled_but_for_what_bbr_makes_of_them() -> None:
+def test_loss_is_supported_except_with_bbr() -> None:
     run = with_link(loss=0.01, jitter=0.001)
     assert left_out(run) == ["jitter"]
     assert left_out(replace(run, tcp=Tcp("bbr"))) == ["what losses do to bbr", "jitter"]
 
 
-def test_results_tell_what_their_own_model_left_out(tmp_path: Path) -> None:
-    """Without a record of it, which older results have none of, that is all of it."""
+def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:
+    """Older results have no stored list, so all packet-level settings are assumed to be ignored."""
     run = replace(with_link(loss=0.01, jitter=0.001), engine="sim")
     folder = MadeUp("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
     assert without_effect(run, folder.path) == ["loss", "jitter"]

@@ -1,4 +1,4 @@
-"""Algorithms of the user's own are tried for a moment before anything is run or written."""
+"""Tests of the smoke test that precedes runs of custom algorithms."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FAILS_LATE = """
 from testbed.api import Algorithm, Node, NoHyper
 
 
-class Late(Algorithm[NoHyper]):
+class LateFailure(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
         model = node.initial_model()
         for step in range(1000):
@@ -27,57 +27,57 @@ class Late(Algorithm[NoHyper]):
             if step == 20 and node.rank == 2:
                 {}["momentum"]
 """
-BUSY = """
+BUSY_LOOP = """
 from testbed.api import Algorithm, Node, NoHyper
 
 
-class Busy(Algorithm[NoHyper]):
+class BusyLoop(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
-        print("not a fault")
+        print("not an error")
         while node.rank == 0:
             pass
 """
-WAITS = """
+BLOCKING = """
 from testbed.api import Algorithm, Node, NoHyper
 
 
-class Waits(Algorithm[NoHyper]):
+class Blocking(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
-        await node.recv("what nobody sends")
+        await node.recv("never sent")
 """
-NEEDS_SAMPLES = """
+LONG_RUNNING = """
 from testbed.api import Algorithm, Node, NoHyper
 
 
-class Patient(Algorithm[NoHyper]):
+class LongRunning(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
         seen, model = 0, node.initial_model()
         while seen < 10**9:
             gradient = await node.gradient(model)
             model -= node.lr * gradient.vector / abs(gradient.vector).max()
             seen += node.batch
-        raise RuntimeError("not within a second")
+        raise RuntimeError("unreachable in a smoke test")
 """
-WRONG = """
+INVALID_CALL = """
 import torch
 from testbed.api import Algorithm, Node, NoHyper
 
 
-class Wrong(Algorithm[NoHyper]):
+class InvalidCall(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
         model = node.initial_model()
         await CALL
 """
-CARELESS = """
+BROKEN_HANDLER = """
 from testbed.api import Algorithm, Node, NoHyper, PeerLost
 
 
-class Careless(Algorithm[NoHyper]):
+class BrokenHandler(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
-        first, *others = node.workers
+        first, *peers = node.workers
         while node.name == first:
-            for other in others:
-                await node.recv("model", other)
+            for peer in peers:
+                await node.recv("model", peer)
         try:
             while True:
                 await node.send(first, "model", node.initial_model())
@@ -86,46 +86,46 @@ class Careless(Algorithm[NoHyper]):
 """
 
 
-def write(folder: Path, **algorithms: str) -> None:
+def write_experiment(folder: Path, **algorithms: str) -> None:
     for name, text in algorithms.items():
         (folder / f"{name}.py").write_text(text)
     (folder / "x.yaml").write_text(EXPERIMENT % ", ".join(f"./{name}.py" for name in algorithms))
 
 
-def test_an_error_is_one_message_before_anything_is_written(tmp_path: Path) -> None:
-    write(tmp_path, busy=BUSY, late=FAILS_LATE)
+def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
+    write_experiment(tmp_path, busy=BUSY_LOOP, late=FAILS_LATE)
     for arguments in (["check", "x.yaml"], ["run", "x.yaml", "--engine", "sim"]):
-        done = command(tmp_path, *arguments)
-        assert (done.returncode, done.stdout) == (2, "")
+        result = command(tmp_path, *arguments)
+        assert (result.returncode, result.stdout) == (2, "")
         line = f"{tmp_path}/late.py:11: trying the algorithm fails with KeyError: 'momentum'; correct it\n"
-        assert done.stderr == line
+        assert result.stderr == line
     assert not (tmp_path / "results").exists()
 
 
-def test_what_takes_longer_or_waits_passes(tmp_path: Path) -> None:
-    write(tmp_path, busy=BUSY, waits=WAITS, patient=NEEDS_SAMPLES)
-    done = command(tmp_path, "check", "x.yaml")
-    assert (done.returncode, done.stderr) == (0, "")
+def test_slow_and_blocking_algorithms_pass(tmp_path: Path) -> None:
+    write_experiment(tmp_path, busy=BUSY_LOOP, waits=BLOCKING, long_running=LONG_RUNNING)
+    result = command(tmp_path, "check", "x.yaml")
+    assert (result.returncode, result.stderr) == (0, "")
 
 
-def test_a_worker_that_the_file_lets_fail_is_there_in_the_first_try(tmp_path: Path) -> None:
-    write(tmp_path, careless=CARELESS)
+def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
+    write_experiment(tmp_path, broken_handler=BROKEN_HANDLER)
     with (tmp_path / "x.yaml").open("a") as file:
-        file.write("failures: {w1: 100 ms}\n")
+        file.write_experiment("failures: {w1: 100 ms}\n")
     assert command(tmp_path, "check", "x.yaml").returncode == 0
 
 
 @pytest.mark.parametrize(
-    ("call", "said"),
+    ("call", "message"),
     [
         ("node.train(model[1:], 1)", "float32[649]; this workload needs float32[650]"),  # 64 pixels, 10 classes
         ("node.train(model.astype(float), 1)", "float64[650]; this workload needs float32[650]"),
         ('node.send("sever", "model", model)', "no such node"),
     ],
 )
-def test_a_call_that_can_never_be_right_is_reported(call: str, said: str, tmp_path: Path) -> None:
-    """Even in an algorithm that imports PyTorch, which takes longer than the whole try."""
-    write(tmp_path, wrong=WRONG.replace("CALL", call))
-    done = command(tmp_path, "check", "x.yaml")
-    assert done.returncode == 2
-    assert f"{tmp_path}/wrong.py:9: trying the algorithm fails with " in done.stderr and said in done.stderr
+def test_reports_invalid_api_call(call: str, message: str, tmp_path: Path) -> None:
+    """The error is detected even though importing PyTorch takes longer than the smoke test's time limit."""
+    write_experiment(tmp_path, wrong=INVALID_CALL.replace("CALL", call))
+    result = command(tmp_path, "check", "x.yaml")
+    assert result.returncode == 2
+    assert f"{tmp_path}/wrong.py:9: trying the algorithm fails with " in result.stderr and message in result.stderr
