@@ -24,17 +24,19 @@ from tests.virtual.small import scenes, small
 SCRIPT = """
 import sys
 from pathlib import Path
-from testbed.engines.sim.engine import SimEngine
-from testbed.record.run_dir import RunFolder
-from tests.sim.engine.test_engine import build_runs
+from tests.sim.engine.test_engine import execute_runs
 if __name__ == "__main__":
-    sys.exit(SimEngine(lambda progress: None).run([(run, RunFolder.of(Path(sys.argv[1]), run)) for run in build_runs()]))
+    sys.exit(execute_runs(Path(sys.argv[1])))
 """
 
 
 def build_runs() -> list[RunSpec]:
     """Build a parameter server run and a run with exchanges, pulls and collectives."""
     return [small("fedavg", engine="sim"), scenes("awkward_sharing", 330, engine="sim")]
+
+
+def execute_runs(results: Path) -> int:
+    return SimEngine(lambda progress: None).run([(run, RunFolder.of(results, run)) for run in build_runs()])
 
 
 @pytest.mark.parametrize("index", range(2))

@@ -272,7 +272,7 @@ def test_all_to_all_is_bit_exact() -> None:
         assert [part.view("<u4").tolist() for part in parts] == [
             [0x7F800001 + 10 * sender + node.rank] * (3 + node.rank) for sender in range(3)
         ]
-        with pytest.raises(ValueError, match="2 parts for a group of 3"):
+        with pytest.raises(ValueError, match="expected 3 parts, one per group member, got 2"):
             await node.all_to_all(node.workers, "too few", local[:2])
         node.note("done", 1)
 
@@ -398,7 +398,7 @@ def test_gather_some_tolerates_failures_while_quorum_is_reachable() -> None:
         messages = await node.gather_some("answer", node.peers, quorum=1, grace=100.0, version=1, deadline=200.0)
         assert [message.sender for message in messages] == ["w2", "w3"]  # the failed calls consumed no messages
         assert node.now() == pytest.approx(2.52, abs=1e-3)
-        with pytest.raises(ValueError, match="invalid quorum: expected 1 to 3 .*, got 4"):
+        with pytest.raises(ValueError, match=r"invalid quorum: expected 1 to 3 .*, got 4"):
             await node.gather_some("answer", node.peers, quorum=4, version=1)
         with pytest.raises(PeerLost, match="no such node"):
             await node.gather_some("answer", ["w2", "w9"], quorum=1, version=1)

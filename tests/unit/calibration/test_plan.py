@@ -26,8 +26,10 @@ def make_mesh(back: float = 5e6) -> Network:
     """
     sites = tuple(Site(name, (f"w{i}",)) for i, name in enumerate("abc"))
     links = (
-        make_link("a", "b", 10e6, 10e6, 0.010), make_link("b", "c", 5e6, back, 0.020), make_link("a", "c", 5e6, 5e6, 0.015),
-    )  # fmt: skip
+        make_link("a", "b", 10e6, 10e6, 0.010),
+        make_link("b", "c", 5e6, back, 0.020),
+        make_link("a", "c", 5e6, 5e6, 0.015),
+    )
     return Network("mesh", sites, links, ("w0", "w1", "w2"))
 
 

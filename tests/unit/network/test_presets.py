@@ -61,7 +61,10 @@ def test_ring_and_mesh_layout() -> None:
     assert [(link.a, link.b) for link in ring_net.links] == [(f"site{i}", f"site{i % 5 + 1}") for i in range(1, 6)]
     assert len(mesh_net.links) == 5 * 4 / 2 and len({frozenset((link.a, link.b)) for link in mesh_net.links}) == 10
     for network in (ring_net, mesh_net):
-        assert network.workers == ("w1", "w2", "w3", "w4", "w5") and network.get_site("server").hosts == ("server", "w1")
+        assert network.workers == ("w1", "w2", "w3", "w4", "w5") and network.get_site("server").hosts == (
+            "server",
+            "w1",
+        )
         assert {(link.forward, link.backward) for link in network.links} == {(up, down)}
     # In the ring, the forward path has two hops and the return path has three 10 ms hops. Mesh paths are direct.
     assert round_trip(ring_net, "w1", "w3") == pytest.approx(2 * 0.01 + 3 * 0.01)

@@ -1,0 +1,49 @@
+"""Runs and assertions shared by the tests of the sim and virtual engines."""
+
+import pandas as pd
+import pytest
+
+from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import RunSpec
+from tests.virtual.small import small
+
+ROUNDS = small("diloco", hyper={"local_steps": 5}, horizon=Horizon(3600, 3600, 0.8, rounds=3))
+"""A run limited to three rounds. The slowest worker takes about 0.2 s per round."""
+
+
+SAMPLES = small("asgd", horizon=Horizon(3600, 3600, 0.8, samples=1000))
+
+
+def ends_after_a_thousand_samples(folder: RunFolder) -> None:
+    """Assert that the run ended just after the step that reached 1,000 samples."""
+    assert folder.failure is None, folder.failure
+    spans = pd.read_parquet(folder.table("spans"))
+    ends = spans[spans["phase"] == "compute"]["end"].sort_values().to_list()
+    num_steps = -(-1000 // SAMPLES.workload.batch)
+    end = pd.read_parquet(folder.table("links"))["time"].max()
+    assert ends[num_steps - 1] < end < ends[num_steps - 1] + 0.1 < 100
+
+
+def ends_after_three_rounds(folder: RunFolder) -> None:
+    """Assert that the run ended within 0.1 s of the start of the fourth round."""
+    assert folder.failure is None, folder.failure
+    spans = pd.read_parquet(folder.table("spans"))
+    starts = spans[spans["phase"] == "compute"].groupby("node")["start"]
+    assert starts.size().to_list() == [4, 4, 4]
+    end = pd.read_parquet(folder.table("links"))["time"].max()
+    assert 0.005 < end - starts.max().min() < 0.1 < end < 10
+
+
+def agrees_with_its_records(run: RunSpec, folder: RunFolder, last: Progress) -> None:
+    """Assert that the reported samples and compute time cover exactly the completed steps."""
+    assert folder.failure is None, folder.failure
+    spans = pd.read_parquet(folder.table("spans"))
+    steps = spans[spans["phase"] == "compute"]
+    failure_times = {failure.host: failure.time for failure in run.failures}
+    completed = steps[steps["end"] < steps["node"].map(lambda node: failure_times.get(node, last.time)) - 1e-3]
+    assert last.samples == (run.workload.batch * completed.groupby("node").size()).to_dict()
+    utilisation = (completed["end"] - completed["start"]).groupby(completed["node"]).sum() / last.time
+    assert last.computing == pytest.approx(utilisation.to_dict(), abs=1e-3)
+    assert len(set(last.samples.values())) > 1 and len(last.fullest) == 3
