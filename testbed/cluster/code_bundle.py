@@ -1,7 +1,7 @@
-"""The user's own code that a run needs, packed for other machines.
+"""Bundling of a run's user code for remote machines.
 
-There each lot has a folder that stays the same from run to run, so that caches made from it (arrays of a data set,
-sizes of a model) are reused, and rebuilt only if the code has changed.
+Each bundle is unpacked into a stable directory, so derived caches (dataset arrays, model sizes) are reused until the
+code changes.
 """
 
 from __future__ import annotations
@@ -22,57 +22,57 @@ from testbed.spec.run import RunSpec
 from testbed.spec.user_code import FILES, is_user_code
 
 Files: TypeAlias = Mapping[str, bytes]
-"""Contents of files by their paths, relative to the folder from which Python imports them."""
+"""File contents by path relative to the import root."""
 
 
 @dataclass(frozen=True)
 class Lot:
-    """A file that a run names, with the neighbouring files that it imports."""
+    """A source file referenced by a run, and the sibling modules that it imports."""
 
     name: str
-    """As given in the run: a path, `path:function` or `module:function`."""
+    """Reference in the run spec: a path, `path:function` or `module:function`."""
     path: str
-    """The path in the name; empty for a module."""
+    """Path component of `name`; empty for a module."""
     files: Files
-    place: str
-    """The name of its folder on other machines, unique among files of all machines."""
+    dirname: str
+    """Directory name on remote machines, unique per client host and reference."""
 
 
 def pack(run: RunSpec) -> list[Lot]:
-    """Pack all code of the user's own that the run needs."""
-    load, algorithm = run.workload, run.algorithm.file
+    """Bundle all user code that a run needs."""
+    workload, algorithm = run.workload, run.algorithm.file
     names = {algorithm: algorithm} if algorithm else {}
-    for name in (load.data, load.model):
+    for name in (workload.data, workload.model):
         if is_user_code(name):
-            where = name.rpartition(":")[0]
-            names[name] = where if where.endswith(FILES) else ""
+            location = name.rpartition(":")[0]
+            names[name] = location if location.endswith(FILES) else ""
     return [
-        Lot(name, path, with_imports(Path(path)) if path else code_of_function(name), _place(name))
+        Lot(name, path, with_imports(Path(path)) if path else code_of_function(name), _hash_name(name))
         for name, path in names.items()
     ]
 
 
-def unpack(run: RunSpec, lots: Sequence[Lot]) -> RunSpec:
-    """Write the lots to this machine, and return the run with its files' names here."""
-    here = {lot.name: _unpacked(lot) for lot in lots}
-    load = run.workload
-    load = replace(load, data=here.get(load.data, load.data), model=here.get(load.model, load.model))
-    return replace(run, workload=load, algorithm=replace(run.algorithm, file=here.get(run.algorithm.file, "")))
+def unpack(run: RunSpec, bundles: Sequence[Lot]) -> RunSpec:
+    """Write the bundles to the local cache and return `run` with its paths pointing to them."""
+    local = {bundle.name: _extract(bundle) for bundle in bundles}
+    data, model = (local.get(name, name) for name in (run.workload.data, run.workload.model))
+    algorithm = replace(run.algorithm, file=local.get(run.algorithm.file, ""))
+    return replace(run, workload=replace(run.workload, data=data, model=model), algorithm=algorithm)
 
 
-def _place(name: str) -> str:
+def _hash_name(name: str) -> str:
     return hashlib.sha256(f"{platform.node()}:{name}".encode()).hexdigest()[:16]
 
 
-def _unpacked(lot: Lot) -> str:
-    """Write the lot's files, and return its name on this machine."""
-    folder = cache_folder() / "travelled" / lot.place
-    for name, text in lot.files.items():
+def _extract(bundle: Lot) -> str:
+    """Write a bundle's files and return its local reference."""
+    folder = cache_folder() / "travelled" / bundle.dirname
+    for name, content in bundle.files.items():
         file = folder / name
-        if not file.exists() or file.read_bytes() != text:
-            write_whole(file, text)
-    if lot.path:
-        return str(folder / Path(lot.path).name) + lot.name.removeprefix(lot.path)
-    sys.path.append(str(folder))  # for this process, and for those that it starts
+        if not file.exists() or file.read_bytes() != content:
+            write_whole(file, content)
+    if bundle.path:
+        return str(folder / Path(bundle.path).name) + bundle.name.removeprefix(bundle.path)
+    sys.path.append(str(folder))  # PYTHONPATH covers child processes
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(folder))))
-    return lot.name
+    return bundle.name

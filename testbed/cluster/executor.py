@@ -1,4 +1,4 @@
-"""Carries out runs on a Dask cluster instead of this machine."""
+"""Execution of runs on a Dask cluster."""
 
 from __future__ import annotations
 
@@ -27,103 +27,110 @@ from testbed.spec.serialisation import to_plain
 from testbed.workload.datasets.registry import content
 
 CONNECT = 10.0
-"""seconds for the scheduler to answer."""
+"""Seconds to wait for the scheduler."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
 class DaskWorkers:
-    """Carries out runs on Dask workers that produce the same results as this machine would."""
+    """Executor backed by Dask workers whose fingerprints match the local machine."""
 
     address: str
     client: Client
-    roster: Roster
+    pool: Roster
     at_once: int | None
     limit: float
-    """wall-clock seconds that one run may take."""
+    """Wall-clock timeout per run, in seconds."""
     longest_first = True
 
     def side_by_side(self, engine: str) -> int:
-        slots = sum(self.roster.slots.values())
+        slots = sum(self.pool.slots.values())
         return min(self.at_once or slots, slots)
 
-    def run(self, work: Sequence[tuple[RunSpec, RunFolder]], show: Callable[[Progress], None], keep_going: bool) -> int:
-        """Carry out all runs and return how many failed. Unfinished if the cluster is lost."""
+    def run(
+        self, work: Sequence[tuple[RunSpec, RunFolder]], on_progress: Callable[[Progress], None], keep_going: bool
+    ) -> int:
+        """Execute all runs and return the number of failures."""
         engine = ClusterEngine(
-            self.client, self.roster, show, log.warning, at_once=self.at_once, limit=self.limit,
+            self.client, self.pool, on_progress, log.warning, at_once=self.at_once, limit=self.limit,
             keep_going=keep_going,
         )  # fmt: skip
         try:
             return engine.run(work)
         except (OSError, TimeoutError) as error:
-            remedy = "finished runs are kept; run the same command again to continue"
-            raise Unfinished(f"lost the cluster at {self.address}: {error}; {remedy}") from None
+            hint = "finished runs are kept; run the same command again to resume"
+            raise Unfinished(f"lost the cluster at {self.address}: {error}; {hint}") from None
 
 
 @contextmanager
 def connected(
-    address: str, runs: Sequence[RunSpec], kernel: Path | None, at_once: int | None, limit: float
+    address: str, runs: Sequence[RunSpec], kernel: Path | None, jobs: int | None, timeout: float
 ) -> Iterator[DaskWorkers]:
-    """Connect to the Dask workers of the scheduler at `address`. `kernel` is this machine's, for runs with guests.
+    """Connect to the Dask scheduler at `address`. `kernel` is the local guest kernel, if the runs need one.
 
-    UserError if none of them can carry out the runs, or if one would produce other results than this machine.
+    Raises:
+        UserError: If no worker can execute the runs, or a worker's fingerprint differs from the local one.
     """
-    with _client(address) as client:
+    with _open_client(address) as client:
         scope = Scope.of(runs)
-        roster = Roster(client, _question(runs, scope), traits(scope, kernel))
+        pool = Roster(client, _build_probe(runs, scope), traits(scope, kernel))
         if not client.nthreads():
             log.info("waiting for Dask workers at %s; start one: dask worker %s", address, address)
         try:
-            faults = roster.gather()
+            errors = pool.gather()
         except TimeoutError:
             if client.nthreads():
-                cause = f"no Dask worker of {address} answered within {ANSWER_TIMEOUT:g} s"
+                cause = f"no Dask worker of {address} responded within {ANSWER_TIMEOUT:g} s"
                 raise UserError(f"{cause}; wait until one is idle, or start another: dask worker {address}") from None
             raise UserError(f"no Dask worker joined {address}; start one: dask worker {address}") from None
-        if faults:
-            raise UserError("\n".join(faults))
-        yield DaskWorkers(address, client, roster, at_once, limit)
+        if errors:
+            raise UserError("\n".join(errors))
+        yield DaskWorkers(address, client, pool, jobs, timeout)
 
 
 @contextmanager
-def _client(address: str) -> Iterator[Client]:
+def _open_client(address: str) -> Iterator[Client]:
     try:
-        place = get_address_host_port(address)
+        endpoint = get_address_host_port(address)
     except ValueError as error:
-        raise UserError(f"{option_name(address)} {address}: {error}; write it like tcp://scheduler:8786") from None
+        raise UserError(f"{option_name(address)} {address}: {error}; expected e.g. tcp://scheduler:8786") from None
     try:
-        _wait_for_scheduler(place, plain=address.startswith("tcp:"))
+        _wait_for_scheduler(endpoint, is_tcp=address.startswith("tcp:"))
         client = Client(address, timeout=CONNECT, set_as_default=False)
-    except (OSError, UnicodeError, OverflowError) as error:  # the last two for impossible names and ports
-        raise UserError(f"no Dask scheduler answers at {address} ({error}); start one: dask scheduler") from None
-    except Exception as error:  # each kind of address has its own errors, such as tls without certificates
+    except (OSError, UnicodeError, OverflowError) as error:  # the last two indicate an invalid host or port
+        raise UserError(f"cannot reach a Dask scheduler at {address} ({error}); start one: dask scheduler") from None
+    except Exception as error:  # protocol-specific, e.g. TLS without certificates
         raise UserError(f"{option_name(address)} {address} cannot be used: {error}") from None
     with client:
         yield client
 
 
-def _wait_for_scheduler(place: tuple[str, int], plain: bool) -> None:
-    """Wait until a scheduler answers; OSError if none does in time. Dask's own wait could not be interrupted."""
-    until = time.monotonic() + CONNECT
+def _wait_for_scheduler(endpoint: tuple[str, int], is_tcp: bool) -> None:
+    """Wait for the scheduler to accept a connection. Unlike Dask's built-in wait, this is interruptible.
+
+    Raises:
+        OSError: If it does not respond within `CONNECT_TIMEOUT`.
+    """
+    deadline = time.monotonic() + CONNECT
     while True:
         try:
-            with socket.create_connection(place, timeout=CONNECT) as connection:
-                if plain and not connection.recv(1):  # a scheduler sends first; a server that waits is something else
-                    raise ConnectionError("it closes the connection")
+            with socket.create_connection(endpoint, timeout=CONNECT) as connection:
+                if is_tcp and not connection.recv(1):  # a Dask scheduler sends its handshake first
+                    raise ConnectionError("connection closed by peer")
             return
         except OSError:
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 raise
             time.sleep(0.2)
 
 
-def _question(runs: Sequence[RunSpec], scope: Scope) -> dict[str, Any]:
-    """Return the order that checks a Dask worker: one run of every kind, with its code and its data's digest."""
+def _build_probe(runs: Sequence[RunSpec], scope: Scope) -> dict[str, Any]:
+    """Build the request that validates a worker: one run of each kind, with its code and dataset digest."""
     kinds = {
         (run.engine, run.workload.data, run.workload.model, run.torch.device, run.algorithm.file): run for run in runs
     }
     examples = [
-        (to_plain(run), [asdict(lot) for lot in pack(run)], content(run.workload.data)) for run in kinds.values()
+        (to_plain(run), [asdict(bundle) for bundle in pack(run)], content(run.workload.data)) for run in kinds.values()
     ]
-    return {"what": "look", "topic": "", "matters": to_plain(scope), "runs": examples}
+    return {"handler": "probe", "topic": "", "scope": to_plain(scope), "runs": examples}

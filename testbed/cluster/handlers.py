@@ -1,4 +1,4 @@
-"""Orders that a machine of a cluster carries out: describe itself, and carry out a run."""
+"""Request handlers that run on a Dask worker's machine: probing the host and executing a run."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import platform
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
+from pathlib import Path
 from typing import Any
 
 from testbed.cluster.code_bundle import Lot, unpack
@@ -23,82 +24,80 @@ from testbed.engines.virtual.engine import VirtualEngine, how_many_at_once
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
 from testbed.workload.backends.base import slow_imports
 from testbed.workload.datasets.registry import content, refresh_dataset
 
 REPORT_INTERVAL = 1.0
-"""seconds between progress reports of a run whose state does not change."""
+"""Seconds between progress reports while the state is unchanged."""
 
 Report = Callable[[str], None]
 
 
 class OneByOne(VirtualEngine):
-    """A virtual engine for a single run, which leaves the other cores to other runs."""
+    """Virtual engine for a single run, which leaves the remaining cores to other tasks."""
 
     def _service(self, runs: Sequence[RunSpec]) -> ComputeService:
         return ComputeService(runs[0].torch.processes or 1, slow_imports(runs))
 
 
-def describe(order: dict[str, Any], report: Report) -> dict[str, Any]:
-    """Return this machine's traits, and what it lacks for some runs, each with its lots and its data's digest."""
-    scope = from_plain(Scope, order["matters"])
-    answer: dict[str, Any] = {"machine": platform.node(), "traits": {}, "fault": "", "at_once": cores()}
+def describe(request: dict[str, Any], report: Report) -> dict[str, Any]:
+    """Return the local fingerprint and capacity, and any error that prevents the requested runs."""
+    scope = from_plain(Scope, request["scope"])
+    response: dict[str, Any] = {"machine": platform.node(), "fingerprint": {}, "error": "", "jobs": cores()}
     try:
-        answer["traits"] = traits(scope, find_kernel() if scope.guests else None)
-        for plain, lots, data in order["runs"]:
-            run = _unpacked(plain, lots)
+        response["fingerprint"] = traits(scope, find_kernel() if scope.guests else None)
+        for spec, bundles, data_digest in request["runs"]:
+            run = _load_run(spec, bundles)
             refresh_dataset(run.workload.data)
             require_workload([run])
-            if run.engine == "virtual":
+            if ENGINES[run.engine].needs_kernel:
                 require_kernel([run])
                 require_memory([run])
-                answer["at_once"] = min(answer["at_once"], how_many_at_once([run] * cores()))
-            if content(run.workload.data) != data:
-                remedy = "the files that it reads must be the same on every machine"
-                answer["fault"] = f"{plain['workload']['data']} returns different data there; {remedy}"
-    except Exception as error:  # whatever it is, this machine cannot carry out the runs
-        answer["fault"] = str(error) or type(error).__name__
-    return answer
+                response["jobs"] = min(response["jobs"], how_many_at_once([run] * cores()))
+            if content(run.workload.data) != data_digest:
+                hint = "its input files must be identical on every machine"
+                response["error"] = f"{spec['workload']['data']} returns different data on the worker; {hint}"
+    except Exception as error:  # any failure makes this worker unusable
+        response["error"] = str(error) or type(error).__name__
+    return response
 
 
-def carry_out(order: dict[str, Any], report: Report) -> dict[str, Any]:
-    """Carry out a run, and return all files of its folder and its last progress."""
+def carry_out(request: dict[str, Any], report: Report) -> dict[str, Any]:
+    """Execute a run and return its result files and final progress."""
     last: list[Progress] = []
-    reported = 0.0
+    last_report = 0.0
 
-    def show(progress: Progress) -> None:
-        nonlocal reported
+    def on_progress(progress: Progress) -> None:
+        nonlocal last_report
         changed = not last or last[-1].state != progress.state
         last[:] = [progress]
-        if progress.state not in ("done", "failed") and (changed or time.monotonic() - reported >= REPORT_INTERVAL):
-            reported = time.monotonic()
+        if progress.state not in ("done", "failed") and (changed or time.monotonic() - last_report >= REPORT_INTERVAL):
+            last_report = time.monotonic()
             report(json.dumps(asdict(progress)))
 
-    run, limit = _unpacked(order["run"], order["lots"]), order["limit"]
+    run, timeout = _load_run(request["run"], request["bundles"]), request["timeout"]
     with without_leftovers():
-        private = PrivateFolder()
+        workdir = PrivateFolder()
         try:
-            folder = RunFolder(private.path / "run")
-            if run.engine == "sim":
-                SimEngine(show, at_once=1, limit=limit).run([(run, folder)])
+            folder = RunFolder(workdir.path / "run")
+            if ENGINES[run.engine].simulated:
+                SimEngine(on_progress, at_once=1, limit=timeout).run([(run, folder)])
             else:
-                limits, keep_going = Limits(whole=limit), order["keep_going"]
-                OneByOne(require_kernel([run]), show, at_once=1, limits=limits, keep_going=keep_going).run(
-                    [(run, folder)]
-                )
-            files = {str(path.relative_to(folder.path)): path for path in folder.path.rglob("*") if path.is_file()}
-            return {
-                "files": {name: path.read_bytes() for name, path in files.items()},
-                "last": json.dumps(asdict(last[-1])),
-            }
+                limits, keep_going = Limits(whole=timeout), request["keep_going"]
+                engine = OneByOne(require_kernel([run]), on_progress, at_once=1, limits=limits, keep_going=keep_going)
+                engine.run([(run, folder)])
+            paths = filter(Path.is_file, folder.path.rglob("*"))
+            files = {str(path.relative_to(folder.path)): path.read_bytes() for path in paths}
+            return {"files": files, "progress": json.dumps(asdict(last[-1]))}
         finally:
-            private.remove()
+            workdir.remove()
 
 
-def _unpacked(plain: dict[str, Any], lots: list[dict[str, Any]]) -> RunSpec:
-    return unpack(from_plain(RunSpec, plain), [Lot(**lot) for lot in lots])
+def _load_run(spec: dict[str, Any], bundles: list[dict[str, Any]]) -> RunSpec:
+    return unpack(from_plain(RunSpec, spec), [Lot(**bundle) for bundle in bundles])
 
 
-ORDERS = {"look": describe, "run": carry_out}
+ORDERS = {"probe": describe, "run": carry_out}

@@ -1,4 +1,4 @@
-"""Stores a run's folder that another machine has sent, atomically."""
+"""Atomic storage of results received from a Dask worker."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from testbed.spec.run import RunSpec
 
 
 def land(run: RunSpec, folder: RunFolder, files: Mapping[str, bytes]) -> None:
-    """Replace the folder's contents with `files`. OSError if they cannot be written.
+    """Replace the contents of a run directory with `files`.
 
-    The run's spec is written again, because the user's own files had other paths on that machine.
+    The spec is regenerated, because user files have different paths on the worker.
     """
     files = {**files, **spec_and_environment(run, json.loads(files.get("env.json", b"{}")))}
     incoming = folder.path.with_name(f".{folder.path.name}.coming")

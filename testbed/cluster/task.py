@@ -1,6 +1,6 @@
-"""The task of a Dask worker: start a process for an order, forward its events, and return its answer.
+"""The Dask task that handles a request in a subprocess and forwards its events.
 
-The process runs the project's code as it is on disk, however old the Dask worker is, and ends with it.
+The subprocess imports the code currently on disk, even under a long-lived worker, and dies with the worker.
 """
 
 from __future__ import annotations
@@ -13,49 +13,49 @@ from typing import Any
 from distributed import Worker, get_worker
 from distributed.core import Status
 
+from testbed.engines.host.signals import KILL_WITH_PARENT
+
 TICK = 0.5
-"""seconds between checks whether the answer is still wanted."""
+"""Seconds between checks for cancellation."""
 TERMINATION_TIMEOUT = 15.0
-"""seconds for a process to exit after SIGTERM."""
+"""Seconds to wait for the subprocess to exit after SIGTERM."""
 
 
 class ErrandFailed(Exception):
-    """The process exited without an answer."""
+    """The subprocess exited without a response."""
 
 
-def go(order: dict[str, Any]) -> Any:
-    """Return the answer of `testbed.cluster.task_main` to an order, or None if it is no longer wanted."""
+def go(request: dict[str, Any]) -> Any:
+    """Pass a request to `testbed.cluster.task_main` and return the response, or None if the task is cancelled."""
     worker = get_worker()
     task = worker.get_current_task()
-    ours, theirs = Pipe()
-    process = subprocess.Popen(
-        ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", "testbed.cluster.task_main", str(theirs.fileno())],
-        pass_fds=[theirs.fileno()], stdin=subprocess.DEVNULL, process_group=0,
-    )  # fmt: skip
-    theirs.close()
+    pipe, child_end = Pipe()
+    command = [*KILL_WITH_PARENT, sys.executable, "-m", "testbed.cluster.task_main", str(child_end.fileno())]
+    process = subprocess.Popen(command, pass_fds=[child_end.fileno()], stdin=subprocess.DEVNULL, process_group=0)
+    child_end.close()
     try:
-        ours.send(order)
-        while _wanted(worker, task):
-            if ours.poll(TICK):
-                kind, content = ours.recv()
-                if kind == "answer":
-                    return content
-                worker.log_event(order["topic"], content)
+        pipe.send(request)
+        while _is_active(worker, task):
+            if pipe.poll(TICK):
+                kind, payload = pipe.recv()
+                if kind == "response":
+                    return payload
+                worker.log_event(request["topic"], payload)
     except (EOFError, OSError):
-        raise ErrandFailed(f"its process exited with code {process.wait(TERMINATION_TIMEOUT)}") from None
+        raise ErrandFailed(f"task process exited with code {process.wait(TERMINATION_TIMEOUT)}") from None
     finally:
-        ours.close()
-        _end(process)
+        pipe.close()
+        _terminate(process)
     return None
 
 
-def _wanted(worker: Worker, task: Any) -> bool:
-    """Whether the command still wants the task's answer and the Dask worker is not closing."""
-    known = worker.state.tasks.get(task)
-    return known is not None and known.state == "executing" and worker.status not in (Status.closing, Status.closed)
+def _is_active(worker: Worker, task: Any) -> bool:
+    """Return whether the task is still executing and the worker is not shutting down."""
+    entry = worker.state.tasks.get(task)
+    return entry is not None and entry.state == "executing" and worker.status not in (Status.closing, Status.closed)
 
 
-def _end(process: subprocess.Popen[bytes]) -> None:
+def _terminate(process: subprocess.Popen[bytes]) -> None:
     process.terminate()
     try:
         process.wait(TERMINATION_TIMEOUT)

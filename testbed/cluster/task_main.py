@@ -1,7 +1,7 @@
-"""A process beside a Dask worker that carries out one of `testbed.cluster.handlers`.
+"""Entry point of the subprocess that handles one request for a Dask worker.
 
-`python -m testbed.cluster.task_main FD` receives the order on a socket. It sends back any number of ("event", text) and
-finally ("answer", ...).
+`python -m testbed.cluster.task_main FD` reads the request from a socket, then sends any number of ("event", text)
+messages followed by one ("response", value).
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from types import FrameType
 
 
 def main() -> None:
-    """Carry out one order and exit."""
-    from testbed.cluster.handlers import ORDERS  # here, because processes that this one starts import this file again
+    """Handle one request."""
+    from testbed.cluster.handlers import ORDERS  # deferred, because child processes re-import this module
 
     signal.signal(signal.SIGTERM, _stop)
     pipe = Connection(int(sys.argv[1]))
-    with suppress(KeyboardInterrupt, BrokenPipeError):  # the answer is no longer wanted
-        order = pipe.recv()
-        answer = ORDERS[order["what"]](order, lambda text: pipe.send(("event", text)))
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # only the answer is left to send
-        pipe.send(("answer", answer))
+    with suppress(KeyboardInterrupt, BrokenPipeError):  # the task was cancelled
+        request = pipe.recv()
+        response = ORDERS[request["handler"]](request, lambda text: pipe.send(("event", text)))
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # do not interrupt the response
+        pipe.send(("response", response))
 
 
-def _stop(number: int, frame: FrameType | None) -> None:
-    raise KeyboardInterrupt(f"signal {number}")
+def _stop(signum: int, frame: FrameType | None) -> None:
+    raise KeyboardInterrupt(f"signal {signum}")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Checks of the option `--cluster` that need no Dask."""
+"""Validation of `--cluster` that does not import Dask."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
+from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
@@ -16,18 +17,17 @@ VARIABLE = "TESTBED_CLUSTER"
 
 
 def option_name(address: str) -> str:
-    """Return where the address was given, for messages: the environment variable or the option."""
+    """Return the name of the environment variable or option that supplied the address."""
     return VARIABLE if os.environ.get(VARIABLE) == address else "--cluster"
 
 
 def require_repeatable(address: str, runs: Sequence[RunSpec]) -> None:
-    """Raise UserError if runs on a cluster would depend on the machine that carries them out."""
-    if address and any(run.engine == "live" for run in runs):
-        option = option_name(address)
+    """Raise UserError if a cluster is requested for runs whose results are machine-dependent."""
+    option = option_name(address)
+    if address and any(ENGINES[run.engine].real_time for run in runs):
         raise UserError(f"results of the live engine depend on the machine; omit {option}, or use another engine")
     if address and any(run.compute.measured for run in runs):
-        option = option_name(address)
-        raise UserError(f"measured steps depend on the machine; omit {option}, or write how long a step takes")
+        raise UserError(f"measured step times depend on the machine; omit {option}, or set compute.step to a duration")
 
 
 def require_package() -> None:

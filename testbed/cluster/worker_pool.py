@@ -1,4 +1,4 @@
-"""The Dask workers that carry out runs: those whose machines match this one."""
+"""The pool of Dask workers whose fingerprints match the local machine."""
 
 from __future__ import annotations
 
@@ -13,72 +13,81 @@ from testbed.cluster.fingerprint import Traits, difference
 from testbed.cluster.task import go
 
 JOIN_TIMEOUT = 600.0
-"""seconds to wait for a usable Dask worker; clusters with a queue may start them late."""
+"""Seconds to wait for a usable worker. Batch systems may start workers late."""
 ANSWER_TIMEOUT = 120.0
-"""seconds for a Dask worker to describe its machine, from when it joins."""
+"""Seconds to wait for a worker's probe response after it joins."""
 PAUSE = 0.2
-_START = "start its Dask worker in the project's environment"
+_ENV_HINT = "start the Dask worker in the testbed's environment"
 
 
 class Roster:
-    """Checks every Dask worker that joins; `slots` has the usable ones, and how many runs each takes at once."""
+    """Pool that validates each Dask worker as it joins.
 
-    def __init__(self, client: Client, order: Mapping[str, Any], here: Traits) -> None:
-        """`order` asks `testbed.cluster.task_main` to describe its machine; `here` are this machine's traits."""
+    Args:
+        client: Dask client.
+        request: Probe request sent to each new worker.
+        fingerprint: Local fingerprint that workers must match.
+
+    Attributes:
+        slots: Maximum number of concurrent runs for each usable worker, by address.
+    """
+
+    def __init__(self, client: Client, request: Mapping[str, Any], fingerprint: Traits) -> None:
         self.slots: dict[str, int] = {}
-        self._client, self._order, self._here = client, order, here
-        self._asked: dict[str, Future[Any]] = {}
+        self._client, self._request, self._fingerprint = client, request, fingerprint
+        self._probes: dict[str, Future[Any]] = {}
         self._threads: dict[str, int] = {}
         self._last_join = 0.0
 
     def update(self) -> list[str]:
-        """Add Dask workers that have joined, drop those that have left, and return faults of unusable ones."""
-        present = self._client.nthreads()
-        for address in present.keys() - self._threads.keys():
-            self._asked[address] = send(self._client, self._order, address)
+        """Probe new workers, drop disconnected ones, and return an error message for each rejected worker."""
+        threads = self._client.nthreads()
+        for address in threads.keys() - self._threads.keys():
+            self._probes[address] = send(self._client, self._request, address)
             self._last_join = time.monotonic()
-        for address in self._threads.keys() - present.keys():
-            self._asked.pop(address, None)
+        for address in self._threads.keys() - threads.keys():
+            self._probes.pop(address, None)
             self.slots.pop(address, None)
-        self._threads = present
-        answered = [address for address, future in self._asked.items() if future.done()]
-        return [fault for address in answered if (fault := self._check(address, self._asked.pop(address)))]
+        self._threads = threads
+        completed = [address for address, future in self._probes.items() if future.done()]
+        return [problem for address in completed if (problem := self._admit(address, self._probes.pop(address)))]
 
     def gather(self) -> list[str]:
-        """Wait for the first usable Dask worker and the answers of all that are there, and return their faults.
+        """Wait for one usable worker and for all pending probes, and return the errors of rejected workers.
 
-        TimeoutError if none joins or none answers.
+        Raises:
+            TimeoutError: If no worker joins or responds in time.
         """
-        join_deadline, faults = time.monotonic() + JOIN_TIMEOUT, self.update()
+        join_deadline, errors = time.monotonic() + JOIN_TIMEOUT, self.update()
         deadline = math.inf
-        while not faults and (not self.slots or self._asked):
-            answer_deadline = min(self._last_join, join_deadline) + ANSWER_TIMEOUT
-            if self.slots:  # further workers must not keep a usable cluster waiting
-                deadline = min(deadline, answer_deadline)
+        while not errors and (not self.slots or self._probes):
+            probe_deadline = min(self._last_join, join_deadline) + ANSWER_TIMEOUT
+            if self.slots:  # late joiners must not extend the deadline
+                deadline = min(deadline, probe_deadline)
             else:
-                deadline = answer_deadline if self._asked else join_deadline
+                deadline = probe_deadline if self._probes else join_deadline
             if time.monotonic() > deadline:
                 if self.slots:
-                    break  # the others are busy and may answer later
+                    break  # busy workers may respond later
                 raise TimeoutError
             time.sleep(PAUSE)
-            faults = self.update()
-        return faults
+            errors = self.update()
+        return errors
 
-    def _check(self, address: str, future: Future[Any]) -> str:
-        """Return what is wrong with a Dask worker; empty if it is usable."""
+    def _admit(self, address: str, future: Future[Any]) -> str:
+        """Add a probed worker to the pool and return an empty string, or return the reason for rejecting it."""
         try:
-            answer = future.result(timeout=ANSWER_TIMEOUT)
-        except Exception as error:  # for example, it cannot import this project's code
-            return f"{address} cannot carry out runs: {type(error).__name__}: {error}; {_START}"
-        if answer is None:
-            return ""  # it is about to close
-        if fault := difference(self._here, answer["traits"]) or answer["fault"]:
-            return f"{answer['machine']} ({address}): {fault}"
-        self.slots[address] = min(self._threads[address], answer["at_once"])
+            response = future.result(timeout=ANSWER_TIMEOUT)
+        except Exception as error:  # e.g. testbed is not importable on the worker
+            return f"{address} cannot execute runs: {type(error).__name__}: {error}; {_ENV_HINT}"
+        if response is None:
+            return ""  # the worker is shutting down
+        if problem := difference(self._fingerprint, response["fingerprint"]) or response["error"]:
+            return f"{response['machine']} ({address}): {problem}"
+        self.slots[address] = min(self._threads[address], response["jobs"])
         return ""
 
 
-def send(client: Client, order: Mapping[str, Any], address: str) -> Future[Any]:
-    """Submit an order to this Dask worker and no other."""
-    return client.submit(go, order, workers=[address], allow_other_workers=False, pure=False)
+def send(client: Client, request: Mapping[str, Any], address: str) -> Future[Any]:
+    """Submit a request pinned to one worker."""
+    return client.submit(go, request, workers=[address], allow_other_workers=False, pure=False)

@@ -1,13 +1,12 @@
-"""The files that a run writes, and loading them for analysis.
+"""Storage and loading of run results.
 
-For notebooks:
-
+Example:
     from testbed.record import load
     results = load("results/quickstart")
     results.runs          # one row per run: algorithm, seed, state, reason, degraded, path
-    results.metrics       # evaluated models; and .spans, .messages, .links, .notes, ...: pandas frames
+    results.metrics       # evaluations as a DataFrame; also .spans, .messages, .links, .notes, ...
 
-Engines and the guest import this package too, so pandas and Arrow are imported lazily.
+Engines and guests also import this package, so pandas and Arrow are imported lazily.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Calibration results: `calibration.json` in the folder of a simulated experiment.
+"""Calibration results of a simulated experiment.
 
-results/<experiment>/calibration.json              every measured time on both engines
-results/<experiment>/calibration/<engine>/<probe>/ the probes' own records
+results/<experiment>/calibration.json              event times on both engines
+results/<experiment>/calibration/<engine>/<probe>/ results of the probe runs
 """
 
 from __future__ import annotations
@@ -19,93 +19,97 @@ from testbed.spec.serialisation import from_plain, to_plain
 
 FILE = "calibration.json"
 PROBES = "calibration"
-"""folder of the probes, beside the algorithms' folders."""
+"""Subdirectory that contains the probe runs."""
 
 
 @dataclass(frozen=True)
 class Compared:
-    """One event's time on both engines, in seconds; None where the event never happened."""
+    """Time of an event on both engines, in seconds; None if the event did not occur."""
 
     kind: str
-    """target, worker or probe."""
+    """Event type: "target", "worker" or "probe"."""
     label: str
-    """of the algorithm or the probe."""
+    """Algorithm or probe label."""
     who: str
-    """the node; empty for a time to target."""
+    """Node name; empty for a time to target."""
     count: int
-    """steps or messages until the event; 0 for a time to target."""
+    """Number of steps or messages up to the event; 0 for a time to target."""
     sim: float | None
     virtual: float | None
 
     @property
     def error(self) -> float | None:
-        """Relative error of the simulated time against the emulated one; None where either is missing."""
+        """Error of the simulated time relative to the emulated time; None if either is missing."""
         if self.sim is None or self.virtual is None:
             return None
         if self.sim == self.virtual:
-            return 0.0  # also where both are 0, which has no relative error
+            return 0.0  # includes 0 / 0
         return self.sim / self.virtual - 1 if self.virtual else float("inf")
 
 
 @dataclass(frozen=True)
 class Calibration:
-    """The comparison of both engines with one seed."""
+    """Comparison of the sim and virtual engines for one seed."""
 
     experiment: str
-    """name of the simulated experiment."""
+    """Name of the simulated experiment."""
     seed: int
     goal: str
-    """The target as text: "80 %"."""
+    """Formatted target."""
     settings: str
-    """`settings_digest` of the runs: several if algorithms have learning rates of their own."""
+    """Space-separated `hash_settings` digests of the runs, one per distinct learning rate."""
     flow_model: str
     """Revision of the flow model; a source digest in files of versions up to 0.2.637."""
     rows: tuple[Compared, ...]
 
     @property
     def labels(self) -> list[str]:
-        """The algorithms that were compared."""
+        """Labels of the calibrated algorithms."""
         return list(dict.fromkeys(row.label for row in self.rows if row.kind != "probe"))
 
     def worst(self, kind: str, labels: Iterable[str] | None = None) -> Compared | None:
-        """The row with the largest absolute error; a time that only one engine has counts as infinitely wrong."""
-        chosen = set(self.labels if labels is None else labels)
-        rows = [row for row in self.rows if row.kind == kind and (kind == "probe" or row.label in chosen)]
+        """Return the row with the largest absolute error. An event missing on one engine has infinite error."""
+        selected = set(self.labels if labels is None else labels)
+        rows = [row for row in self.rows if row.kind == kind and (kind == "probe" or row.label in selected)]
         rows = [row for row in rows if (row.sim, row.virtual) != (None, None)]
         return max(rows, key=lambda row: float("inf") if row.error is None else abs(row.error), default=None)
 
     def doubt(self, runs: Iterable[RunSpec], flow_models: Iterable[str]) -> str:
-        """Why this calibration does not apply to the given runs; empty if it does."""
+        """Return the reason why this calibration does not apply to `runs`, or an empty string if it applies."""
         if any(settings_digest(run) not in self.settings.split() for run in runs):
-            return "the calibration was made with other settings"
+            return "the calibration used different settings"
         if len({translate_digest(FLOW_MODEL, model) for model in (self.flow_model, *flow_models)}) > 1:
-            return "the calibration was made with another version of the model"
+            return "the calibration used a different revision of the flow model"
         missing = sorted({run.algorithm.label for run in runs} - set(self.labels))
         return f"the calibration does not cover {', '.join(missing)}" if missing else ""
 
 
 def settings_digest(run: RunSpec) -> str:
-    """SHA-256 of the settings that all runs of an experiment share, whatever the engine."""
+    """Return a SHA-256 of the engine-independent settings shared by all runs of an experiment."""
     shared = replace(run, experiment="", algorithm=AlgorithmChoice("", ""), seed=0, engine="", torch=Torch())
     shared = replace(shared, workload=replace(run.workload, payload_shapes=None))  # derived from the payload
     return hashlib.sha256(json.dumps(omit_new_defaults(shared), sort_keys=True).encode()).hexdigest()
 
 
 def write_calibration(folder: Path, calibration: Calibration) -> Path:
-    """Write to the folder of the simulated experiment and return the file's path."""
+    """Write a calibration to an experiment directory and return the file's path."""
     path = folder / FILE
     path.write_text(json.dumps(to_plain(calibration), indent=1) + "\n")
     return path
 
 
 def read_calibration(folder: Path) -> Calibration | None:
-    """Read an experiment's calibration; None if there is none, ValueError if it is damaged or of another version."""
+    """Read an experiment's calibration, or return None if there is none.
+
+    Raises:
+        ValueError: If the file is corrupt or incompatible.
+    """
     path = folder / FILE
     if not path.exists():
         return None
     try:
         calibration = from_plain(Calibration, json.loads(path.read_text()))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        raise ValueError(f"{path} is damaged or of another version ({error})") from None
+        raise ValueError(f"{path} is corrupt or incompatible ({error})") from None
     assert isinstance(calibration, Calibration)
     return calibration

@@ -1,4 +1,4 @@
-"""Runs as found in an experiment's folder: done, failed, unfinished, missing or damaged."""
+"""Classification of stored runs as done, failed, unfinished, missing or damaged."""
 
 from __future__ import annotations
 
@@ -13,22 +13,25 @@ import pyarrow.parquet as pq
 from testbed.record.provenance.pooling import FinishedRun, differences_from_latest, unpoolable
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import schema
+from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 
 
 class FoundRun:
-    """A run without its tables. Its `label` changes if it must not be pooled with the latest runs."""
+    """Metadata of a stored run. `label` is changed if the run cannot be pooled with the latest runs."""
 
     def __init__(self, label: str, seed: int, path: Path) -> None:
         self.label, self.seed, self.folder = label, seed, RunFolder(path)
         self.spec: RunSpec | None = None
         self.state, self.reason, self.degraded = "damaged", "", ""
         try:
-            self.state, self.reason, self.degraded = _state(self.folder)
+            self.state, self.reason, self.degraded = _read_state(self.folder)
             if (spec := path / "spec.yaml").exists():
                 self.spec = read_spec_yaml(spec.read_text(), str(spec))
+                if self.spec.engine not in ENGINES:
+                    raise ValueError(f"{spec}: unknown engine {self.spec.engine!r}")
         except (ValueError, OSError, SpecError) as error:
             self.mark_damaged(error)
 
@@ -37,9 +40,9 @@ class FoundRun:
         return self.state == "done"
 
     def mark_damaged(self, error: Exception) -> None:
-        """Count the run as lost, since one of its files cannot be read."""
+        """Mark the run as damaged after a read error."""
         self.spec, self.state, self.degraded = None, "damaged", ""
-        self.reason = (str(error) or "a file is damaged").splitlines()[0]
+        self.reason = (str(error) or "corrupt file").splitlines()[0]
 
     @property
     def row(self) -> dict[str, object]:
@@ -51,9 +54,10 @@ class FoundRun:
 
 
 def relabel_unpoolable(runs: Sequence[FoundRun]) -> tuple[str, ...]:
-    """Give runs that must not be pooled labels of their own, and all runs the target that was set last.
+    """Relabel runs that cannot be pooled, and apply the most recent target to all runs.
 
-    Returns a line for each label whose runs were made differently from the latest run, with the reason.
+    Returns:
+        One warning per label whose code or settings differ from those of the latest run.
     """
     finished = {
         (run.label, run.seed): FinishedRun(run.spec, run.folder.provenance(run.spec), run.folder.ended)
@@ -75,45 +79,53 @@ def relabel_unpoolable(runs: Sequence[FoundRun]) -> tuple[str, ...]:
     return differences_from_latest(finished, relabelled)
 
 
-def _state(folder: RunFolder) -> tuple[str, str, str]:
-    """The state of a run, the reason if it is not done, and what was degraded if it is."""
-    state, reason, degraded = "done", "", ""
+def _read_state(folder: RunFolder) -> tuple[str, str, str]:
+    """Return the `state`, `reason` and `degraded` columns of a run."""
     if not folder.path.is_dir():
-        state, reason = "missing", "there is no such run"
-    elif folder.done and not folder.table("metrics").exists():
-        state, reason = "failed", "marked as done, but it has no metrics.parquet"
-    elif folder.done and (damage := folder.find_damage()):
-        raise ValueError(damage)
-    elif folder.done:
-        degraded = _degraded(folder.path / "fidelity.json")
-    elif folder.failure is not None:
-        state, reason = "failed", (folder.failure.strip() or "no reason given").splitlines()[0]
-    else:
-        state, reason = "unfinished", "neither DONE nor FAILED: killed, or still running"
-    return state, reason, degraded
+        return "missing", "no such run", ""
+    if folder.done:
+        if not folder.table("metrics").exists():
+            return "failed", "marked as done, but metrics.parquet is missing", ""
+        if damage := folder.find_damage():
+            raise ValueError(damage)
+        return "done", "", _read_degradation(folder.path / "fidelity.json")
+    if folder.failure is not None:
+        return "failed", (folder.failure.strip() or "no reason given").splitlines()[0], ""
+    return "unfinished", "neither DONE nor FAILED: killed, or still running", ""
 
 
-def _degraded(path: Path) -> str:
-    """The key `degraded` of the fidelity record as text; it holds a sentence, a list of them, or true."""
+def _read_degradation(path: Path) -> str:
+    """Return the `degraded` entry of `fidelity.json` as text. It is stored as a string, a list or a boolean."""
     if not path.exists():
         return ""
     try:
-        verdict = json.loads(path.read_text())
+        fidelity = json.loads(path.read_text())
     except ValueError as error:
-        raise ValueError(f"{path} is not JSON: {error}") from None
-    complaint = verdict.get("degraded") if isinstance(verdict, dict) else None
-    if isinstance(complaint, list):
-        return "; ".join(str(item) for item in complaint)
-    return "" if not complaint else complaint if isinstance(complaint, str) else "marked as degraded"
+        raise ValueError(f"{path} is not valid JSON: {error}") from None
+    degraded = fidelity.get("degraded") if isinstance(fidelity, dict) else None
+    if isinstance(degraded, list):
+        return "; ".join(str(item) for item in degraded)
+    return "" if not degraded else degraded if isinstance(degraded, str) else "marked as degraded"
 
 
 def read_table(folder: RunFolder, name: str) -> pa.Table:
-    """Read one table of a run; empty if the run wrote none. ValueError if it is damaged."""
+    """Read one table of a run.
+
+    Args:
+        folder: Run directory.
+        name: Table name, such as "metrics".
+
+    Returns:
+        The table, which is empty if the run did not write it.
+
+    Raises:
+        ValueError: If the file is corrupt.
+    """
     path, columns = folder.table(name), schema(name)
     try:
         table = pq.read_table(path, schema=columns) if path.exists() else columns.empty_table()
-        if bad := [column.name for column in columns if not column.nullable and table[column.name].null_count]:
-            raise ValueError(f"column {bad[0]} has missing values")
+        if invalid := [column.name for column in columns if not column.nullable and table[column.name].null_count]:
+            raise ValueError(f"column {invalid[0]} has missing values")
         return table
     except (ValueError, OSError) as error:  # Arrow raises subclasses of these two
-        raise ValueError(f"{path} is damaged: {error}") from None
+        raise ValueError(f"{path} is corrupt: {error}") from None

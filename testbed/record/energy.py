@@ -1,6 +1,6 @@
-"""What devices use, beside an experiment's results: `energy.json`, from which their energy is worked out.
+"""Device power parameters, stored in an experiment's `energy.json`.
 
-It is no part of a run's spec, since it changes no run.
+They affect only the energy analysis, so they are not part of the run spec.
 """
 
 from __future__ import annotations
@@ -17,10 +17,7 @@ FILE = "energy.json"
 
 
 def write_power(folder: Path, power: Mapping[str, Power]) -> None:
-    """Write the power of each host into the experiment's folder, or remove the file if there is none.
-
-    OSError if that is impossible.
-    """
+    """Write per-host power parameters to an experiment directory, or remove the file if there are none."""
     path = folder / FILE
     text = json.dumps(to_plain(dict(power)), indent=1) + "\n" if power else ""
     if text and not (path.is_file() and path.read_text() == text):
@@ -30,12 +27,15 @@ def write_power(folder: Path, power: Mapping[str, Power]) -> None:
 
 
 def read_power(folder: Path) -> dict[str, Power]:
-    """Read the power of each host whose energy counts; empty if none does. UserError if the file is damaged."""
+    """Read per-host power parameters, if any.
+
+    Raises:
+        UserError: If the file is corrupt or incompatible.
+    """
     path = folder / FILE
     if not path.exists():
         return {}
     try:
         return {str(host): from_plain(Power, power) for host, power in json.loads(path.read_text()).items()}
     except (OSError, ValueError, TypeError, KeyError, AttributeError):
-        fault = f"{path} is damaged or of another version"
-        raise UserError(f"{fault}; remove it, and run testbed report with the experiment's file") from None
+        raise UserError(f"{path} is corrupt or incompatible; remove it and run: testbed report FILE") from None

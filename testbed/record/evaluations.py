@@ -16,7 +16,7 @@ Row = dict[str, Any]
 
 
 class _Crossings:
-    """The times at which one model was evaluated, and those at which it met the target. They arrive in any order."""
+    """Evaluation times of one model, and the subset that met the target. Evaluations may arrive out of order."""
 
     def __init__(self) -> None:
         self._times: list[float] = []
@@ -41,37 +41,37 @@ class _Crossings:
 
 
 class Evaluations:
-    """Collects the evaluations of a run, and tracks whether it has reached its target."""
+    """Collector of a run's evaluations that tracks whether the target has been reached."""
 
     def __init__(self, run: RunSpec) -> None:
         self._workers, self._horizon, self._metric = run.network.workers, run.horizon, METRICS[run.horizon.metric]
         self.metrics: list[Row] = []
         self.by_worker: list[Row] = []
         self.score: float | None = None
-        """The latest score by the metric of the run's target; None before the first evaluation."""
+        """Latest value of the target metric; None before the first evaluation."""
         self.scored = 0.0
-        """The virtual time of that score."""
+        """Virtual time of `score`."""
         self.reached = False
-        """Whether the target was sustained. False if several servers submit models, as their mean score counts."""
+        """Whether the target was sustained. Always False with several servers, which are scored by their mean."""
         self._crossings: defaultdict[str, _Crossings] = defaultdict(_Crossings)
         self._replica_scores: defaultdict[float, list[float]] = defaultdict(list)
 
-    def add(self, evaluated: Row) -> None:
+    def add(self, evaluation: Row) -> None:
         """Add a `testbed.compute.snapshot.Evaluation`, given as a dict, unless it repeats the previous one."""
-        by_worker = evaluated.pop("by_worker")
-        if self.metrics and all(self.metrics[-1][key] == evaluated[key] for key in ("time", "node", "version")):
+        by_worker = evaluation.pop("by_worker")
+        if self.metrics and all(self.metrics[-1][key] == evaluation[key] for key in ("time", "node", "version")):
             return
-        self.metrics.append(evaluated)
-        time, node, score = evaluated["time"], evaluated["node"], float(self._metric.of(evaluated))
+        self.metrics.append(evaluation)
+        time, node, score = evaluation["time"], evaluation["node"], float(self._metric.of(evaluation))
         scores_workers = self._horizon.score == WORKERS
-        if evaluated["distance"] is not None and node != MEAN:  # one replica of several
+        if evaluation["distance"] is not None and node != MEAN:  # one replica of several
             if scores_workers:
                 scores = self._replica_scores[time]
                 scores.append(score)
                 self._record_score(MEAN, time, math.fsum(value / len(scores) for value in scores), trained=True)
             return
         if not (scores_workers and node == MEAN):
-            self._record_score(node, time, score, trained=bool(evaluated["version"]))
+            self._record_score(node, time, score, trained=bool(evaluation["version"]))
         self.by_worker += [
             {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy}
             for worker, (loss, accuracy) in zip(self._workers, by_worker, strict=True)
@@ -84,8 +84,8 @@ class Evaluations:
             return
         self._crossings[node].record(time, bool(self._metric.reached(score, self._horizon.target, 0.0)))
         # A fast worker's replica may have been evaluated before there was a mean.
-        deciding, *others = [self._crossings[MEAN]] if MEAN in self._crossings else self._crossings.values()
-        self.reached = not others and deciding.is_sustained(self._horizon.sustain)
+        primary, *others = [self._crossings[MEAN]] if MEAN in self._crossings else self._crossings.values()
+        self.reached = not others and primary.is_sustained(self._horizon.sustain)
 
     @property
     def tables(self) -> dict[str, list[Row]]:

@@ -1,4 +1,4 @@
-"""JSON objects beside results, which may be missing or damaged."""
+"""Tolerant reader for optional JSON files."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 
 def read_json(path: Path) -> dict[str, Any]:
-    """Read a JSON object; empty if the file is missing or damaged."""
+    """Read a JSON object, or return an empty dict if the file is missing or corrupt."""
     try:
         content = json.loads(path.read_text(encoding="utf-8"))
     except (OSError, ValueError):

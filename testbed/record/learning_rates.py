@@ -1,6 +1,6 @@
-"""The files beside an experiment's results that tell which learning rates were chosen, and how."""
+"""Names of the files that record the results of learning rate tuning."""
 
 RATES = "learning_rates.json"
-"""By experiment: the rate of each algorithm."""
+"""Selected learning rates, by experiment and algorithm."""
 HOW = "tuning.json"
-"""By experiment: the rates that were tried, their seeds, and the share of the training data that was held out."""
+"""Tuning settings by experiment: candidate learning rates, seeds and validation fraction."""

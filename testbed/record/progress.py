@@ -1,4 +1,4 @@
-"""Progress of a run as reported by an engine. It is displayed by layers above the engines."""
+"""Progress updates that engines report to higher layers."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ class Progress:
     """Progress of one run at one point in time."""
 
     label: str
-    """of the algorithm, with the combination of a sweep that the run belongs to."""
+    """Algorithm label, including the sweep combination, if any."""
     seed: int
     state: State
     time: float = 0.0
-    """virtual seconds since training began; 0 before that."""
+    """Virtual seconds since training started; 0 before then."""
     score: float | None = None
-    """Score of the newest evaluated model, by the metric of the target; None before the first."""
+    """Latest value of the target metric; None before the first evaluation."""
     sent_bytes: int = 0
-    """bytes sent by the WAN ports so far, probe included."""
+    """Total bytes sent on WAN ports, including probe traffic."""
     machine_seconds: float = 0.0
-    """wall-clock seconds since the run was started."""
+    """Wall-clock seconds since the run started."""
     detail: str = ""
-    """further information: why the run failed, or what it is waiting for."""
+    """Failure reason or status message."""
     samples: Mapping[str, int] = field(default_factory=dict)
-    """samples that each worker has processed so far."""
+    """Number of samples processed by each worker."""
     computing: Mapping[str, float] = field(default_factory=dict)
-    """Share of the time so far that each worker has spent computing."""
+    """Fraction of the elapsed time that each worker has spent computing."""
     dead: Sequence[str] = ()
-    """hosts whose processes have died."""
+    """Hosts whose processes have died."""
     fullest: Mapping[str, float] = field(default_factory=dict)
-    """Recent utilisation of the busiest ports, the busiest first."""
+    """Recent utilisation of the busiest ports, in descending order."""
     scored: float = 0.0
-    """Virtual time at which the model with this score was shown, in seconds."""
+    """Virtual time of the snapshot that `score` refers to, in seconds."""

@@ -1,6 +1,6 @@
-"""Progress reports: a small file in a run's folder, for processes that watch it.
+"""The `progress.json` file through which other processes monitor a run.
 
-The file is replaced atomically, about once a second, and finally holds the run's last state.
+The file is replaced atomically about once per second, and retains the final state when the run ends.
 """
 
 from __future__ import annotations
@@ -27,88 +27,94 @@ if TYPE_CHECKING:
 
 FILE = "progress.json"
 EVERY = 1.0
-"""wall-clock seconds between reports of a run whose state does not change."""
+"""Wall-clock seconds between reports while the state is unchanged."""
 MOST_POINTS = 64
-"""points of a curve; once there are more, every other one is dropped."""
+"""Maximum length of a curve. Longer curves are downsampled by a factor of two."""
 
 Curve: TypeAlias = list[tuple[float, float]]
 
 
 @dataclass(frozen=True)
 class Command:
-    """The command that executes a run, perhaps among others."""
+    """The process that executes a batch of runs. Field names are part of the file format."""
 
     process: int
-    """its id."""
+    """Process ID."""
     born: int
-    """start of the process in clock ticks after boot; tells it from a later one with the same id."""
+    """Process start time in clock ticks since boot, used to detect PID reuse."""
     began: float
-    """seconds since 1970."""
+    """Unix time at which the batch started."""
     runs: int
-    """how many it has to execute."""
+    """Number of runs in the batch."""
 
     @classmethod
-    def of(cls, process: int, runs: int) -> Command:
-        """The command of a process that starts executing runs now."""
-        return cls(process, _born(process), time.time(), runs)
+    def of(cls, pid: int, runs: int) -> Command:
+        """Create the record for a process that is starting a batch now."""
+        return cls(pid, _read_start_ticks(pid), time.time(), runs)
 
     @property
     def is_alive(self) -> bool:
-        return _born(self.process) == self.born
+        return _read_start_ticks(self.process) == self.born
 
 
-def _born(process: int) -> int:
-    """Start of a process in clock ticks after boot; -1 if it has ended."""
+def _read_start_ticks(pid: int) -> int:
+    """Return the start time of a process in clock ticks since boot, or -1 if it has exited."""
     try:
-        fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
         return -1
-    return -1 if fields[0] in "ZX" else int(fields[19])  # a zombie has ended, and only waits for its parent
+    return -1 if fields[0] in "ZX" else int(fields[19])  # zombie or dead
 
 
 @dataclass(frozen=True)
 class Report:
-    """State of one run at one point in time."""
+    """Contents of `progress.json`."""
 
     progress: Progress
     curve: Curve
-    """virtual seconds and score, thinned out."""
+    """Downsampled (virtual time, score) pairs."""
     horizon: float
-    """virtual seconds."""
+    """Maximum duration of the run in virtual seconds."""
     metric: str
-    """what the score is, as in `testbed.spec.metric`."""
+    """Name of the target metric; see `testbed.spec.metric`."""
     command: Command
     written: float
-    """seconds since 1970."""
+    """Unix time of this report."""
     left: float | None = None
-    """estimated wall-clock seconds until the whole command is done, as shown to its user; None if unknown."""
+    """Estimated wall-clock seconds until the batch finishes; None if unknown."""
 
 
 @cache
-def _any_report() -> TypeAdapter[Report]:
-    from pydantic import TypeAdapter  # takes a while, and who only writes reports does not need it
+def _get_adapter() -> TypeAdapter[Report]:
+    from pydantic import TypeAdapter  # slow import that writers do not need
 
     return TypeAdapter(Report)
 
 
 def read_report(path: Path) -> Report | None:
-    """Read a report; None if it is missing, damaged, or of another version."""
+    """Read a report, or return None if it is missing, corrupt or incompatible."""
     try:
-        report = _any_report().validate_python(json.loads(path.read_text()))
+        report = _get_adapter().validate_python(json.loads(path.read_text()))
     except (OSError, ValueError):
         return None
     return report if report.metric in METRICS and report.horizon > 0 else None
 
 
 def reports_below(folder: Path) -> Iterator[tuple[Path, Report]]:
-    """The folder of every run below `folder` that has a readable report, with it."""
+    """Yield the directory and report of every run under `folder` that has a readable report."""
     for path in run_folders(folder, reruns=True):
         if (report := read_report(path / FILE)) is not None:
             yield path, report
 
 
 class Reporter:
-    """Writes the reports of a command's runs."""
+    """Writer of the progress files of a batch.
+
+    Args:
+        work: Runs and their directories.
+        clock: Monotonic clock used for rate limiting.
+        eta: Callback that estimates the remaining wall-clock seconds.
+    """
 
     def __init__(
         self,
@@ -116,38 +122,39 @@ class Reporter:
         clock: Callable[[], float] = time.monotonic,
         left: Callable[[], float | None] = lambda: None,
     ) -> None:
-        """`left` estimates the wall-clock seconds until all of them are done."""
         self._work = {(run.title, run.seed): (run, folder) for run, folder in work}
         self._command, self._clock, self._lock = Command.of(os.getpid(), len(work)), clock, Lock()
-        self._left = left
+        self._eta = left
         self._curves: dict[tuple[str, int], Curve] = {}
         self._last: dict[tuple[str, int], tuple[str, float]] = {}
 
-    def before(self, show: Callable[[Progress], None]) -> Callable[[Progress], None]:
-        """Wrap `show` so that the progress it receives is also written to reports."""
+    def before(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
+        """Wrap a progress callback so that each update is also written to disk."""
 
-        def report_and_show(progress: Progress) -> None:
+        def wrapper(progress: Progress) -> None:
             self.update(progress)
-            show(progress)
+            on_progress(progress)
 
-        return report_and_show
+        return wrapper
 
     def update(self, progress: Progress) -> None:
-        """Take in the newest progress of a run; may be called from any thread."""
+        """Record a progress update. Thread-safe."""
         key = progress.label, progress.seed
         with self._lock:
             curve = self._curves.setdefault(key, [])
-            if progress.score is not None and (not curve or progress.scored > curve[-1][0]):
+            if progress.score is not None and (not curve or progress.scored >= curve[-1][0]):
+                if curve and progress.scored == curve[-1][0]:  # the final evaluation may coincide with a periodic one
+                    curve.pop()
                 curve.append((progress.scored, progress.score))
             if len(curve) > MOST_POINTS:
                 del curve[1::2]
-            state, when = self._last.get(key, ("", 0.0))
-            if progress.state != state or self._clock() - when >= EVERY:
+            state, last_write = self._last.get(key, ("", 0.0))
+            if progress.state != state or self._clock() - last_write >= EVERY:
                 self._last[key] = progress.state, self._clock()
                 self._write(progress, curve)
 
     def _write(self, progress: Progress, curve: Curve) -> None:
         run, folder = self._work[progress.label, progress.seed]
-        report = Report(progress, curve, run.horizon.time, run.horizon.metric, self._command, time.time(), self._left())
-        with suppress(OSError):  # a failed report must not end the run; a full disk will be noticed elsewhere
+        report = Report(progress, curve, run.horizon.time, run.horizon.metric, self._command, time.time(), self._eta())
+        with suppress(OSError):  # must not abort the run; a full disk is reported elsewhere
             write_whole(folder.path / FILE, json.dumps(asdict(report)))

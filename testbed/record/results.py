@@ -1,8 +1,7 @@
-"""Loading an experiment's runs as pandas frames.
+"""Loading of an experiment's runs into pandas DataFrames.
 
-Every frame has the table's columns, preceded by `algorithm` (the label) and `seed`. Frames hold
-finished runs only; a run that failed, was killed or never started is a row of `Results.runs` with
-the reason, so that no analysis drops it silently.
+Each DataFrame has the columns `algorithm` and `seed`, followed by those of the table, and contains only finished runs.
+Failed, killed and missing runs are listed in `Results.runs` with a reason, so that none is dropped silently.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ PREFIX = "seed="
 RUN_COLUMNS = ("algorithm", "seed", "state", "reason", "degraded", "path")
 
 Rows: TypeAlias = tuple[str, int, pa.Table]
-"""An algorithm's label, a seed, and a table of that run."""
+"""Algorithm label, seed and one table of that run."""
 
 
 @dataclass(frozen=True)
@@ -41,37 +40,52 @@ class Results:
     """All runs of one experiment."""
 
     experiment: str
+    """Experiment name."""
     runs: pd.DataFrame
     """One row per run: algorithm, seed, state, reason, degraded, path.
 
-    `state` is done, failed, unfinished (neither DONE nor FAILED: killed, or still running), missing (other seeds or
-    algorithms have such a run) or damaged (one of its files cannot be read). `reason` says in one line why a run is not
-    done (its file `FAILED` says more), `degraded` what was wrong with one that is; otherwise both are empty.
+    `state` is "done", "failed", "unfinished" (killed or still running), "missing" or "damaged" (a file is unreadable).
+    `reason` summarises why a run is not done; its `FAILED` file has the details. `degraded` describes fidelity problems
+    of a finished run. Both are empty otherwise.
     """
     metrics: pd.DataFrame
+    """Model evaluations: time, node, version, samples, loss, accuracy, worst, distance."""
     by_worker: pd.DataFrame
+    """Evaluations on each worker's data distribution: time, node, worker, loss, accuracy."""
     spans: pd.DataFrame
+    """Node activity: node, phase, peer, start, end, bytes."""
     messages: pd.DataFrame
+    """Messages: source, target, tag, version, bytes, sent, arrived."""
     links: pd.DataFrame
+    """Port statistics: time, port, bytes, packets, drops, queue, utilisation."""
     connections: pd.DataFrame
+    """TCP totals: node, peer, bytes, again (retransmitted bytes), segments."""
     changes: pd.DataFrame
+    """Link changes: time, port, rate, delay, queue, loss, jitter, discipline."""
     classes: pd.DataFrame
+    """Class counts of each worker's training data: node, label, samples."""
     notes: pd.DataFrame
+    """Values logged with `Node.note`: time, node, name, peer, value."""
     specs: dict[tuple[str, int], RunSpec] = field(default_factory=dict)
-    """The spec of each run by (algorithm, seed), for every folder that holds one."""
+    """Stored run specs by (algorithm, seed)."""
     calibration: Calibration | None = None
     """Errors of the sim engine on this experiment, if it was calibrated."""
     calibration_doubt: str = ""
-    """Why the calibration does not apply to these runs, or cannot be read; empty if it applies."""
+    """Reason why the calibration is unreadable or does not apply to these runs; empty if it applies."""
     unlike: tuple[str, ...] = ()
-    """A line for each algorithm whose runs were made differently from the latest one, to be shown with any comparison.
+    """Warnings about algorithms whose code or settings differ from those of the latest run.
 
-    Runs that must not be pooled with the latest ones of their algorithm have a label of their own: "fedavg (earlier)".
+    Runs that cannot be pooled with their algorithm's latest runs are relabelled, e.g. "fedavg (earlier)".
     """
     power: Mapping[str, Power] = field(default_factory=dict)
-    """What each host uses whose energy counts; empty if the experiment's file does not say."""
+    """Power parameters by host; empty if the experiment specifies none."""
     scale_errors: Mapping[str, ScaleError] = field(default_factory=dict)
     """The estimated error of `workload.scale` by algorithm, where one is stored."""
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Alias of `unlike`."""
+        return self.unlike
 
     @property
     def algorithms(self) -> list[str]:
@@ -80,7 +94,7 @@ class Results:
 
     @property
     def controls(self) -> list[str]:
-        """The labels of the control, which does not communicate and is never ranked."""
+        """Labels of the no-communication control, which is never ranked."""
         return list(dict.fromkeys(label for (label, _), run in self.specs.items() if run.algorithm.is_control))
 
     @property
@@ -90,7 +104,7 @@ class Results:
 
     @property
     def done(self) -> pd.DataFrame:
-        """The finished runs, which the frames hold."""
+        """Rows of `runs` for the finished runs."""
         return self.runs[self.runs["state"] == "done"]
 
     @property
@@ -99,34 +113,49 @@ class Results:
         early = {run for run, spec in self.specs.items() if spec.ends_early}
         if not early:
             return {}
-        known = _latest(self.links, "time")
-        if early - known.keys():  # a network of one site may have no port that is measured
-            known = _latest(self.metrics, "time") | _latest(self.spans, "end") | known
-        return {run: time for run, time in known.items() if run in early}
+        end_times = _find_last_times(self.links, "time")
+        if early - end_times.keys():  # a single-site network may have no monitored port
+            end_times = _find_last_times(self.metrics, "time") | _find_last_times(self.spans, "end") | end_times
+        return {run: time for run, time in end_times.items() if run in early}
 
     def of_run(self, algorithm: str, seed: int) -> Results:
-        """The results of one run only; without rows if there is no such run."""
+        """Select a single run.
+
+        Args:
+            algorithm: Algorithm label.
+            seed: Seed of the run.
+
+        Returns:
+            The results of that run, with empty tables if it does not exist.
+        """
         return self.only([(algorithm, seed)])
 
     def only(self, wanted: Collection[tuple[str, int]]) -> Results:
-        """The results of these runs only, given as (algorithm, seed)."""
+        """Select a subset of the runs.
 
-        def selected(frame: pd.DataFrame) -> pd.DataFrame:
+        Args:
+            wanted: The (algorithm, seed) pairs to select.
+
+        Returns:
+            The results of those runs.
+        """
+
+        def select(frame: pd.DataFrame) -> pd.DataFrame:
             return frame[pd.MultiIndex.from_frame(frame[["algorithm", "seed"]]).isin(list(wanted))]
 
         if {(run.algorithm, run.seed) for run in self.runs.itertuples()} <= set(wanted):
             return self
-        tables: dict[str, Any] = {table: selected(getattr(self, table)) for table in TABLES}
+        tables: dict[str, Any] = {table: select(getattr(self, table)) for table in TABLES}
         specs = {run: spec for run, spec in self.specs.items() if run in wanted}
-        return replace(self, runs=selected(self.runs), specs=specs, **tables)
+        return replace(self, runs=select(self.runs), specs=specs, **tables)
 
     @property
     def lost(self) -> pd.DataFrame:
-        """The runs that are not done, which the frames do not hold."""
+        """Rows of `runs` for the runs that are not done. The other tables exclude these runs."""
         return self.runs[self.runs["state"] != "done"]
 
 
-def _latest(frame: pd.DataFrame, column: str) -> dict[tuple[str, int], float]:
+def _find_last_times(frame: pd.DataFrame, column: str) -> dict[tuple[str, int], float]:
     """Return the latest time of each run in a table."""
     last = frame.groupby(["algorithm", "seed"], as_index=False)[column].max().dropna()
     return {(str(label), int(seed)): float(time) for label, seed, time in last.itertuples(index=False, name=None)}
@@ -138,80 +167,94 @@ def load_results(
     expected: Iterable[tuple[str, int]] = (),
     tables: Collection[str] = tuple(TABLES),
 ) -> Results:
-    """Read all runs of `experiment` below the folder `results`.
+    """Load the runs of an experiment by name.
 
-    `expected` holds the (algorithm, seed) pairs that the experiment file asks for. Other runs in the folder are left
-    out, and those without a folder count as missing. Without it, all runs there are read, and one counts as missing if
-    its algorithm has other seeds and its seed other algorithms. Tables not listed in `tables` are not read.
+    Args:
+        results: Root directory of all results.
+        experiment: Experiment name.
+        expected: The (algorithm, seed) pairs to load. Defaults to all combinations of the algorithms and seeds on disk.
+            Pairs without a directory are reported as missing.
+        tables: Names of the tables to read. The others are left empty.
 
-    A run with an unreadable file is lost like a failed one, with the file as its reason. FileNotFoundError if the
-    experiment has no folder, UserError if its `energy.json` is damaged.
+    Returns:
+        The results. A run with an unreadable file is reported as damaged.
+
+    Raises:
+        FileNotFoundError: If the experiment directory does not exist.
+        UserError: If its `energy.json` is corrupt.
     """
     root = Path(results) / experiment
     if not root.is_dir():
-        raise FileNotFoundError(f"no results of {experiment!r} in {results}")
-    runs_found = [FoundRun(label, seed, path) for label, seed, path in _wanted(root, list(expected))]
-    unlike = relabel_unpoolable(runs_found)
-    found: dict[str, list[Rows]] = {table: [] for table in TABLES}
-    for run in runs_found:
+        raise FileNotFoundError(f"no results for {experiment!r} in {results}")
+    stored_runs = [FoundRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected))]
+    warnings = relabel_unpoolable(stored_runs)
+    chunks: dict[str, list[Rows]] = {table: [] for table in TABLES}
+    for run in stored_runs:
         try:
-            own = {name: read_table(run.folder, name) for name in tables if run.done}
+            run_tables = {name: read_table(run.folder, name) for name in tables if run.done}
         except (ValueError, OSError) as error:  # Arrow raises subclasses of these two
             run.mark_damaged(error)
         else:
-            for table, rows in own.items():
-                found[table].append((run.label, run.seed, rows))
-    whole = {table: _joined(parts, table) for table, parts in found.items()}
-    runs = pd.DataFrame([run.row for run in runs_found], columns=list(RUN_COLUMNS))
-    specs = {(run.label, run.seed): run.spec for run in runs_found if run.spec is not None}
-    calibration, doubt = _calibration(root, runs, specs)
+            for table, rows in run_tables.items():
+                chunks[table].append((run.label, run.seed, rows))
+    frames = {table: _concat_runs(parts, table) for table, parts in chunks.items()}
+    runs = pd.DataFrame([run.row for run in stored_runs], columns=list(RUN_COLUMNS))
+    specs = {(run.label, run.seed): run.spec for run in stored_runs if run.spec is not None}
+    calibration, mismatch = _load_calibration(root, runs, specs)
     return Results(
-        experiment, runs, specs=specs, calibration=calibration, calibration_doubt=doubt, unlike=unlike,
-        power=read_power(root), scale_errors=read_scale_errors(root), **whole,
+        experiment, runs, specs=specs, calibration=calibration, calibration_doubt=mismatch, unlike=warnings,
+        power=read_power(root), scale_errors=read_scale_errors(root), **frames,
     )  # fmt: skip
 
 
 def load(folder: Path | str) -> Results:
-    """Load all runs of the experiment in a folder like `results/quickstart`.
+    """Load all runs in an experiment directory.
 
-    FileNotFoundError if there is no such folder.
+    Args:
+        folder: Experiment directory, such as "results/quickstart".
+
+    Returns:
+        The tables and specs of all runs.
+
+    Raises:
+        FileNotFoundError: If the directory does not exist.
+        UserError: If its `energy.json` is corrupt.
     """
     path = Path(folder).resolve()
     return load_results(path.parent, path.name)
 
 
-def _calibration(
+def _load_calibration(
     root: Path, runs: pd.DataFrame, specs: dict[tuple[str, int], RunSpec]
 ) -> tuple[Calibration | None, str]:
-    """The calibration, and why it does not apply. An unreadable one does not prevent loading the runs."""
+    """Return the calibration, if readable, and the reason why it does not apply, if any."""
     try:
         calibration = read_calibration(root)
     except (ValueError, OSError):
-        return None, f"{CALIBRATION} is damaged or of another version"
+        return None, f"{CALIBRATION} is corrupt or incompatible"
     if calibration is None:
         return None, ""
     done = [row for row in runs.to_dict("records") if row["state"] == "done"]
     models = [RunFolder(Path(row["path"])).flow_model() for row in done]
-    shown = [specs.get((row["algorithm"], row["seed"])) for row in done]
-    return calibration, calibration.doubt([run for run in shown if run is not None], models)
+    done_specs = [specs.get((row["algorithm"], row["seed"])) for row in done]
+    return calibration, calibration.doubt([run for run in done_specs if run is not None], models)
 
 
-def _wanted(root: Path, expected: list[tuple[str, int]]) -> list[tuple[str, int, Path]]:
-    """Label, seed and folder of every existing or expected run; algorithms by name, then seeds."""
+def _list_runs(root: Path, expected: list[tuple[str, int]]) -> list[tuple[str, int, Path]]:
+    """Return the label, seed and directory of every existing or expected run, sorted by algorithm and seed."""
     existing = {
         (path.parent.name, int(seed[1]))
         for path in root.glob(f"*/{PREFIX}*")
         if path.is_dir() and (seed := re.fullmatch(f"{PREFIX}(0|-?[1-9][0-9]*)", path.name))
     }
-    first = list(dict.fromkeys(label for label, _ in expected))
-    labels = first + sorted({label for label, _ in existing} - set(first))
-    complete = {(label, seed) for label in labels for _, seed in existing}
-    grid = set(expected) or complete
+    expected_labels = list(dict.fromkeys(label for label, _ in expected))
+    labels = expected_labels + sorted({label for label, _ in existing} - set(expected_labels))
+    grid = set(expected) or {(label, seed) for label in labels for _, seed in existing}
     ordered = sorted(grid, key=lambda run: (labels.index(run[0]), run[1]))
     return [(label, seed, root / label / f"{PREFIX}{seed}") for label, seed in ordered]
 
 
-def _joined(parts: list[Rows], table: str) -> pd.DataFrame:
+def _concat_runs(parts: list[Rows], table: str) -> pd.DataFrame:
     """Return the rows of all runs, with columns for their algorithm and seed."""
     labels, seeds, tables = zip(*parts, strict=True) if parts else ((), (), ())
     lengths = [rows.num_rows for rows in tables]

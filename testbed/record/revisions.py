@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 
@@ -35,12 +36,12 @@ INCREMENTS: list[tuple[str, str]] = [
 _AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd", "ssgd")
 
 FEATURES: dict[str, Callable[[RunSpec], object]] = {
-    "flow_model": lambda run: run.engine == "sim",
+    "flow_model": lambda run: ENGINES[run.engine].simulated,
     "engine.programs": lambda run: run.algorithm.programs,
     "engine.virtual.large_payload": lambda run: (
         run.engine == "virtual" and len(run.network.workers) * (run.workload.payload or 0) * run.workload.scale > 128e6
     ),
-    "network.sdn": lambda run: run.network.forwarding == "sdn" and run.engine != "sim",
+    "network.sdn": lambda run: run.network.forwarding == "sdn" and ENGINES[run.engine].emulated,
     "network.events": lambda run: run.events,
     "network.traffic": lambda run: run.traffic,
     "network.streams": lambda run: run.tcp.streams > 1,

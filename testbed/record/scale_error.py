@@ -1,4 +1,4 @@
-"""Estimated timing errors of `workload.scale`, stored beside an experiment's results in `scale_error.json`."""
+"""Estimated timing errors of `workload.scale`, stored in an experiment's `scale_error.json`."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ class ScaleError:
     transfer: float = 0.0
     """Error of the mean transfer time of these messages."""
     unknown: str = ""
-    """Why there is no reliable estimate; empty if there is one."""
+    """Reason why there is no reliable estimate; empty if there is one."""
     digest: str = ""
-    """Identifies the settings and code that the estimate is valid for."""
+    """Digest of the settings and code for which the estimate is valid."""
 
     @property
     def magnitude(self) -> float:
@@ -36,7 +36,7 @@ class ScaleError:
 
 
 def read_scale_errors(folder: Path) -> dict[str, ScaleError]:
-    """Return the estimates in an experiment's folder by algorithm label; empty if the file is missing or damaged."""
+    """Return an experiment's estimates by algorithm label; empty if the file is missing or corrupt."""
     try:
         return {label: from_plain(ScaleError, error) for label, error in read_json(folder / FILE).items()}
     except (TypeError, ValueError, KeyError, AttributeError):
@@ -44,7 +44,7 @@ def read_scale_errors(folder: Path) -> dict[str, ScaleError]:
 
 
 def write_scale_errors(folder: Path, errors: Mapping[str, ScaleError]) -> None:
-    """Store estimates by algorithm label in an experiment's folder."""
+    """Store estimates by algorithm label in an experiment's directory."""
     write_whole(folder / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
 
 
@@ -53,12 +53,12 @@ def format_scale_warning(errors: Mapping[str, ScaleError]) -> str:
     sentences = []
     if large := [name for name, error in errors.items() if error.magnitude > TOLERANCE]:
         name = max(large, key=lambda name: errors[name].magnitude)
-        others = f" (the worst of {len(large)} above {100 * TOLERANCE:g} %)" if large[1:] else ""
+        others = f" (the worst of {len(large)} above {100 * TOLERANCE:g}%)" if large[1:] else ""
         sentences.append(
-            f"Scaling distorts timings: an estimated {100 * errors[name].transfer:+.0f} % in transfer time and "
-            f"{100 * errors[name].elapsed:+.0f} % in elapsed time for {name}{others}; confirm without workload.scale"
+            f"Scaling distorts timings: an estimated {100 * errors[name].transfer:+.0f}% in transfer time and "
+            f"{100 * errors[name].elapsed:+.0f}% in elapsed time for {name}{others}; confirm without workload.scale"
         )
     if unknown := [name for name, error in errors.items() if error.unknown]:
         others = f" and {len(unknown) - 1} more" if unknown[1:] else ""
-        sentences.append(f"The error of scaling is unknown for {unknown[0]}{others}: {errors[unknown[0]].unknown}")
+        sentences.append(f"The scaling error is unknown for {unknown[0]}{others}: {errors[unknown[0]].unknown}")
     return ". ".join(sentences)

@@ -11,15 +11,16 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from testbed.record.provenance.user_code import with_paths_of
+from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.spec.run import Fidelity, FlowModel, RunSpec
 from testbed.spec.serialisation import to_plain
 from testbed.spec.throughput import COMPRESSION_METHODS
 
 MOST = 3
-"""differences that a message lists; the rest are only counted."""
+"""Maximum number of differences listed in a message."""
 LONGEST = 8
-"""list items that a message shows."""
+"""Maximum number of list items shown in a message."""
 _UNITS = {
     "RATE": ("rate", "aggregation", *COMPRESSION_METHODS),
     "DURATION": (
@@ -31,42 +32,40 @@ _UNITS = {
 }  # fmt: skip
 """Keys by the kind of quantity they hold, as named in `testbed.spec.parsing.units`."""
 _SECTIONS = {"tcp": "network.tcp", "events": "network.events", "traffic": "network.traffic", "container": "workers"}
-"""Section of an experiment file for each part that `RunSpec` keeps outside the network."""
-_VALUES = ": other values in the file"
-_PASSED_OVER = ("forward", "backward", "numbers", "hyper")
-"""Levels of a `RunSpec` that experiment files do not have."""
+"""Experiment file key of each `RunSpec` field that is named differently there."""
+_HIDDEN_LEVELS = ("forward", "backward", "numbers", "hyper")
+"""Nesting levels of `RunSpec` that do not appear in experiment files."""
 
 
 class Change(NamedTuple):
     """A setting that differs between two runs."""
 
     name: str
-    """the key's full path in an experiment file."""
+    """Dotted key in the experiment file."""
     old: str
     new: str
-    """Both are empty where the values of a data file differ."""
+    """Formatted new value. `old` and `new` are both empty if the contents of a data file differ."""
 
     def __str__(self) -> str:
-        return f"{self.name}: {self.old} -> {self.new}" if self.old or self.new else f"{self.name}{_VALUES}"
+        return f"{self.name}: {'file contents differ' if from_data_file(self) else f'{self.old} -> {self.new}'}"
 
 
 def differences(old: RunSpec, new: RunSpec) -> list[str]:
-    """List what differs, like ["workload.lr: 0.1 -> 0.05"]; empty if both runs give the same results."""
+    """Format the settings that differ, e.g. ["workload.lr: 0.1 -> 0.05"]."""
     return [str(change) for change in changed_settings(old, new)]
 
 
 def changed_settings(old: RunSpec, new: RunSpec) -> list[Change]:
-    """List the settings that differ; empty if both runs give the same results.
+    """Return the settings that differ between two runs and can affect their results.
 
-    `old` is the earlier run. The folder of the user's own files is ignored, as their content is compared by
-    `testbed.record.provenance.collect`; so are the names of sites.
+    Site names and the locations of user files are ignored. `testbed.record.provenance.collect` compares file contents.
     """
     if old == new:
         return []
     old, new = with_site_names_of(old, new), with_paths_of(new, old)
-    if _no_stricter(new, old):
+    if _is_no_stricter(new, old):
         new = replace(new, fidelity=old.fidelity)
-    before, after = (to_plain(_relevant(run)) for run in (old, new))
+    before, after = (to_plain(_normalise(run)) for run in (old, new))
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
         del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]
@@ -78,18 +77,18 @@ def changed_settings(old: RunSpec, new: RunSpec) -> list[Change]:
 
 
 def site_name_differences(old: RunSpec, new: RunSpec) -> list[str]:
-    """["names of sites"] if the same sites have other names, and so their ports in the records; else empty."""
-    return [] if with_site_names_of(old, new) is old else ["names of sites"]
+    """Return ["site names"] if sites, and hence the recorded ports, were renamed; otherwise an empty list."""
+    return [] if with_site_names_of(old, new) is old else ["site names"]
 
 
-def from_data_file(difference: str) -> bool:
-    """Whether the value comes from a data file, which another version of the project may have parsed differently."""
-    return difference.endswith(_VALUES)
+def from_data_file(change: Change) -> bool:
+    """Return whether a change is in a data file, which another testbed version may have parsed differently."""
+    return not (change.old or change.new)
 
 
-def with_site_names_of(run: RunSpec, like: RunSpec) -> RunSpec:
-    """Return the run with the site names of another, if both have the same hosts at the same sites."""
-    sites, others = run.network.sites, like.network.sites
+def with_site_names_of(run: RunSpec, reference: RunSpec) -> RunSpec:
+    """Return `run` with the site names of `reference`, provided that both group their hosts identically."""
+    sites, others = run.network.sites, reference.network.sites
     names = {site.name: other.name for site, other in zip(sites, others, strict=False)}
     if [site.hosts for site in sites] != [site.hosts for site in others] or all(a == b for a, b in names.items()):
         return run
@@ -104,15 +103,15 @@ def with_site_names_of(run: RunSpec, like: RunSpec) -> RunSpec:
 
 def summary(items: list[str]) -> str:
     """Join the first few differences, and count the rest."""
-    more = len(items) - MOST
-    return "; ".join(items[:MOST]) + (f"; and {more} more" if more > 0 else "")
+    omitted = len(items) - MOST
+    return "; ".join(items[:MOST]) + (f"; and {omitted} more" if omitted > 0 else "")
 
 
-def _relevant(run: RunSpec) -> RunSpec:
-    """Drop what cannot affect the results: names, and settings that only the analysis uses.
+def _normalise(run: RunSpec) -> RunSpec:
+    """Reset the settings that cannot affect results, such as names and analysis options.
 
-    The target matters only to a run that ends there; all others go on to the horizon. An algorithm's own learning
-    rate is in the workload, too.
+    The target matters only if the run stops on reaching it. A per-algorithm learning rate is duplicated in the
+    workload.
     """
     horizon = run.horizon if run.horizon.until_target else replace(run.horizon, target=0.0, metric="", sustain=1)
     return replace(
@@ -123,74 +122,76 @@ def _relevant(run: RunSpec) -> RunSpec:
         compute=replace(run.compute, profile=""),
         horizon=horizon,
         torch=replace(run.torch, processes=None),
-        sim=run.sim if run.engine == "sim" else FlowModel(),
-        fidelity=run.fidelity if run.engine != "sim" else Fidelity(),
+        sim=run.sim if ENGINES[run.engine].simulated else FlowModel(),
+        fidelity=run.fidelity if ENGINES[run.engine].emulated else Fidelity(),
     )
 
 
-def _no_stricter(new: RunSpec, old: RunSpec) -> bool:
-    """Whether a network that met the fidelity limits of the older run meets those of the newer one, too."""
-    now, before = new.fidelity, old.fidelity
-    return now.round_trip >= before.round_trip and now.goodput >= before.goodput and now.flows <= before.flows
+def _is_no_stricter(new: RunSpec, old: RunSpec) -> bool:
+    """Return whether meeting the fidelity limits of `old` implies meeting those of `new`."""
+    after, before = new.fidelity, old.fidelity
+    return after.round_trip >= before.round_trip and after.goodput >= before.goodput and after.flows <= before.flows
 
 
-def _compare(old: Any, new: Any, place: tuple[str, ...]) -> Iterator[Change]:
+def _compare(old: Any, new: Any, path: tuple[str, ...]) -> Iterator[Change]:
     """Compare recursively; lists of different lengths are reported as a whole."""
     if old == new:
         return
-    if place[-1:] in (("steps",), ("trace",)):  # content of the files that the key `trace` names, in both sections
-        yield Change(_key((*place[:-1], "trace")), "", "")
+    if path[-1:] in (("steps",), ("trace",)):  # contents of a bandwidth or step trace
+        yield Change(_format_key((*path[:-1], "trace")), "", "")
     elif isinstance(old, Mapping) and isinstance(new, Mapping):
         for key in dict.fromkeys((*old, *new)):
             if key == "target" and "metric" in old:
-                yield from _compare_targets(old, new, place)
+                yield from _compare_targets(old, new, path)
             elif not (key == "metric" and "target" in old):
-                yield from _compare(old.get(key), new.get(key), (*place, str(key)))
+                yield from _compare(old.get(key), new.get(key), (*path, str(key)))
     elif _is_nested(old) and _is_nested(new) and len(old) == len(new):
         for before, after in zip(old, new, strict=True):
-            yield from _compare(before, after, place)
+            yield from _compare(before, after, path)
     else:
-        yield Change(_key(place), _shown(old, place), _shown(new, place))
+        yield Change(_format_key(path), _format_value(old, path), _format_value(new, path))
 
 
-def _compare_targets(old: Mapping[str, Any], new: Mapping[str, Any], place: tuple[str, ...]) -> Iterator[Change]:
-    before, after = (METRICS[it["metric"]].goal(it["target"]) if it["metric"] else "" for it in (old, new))
+def _compare_targets(old: Mapping[str, Any], new: Mapping[str, Any], path: tuple[str, ...]) -> Iterator[Change]:
+    before, after = (
+        METRICS[horizon["metric"]].goal(horizon["target"]) if horizon["metric"] else "" for horizon in (old, new)
+    )
     if before and after and before != after:
-        yield Change(_key((*place, "target")), before, after)
+        yield Change(_format_key((*path, "target")), before, after)
 
 
 def _is_nested(value: Any) -> bool:
     return isinstance(value, list) and any(isinstance(item, (Mapping, list)) for item in value)
 
 
-def _key(place: tuple[str, ...]) -> str:
-    """The key's full path in an experiment file: "network.links.rate"."""
-    first, *rest = place
-    return ".".join([_SECTIONS.get(first, first), *(name for name in rest if name not in _PASSED_OVER)])
+def _format_key(path: tuple[str, ...]) -> str:
+    """Return the dotted experiment file key, e.g. "network.links.rate"."""
+    first, *rest = path
+    return ".".join([_SECTIONS.get(first, first), *(name for name in rest if name not in _HIDDEN_LEVELS)])
 
 
-def _shown(value: Any, place: tuple[str, ...]) -> str:
-    """Format a value as an experiment file has it."""
+def _format_value(value: Any, path: tuple[str, ...]) -> str:
+    """Format a value in experiment file notation."""
     if value is None:
-        return "nothing"
+        return "unset"
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, (int, float)):
-        return _quantity(value, next((kind for kind, keys in _UNITS.items() if place[-1] in keys), ""))
+        return _format_quantity(value, next((kind for kind, keys in _UNITS.items() if path[-1] in keys), ""))
     if isinstance(value, list):
         if _is_nested(value):
             return f"list of {len(value)}"
-        more = ", ..." if len(value) > LONGEST else ""
-        return f"[{', '.join(_shown(item, place) for item in value[:LONGEST])}{more}]"
+        ellipsis = ", ..." if len(value) > LONGEST else ""
+        return f"[{', '.join(_format_value(item, path) for item in value[:LONGEST])}{ellipsis}]"
     if isinstance(value, Mapping):
-        return f"{{{', '.join(f'{key}: {_shown(item, (*place, key))}' for key, item in value.items())}}}"
+        return f"{{{', '.join(f'{key}: {_format_value(item, (*path, key))}' for key, item in value.items())}}}"
     return str(value)
 
 
-def _quantity(value: float, kind: str) -> str:
+def _format_quantity(value: float, kind: str) -> str:
     """Format a number with its unit, if it has one."""
     if not kind or not math.isfinite(value):
         return f"{value:.12g}"
-    from testbed.spec.parsing import units  # imports pydantic, which takes guests too long
+    from testbed.spec.parsing import units  # imports pydantic, which is too slow for guests
 
     return units.format_quantity(value, getattr(units, kind))

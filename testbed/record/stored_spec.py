@@ -1,4 +1,4 @@
-"""The spec stored with a run's results, compared with the run that an experiment file asks for."""
+"""Comparison of a stored `spec.yaml` with a requested run."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from functools import lru_cache
 from pathlib import Path
 
 from testbed.atomic_write import write_whole
-from testbed.record.provenance.project_code import reading_digest
-from testbed.record.spec_diff import differences, from_data_file, site_name_differences
+from testbed.record.provenance.environment import reading_digest
+from testbed.record.spec_diff import changed_settings, from_data_file, site_name_differences
 from testbed.spec.horizon import Horizon
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
@@ -19,12 +19,12 @@ from testbed.spec.serialisation import to_plain
 from testbed.spec.spec_yaml import read_spec_yaml
 
 _HORIZON = re.compile(r"^horizon:\n(?:  .*\n)+", re.MULTILINE)
-_read = lru_cache(maxsize=1024)(read_spec_yaml)
-"""Cached, as parsing takes a tenth of a second and a command may ask more than once."""
+_parse_spec = lru_cache(maxsize=1024)(read_spec_yaml)
+"""Cached parser. Parsing takes about 0.1 s, and a command may read a spec several times."""
 
 
 def fingerprint(text: str, run: RunSpec) -> str:
-    """Digest by which a stored text is recognised as a run's spec without parsing it."""
+    """Return a digest that matches a stored spec to a run without parsing it."""
     return hashlib.sha256(f"{text}{json.dumps(to_plain(run))}".encode()).hexdigest()
 
 
@@ -34,60 +34,51 @@ class KeptSpec:
 
     path: Path
     fingerprint: str
-    """`fingerprint` at the time of writing; empty if not recorded."""
+    """Result of `hash_spec` when the file was written; empty if not recorded."""
     reading: str
-    """`reading_digest` of the version that wrote it."""
+    """Parser revision when the file was written."""
 
     def differences_from(self, run: RunSpec) -> list[str]:
-        """List the settings that make it a different run, like ["workload.lr: 0.1 -> 0.05"]; empty if there is no spec.
+        """Format the settings that conflict with `run`, e.g. ["workload.lr: 0.1 -> 0.05"].
 
-        The folder of the user's own files is ignored; their content is compared as part of the provenance. A key that
-        was added after the spec was written counts with its default.
+        A missing spec has no conflicts. Keys added since the spec was written take their defaults. The locations of
+        user files are ignored; their contents are part of the provenance.
         """
         try:
-            changed = self._differences(run)
-        except (SpecError, UnicodeDecodeError):
-            return ["spec.yaml is damaged, or of another version"]
-        return [item for item in changed if not (from_data_file(item) and self.reading != reading_digest())]
+            changes = changed_settings(self._load(run), run)
+        except (SpecError, UnicodeDecodeError, KeyError):  # KeyError: unknown engine or metric
+            return ["spec.yaml is corrupt or incompatible"]
+        return [str(change) for change in changes if not from_data_file(change) or self.reading == reading_digest()]
 
     def naming_differences(self, run: RunSpec) -> list[str]:
-        """List differences that do not make it a different run: names of sites, and values from data files."""
+        """Format the differences that only make the run stale: site names and values parsed from data files."""
         try:
-            return [
-                *filter(from_data_file, self._differences(run)),
-                *site_name_differences(self._read_unless_same(run) or run, run),
-            ]
+            stored = self._load(run)
         except (SpecError, UnicodeDecodeError):
             return []
+        return [*map(str, filter(from_data_file, changed_settings(stored, run))), *site_name_differences(stored, run)]
 
-    def aims_at(self, asked: Horizon) -> bool:
-        """Whether the stored target is the one asked for now, or the run was to end there."""
-        return self._retargeted(asked) is None
+    def aims_at(self, horizon: Horizon) -> bool:
+        """Return whether `update_target` would leave the file unchanged."""
+        return self._retarget(horizon) is None
 
-    def update_target(self, asked: Horizon) -> None:
-        """Replace the stored target by the one asked for now, unless the run was to end at its target.
-
-        OSError if the file cannot be written.
-        """
-        if (text := self._retargeted(asked)) is not None:
+    def update_target(self, horizon: Horizon) -> None:
+        """Overwrite the stored target with that of `horizon`, unless the run used `until_target`."""
+        if (text := self._retarget(horizon)) is not None:
             write_whole(self.path, text)
 
-    def _retargeted(self, asked: Horizon) -> str | None:
-        """Return the file with another target; None if that changes nothing. Only the horizon's lines are parsed."""
+    def _retarget(self, horizon: Horizon) -> str | None:
+        """Return the file's text with the new target, or None if it is unchanged. Parses only the horizon section."""
         text = self.path.read_text()
         if (section := _HORIZON.search(text)) is None or "  until_target: true\n" in section[0]:
             return None
-        updated = re.sub(r"  target: .*", f"  target: {asked.target!r}", section[0])
-        updated = re.sub(r"  metric: .*", f"  metric: {asked.metric}", updated)
-        if asked.sustain != 1 or "  sustain: " in updated:  # specs of earlier versions do not have the key
-            updated = re.sub(r"  sustain: .*\n", "", updated) + f"  sustain: {asked.sustain}\n"
+        updated = re.sub(r"  target: .*", f"  target: {horizon.target!r}", section[0])
+        updated = re.sub(r"  metric: .*", f"  metric: {horizon.metric}", updated)
+        if horizon.sustain != 1 or "  sustain: " in updated:  # specs of earlier versions do not have the key
+            updated = re.sub(r"  sustain: .*\n", "", updated) + f"  sustain: {horizon.sustain}\n"
         return None if updated == section[0] else text.replace(section[0], updated)
 
-    def _differences(self, run: RunSpec) -> list[str]:
-        stored = self._read_unless_same(run)
-        return [] if stored is None else differences(stored, run)
-
-    def _read_unless_same(self, run: RunSpec) -> RunSpec | None:
-        """Return the stored spec; None if it is missing or identical to `run`."""
+    def _load(self, run: RunSpec) -> RunSpec:
+        """Return the stored spec, or `run` itself if the file is missing or its fingerprint matches."""
         text = self.path.read_text() if self.path.exists() else ""
-        return None if not text or self.fingerprint == fingerprint(text, run) else _read(text)
+        return run if not text or self.fingerprint == fingerprint(text, run) else _parse_spec(text)

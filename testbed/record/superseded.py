@@ -1,11 +1,11 @@
-"""Replacing a finished run without losing it.
+"""Crash-safe replacement of finished runs.
 
     <label>/seed=1/                              the current run
     <label>/rerun-seed1/                         its replacement, while it runs or after it has failed
     <label>/superseded/seed1-20260102T030405Z/   a run that was replaced at that time
 
 The swap consists of two renames. If the process is killed before or between them, both runs are intact, and the
-finished `rerun-seed1` tells the next command to complete the swap.
+next command finds the finished `rerun-seed1` and completes the swap.
 """
 
 from __future__ import annotations
@@ -22,22 +22,22 @@ _CURRENT, _RERUN = "seed=", "rerun-seed"
 
 
 def get_rerun_path(current: Path) -> Path:
-    """Return the folder in which the replacement of a run is written."""
+    """Return the directory in which the replacement of a run is written."""
     return current.with_name(current.name.replace(_CURRENT, _RERUN))
 
 
 def get_current_path(rerun: Path) -> Path:
-    """Return the folder that a rerun replaces."""
+    """Return the directory that a rerun replaces."""
     return rerun.with_name(rerun.name.replace(_RERUN, _CURRENT))
 
 
 def is_rerun(path: Path) -> bool:
-    """Return whether a folder holds the replacement of a run."""
+    """Return whether a directory holds the replacement of a run."""
     return bool(re.fullmatch(rf"{_RERUN}-?\d+", path.name)) and (path / "spec.yaml").exists()
 
 
 def supersede(path: Path) -> Path:
-    """Move a run into the `superseded` folder beside it, and return its new path."""
+    """Move a run into the sibling `superseded` directory and return its new path."""
     folder = path.with_name(SUPERSEDED)
     folder.mkdir(exist_ok=True)
     name = f"{get_current_path(path).name.replace('=', '')}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
@@ -54,7 +54,7 @@ def swap_in(rerun: Path) -> None:
 
 
 def find_superseded(folder: Path) -> Iterator[Path]:
-    """Yield the superseded runs below a folder."""
+    """Yield the superseded runs below a directory."""
     for parent, names, _ in os.walk(folder):
         names[:] = sorted(name for name in names if not name.startswith((".", _CURRENT)))
         if Path(parent).resolve().name == SUPERSEDED:

@@ -1,11 +1,10 @@
-"""The tables of a run: their columns, and the conversion from JSONL to Parquet.
+"""Schemas of the result tables, and their conversion from JSONL to Parquet.
 
-During a run, every node appends one JSON object a line to `records/<node>-<table>.jsonl` below
-the run's folder. Afterwards `jsonl_to_parquet` merges a table's parts into one file. The same rows
-give the same bytes, whichever nodes wrote them and in whatever order.
+During a run, each node appends rows to `records/<node>-<table>.jsonl` in the run directory. `jsonl_to_parquet` then
+merges the parts of each table. The output is byte-identical regardless of which node wrote a row, and in what order.
 
-Times are virtual seconds since training began; sizes are payload bytes (links: bytes on the wire).
-Importing this module is cheap: Arrow is loaded when a table is written or read.
+Times are virtual seconds since training started. Sizes are payload bytes, except in `links`, which counts wire bytes.
+Arrow is imported lazily.
 """
 
 from __future__ import annotations
@@ -13,6 +12,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -95,7 +95,7 @@ TABLES: dict[str, dict[str, str]] = {
 """Columns of every table, in file order, and their Arrow types."""
 
 EXIT_CODE = "exit code"
-"""In `notes`, the name of how and when a program of the user's own ended."""
+"""Name of the `notes` row that records a program's exit code and time."""
 
 MEAN = "(mean)"
 """In `metrics`, the node name for the mean of all workers' replicas. No host can have this name."""
@@ -121,7 +121,7 @@ ABSENT: dict[tuple[str, str], Any] = {
 """Default values of the columns that a row may leave out."""
 
 BATCH = 100_000
-"""rows converted to Arrow at once; bounds the memory that Python objects take."""
+"""Number of rows converted to Arrow at a time, which bounds memory use."""
 
 
 @dataclass(frozen=True)
@@ -129,16 +129,13 @@ class Converted:
     """Outcome of `jsonl_to_parquet`."""
 
     rows: int
-    """rows in the Parquet file."""
+    """Number of rows in the Parquet file."""
     dropped: int
-    """incomplete last lines left by a killed run, at most one for each part."""
+    """Number of truncated final lines left by a killed run, at most one per part."""
 
 
 def schema(table: str) -> Any:
-    """The `pyarrow.Schema` of `table`; KeyError if there is no such table.
-
-    Only floats may be null (a message that never arrived has no `arrived`).
-    """
+    """Return the `pyarrow.Schema` of a table. Only floats are nullable, e.g. `arrived` of an undelivered message."""
     import pyarrow as pa
 
     return pa.schema(
@@ -147,16 +144,18 @@ def schema(table: str) -> Any:
 
 
 def parts(folder: Path, table: str) -> list[Path]:
-    """The JSONL parts of `table` in the run folder `folder`, sorted by name."""
+    """Return the JSONL parts of a table in a run directory, sorted by name."""
     return sorted((folder / "records").glob(f"*-{table}.jsonl"))
 
 
 def jsonl_to_parquet(folder: Path, table: str) -> Converted:
-    """Merge the parts of `table` in run folder `folder` into `<table>.parquet`.
+    """Merge the parts of a table into `<table>.parquet`, without deleting them.
 
-    An incomplete last line, as left by a killed run, is dropped and counted. Any other line that is
-    not a row of the table raises ValueError with file and line. A table without parts becomes empty,
-    unless its Parquet file exists already, which is then kept. The parts are not deleted.
+    Truncated final lines are dropped and counted. If there are no parts, an existing Parquet file is kept; otherwise an
+    empty table is written.
+
+    Raises:
+        ValueError: If any other line is not a valid row.
     """
     sources = parts(folder, table)
     target = folder / f"{table}.parquet"
@@ -165,78 +164,73 @@ def jsonl_to_parquet(folder: Path, table: str) -> Converted:
 
         return Converted(rows=pq.read_metadata(target).num_rows, dropped=0)
     dropped: list[Path] = []
-    rows = write_rows(target, table, _rows_of_parts(sources, dropped))
+    rows = write_rows(target, table, _read_parts(sources, dropped))
     return Converted(rows=rows, dropped=len(dropped))
 
 
 def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int:
-    """Write `rows` of `table` to the Parquet file `path`, sorted; returns their number.
+    """Sort rows, write them atomically to a Parquet file and return the row count.
 
-    The file is written atomically. ValueError if a row has other columns or types.
+    Raises:
+        ValueError: If a row does not match the table's schema.
     """
     import pyarrow as pa
     import pyarrow.parquet as pq
 
-    batches = [_arrow(table, batch) for batch in _batches(rows)]
-    whole = pa.Table.from_batches(batches, schema(table)).combine_chunks()
+    batches = [_to_arrow(table, batch) for batch in _split_batches(rows)]
+    merged = pa.Table.from_batches(batches, schema(table)).combine_chunks()
     order = [*SORT[table], *(name for name in TABLES[table] if name not in SORT[table])]
-    whole = whole.sort_by([(name, "ascending") for name in order])
-    with replacing(path) as unfinished:
+    merged = merged.sort_by([(name, "ascending") for name in order])
+    with replacing(path) as temp_path:
         # All options are fixed and no timestamp is stored, so that equal rows give equal bytes.
-        pq.write_table(whole, unfinished, version="2.6", compression="zstd", row_group_size=1 << 20)
-    return int(whole.num_rows)
+        pq.write_table(merged, temp_path, version="2.6", compression="zstd", row_group_size=1 << 20)
+    return int(merged.num_rows)
 
 
 def read_rows(path: Path) -> list[dict[str, Any]]:
     """Read the rows of a Parquet file written by `write_rows`."""
     import pyarrow.parquet as pq
 
-    rows: list[dict[str, Any]] = pq.read_table(path).to_pylist()
-    return rows
+    return list(pq.read_table(path).to_pylist())
 
 
-def _rows_of_parts(sources: Iterable[Path], dropped: list[Path]) -> Iterator[dict[str, Any]]:
+def _read_parts(sources: Iterable[Path], dropped: list[Path]) -> Iterator[dict[str, Any]]:
     """Yield every row of the parts; a part with an incomplete last line is added to `dropped`."""
     for part in sources:
         lines = part.read_bytes().split(b"\n")
         # A complete line ends in a newline, so the last piece is empty or was cut off. It still counts
         # as a row if it parses: no proper prefix of a JSON object is a JSON object itself.
-        for number, line in enumerate(lines, start=1):
+        for lineno, line in enumerate(lines, start=1):
             if not line.strip():
                 continue
             try:
                 row = json.loads(line)
             except ValueError as error:
-                if number == len(lines):
+                if lineno == len(lines):
                     dropped.append(part)
                     continue
-                raise ValueError(f"{part}, line {number}: not JSON: {error}") from None
+                raise ValueError(f"{part}, line {lineno}: invalid JSON: {error}") from None
             if not isinstance(row, dict):
-                raise ValueError(f"{part}, line {number}: a row must be a JSON object, not {line[:60]!r}")
+                raise ValueError(f"{part}, line {lineno}: expected a JSON object, got {line[:60]!r}")
             yield row
 
 
-def _batches(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[Mapping[str, Any]]]:
-    batch: list[Mapping[str, Any]] = []
-    for row in rows:
-        batch.append(row)
-        if len(batch) == BATCH:
-            yield batch
-            batch = []
-    if batch:
+def _split_batches(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[Mapping[str, Any]]]:
+    iterator = iter(rows)
+    while batch := list(islice(iterator, BATCH)):
         yield batch
 
 
-def _arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
+def _to_arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
     """Convert rows to an Arrow batch, checking the table's columns and types."""
     import pyarrow as pa
 
     names = TABLES[table]
-    needed = {name for name in names if (table, name) not in ABSENT}
+    required = {name for name in names if (table, name) not in ABSENT}
     for row in rows:
-        if not needed <= row.keys() <= names.keys():
-            missing, unknown = sorted(needed - row.keys()), sorted(row.keys() - names.keys())
-            raise ValueError(f"a row of {table} lacks columns {missing} and has unknown columns {unknown}: {dict(row)}")
+        if not required <= row.keys() <= names.keys():
+            missing, unknown = sorted(required - row.keys()), sorted(row.keys() - names.keys())
+            raise ValueError(f"invalid {table} row: missing columns {missing}, unknown columns {unknown}: {dict(row)}")
     arrays = []
     for field in schema(table):
         values = [row.get(field.name, ABSENT.get((table, field.name))) for row in rows]
@@ -246,6 +240,6 @@ def _arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
             raise ValueError(f"{table}.{field.name} must be {field.type}: {error}") from None
         if array.null_count and not field.nullable:
             row = dict(rows[array.is_null().index(True).as_py()])
-            raise ValueError(f"{table}.{field.name} may not be null: {row}")
+            raise ValueError(f"{table}.{field.name} must not be null: {row}")
         arrays.append(array)
     return pa.RecordBatch.from_arrays(arrays, schema=schema(table))

@@ -1,4 +1,4 @@
-"""Carries out experiments, from the file to the comparison of the runs. Start with `run_experiment`.
+"""Orchestration of experiments, from the file to the report. The entry point is `experiment.run_experiment`.
 
-Nothing here prints: a `Listener` receives the progress of runs, and messages go to the log "testbed".
+This package never prints: progress goes to a `Listener`, and messages go to the "testbed" logger.
 """

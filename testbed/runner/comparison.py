@@ -1,4 +1,4 @@
-"""The comparison of finished runs, and its report: figures, a page, tables."""
+"""Comparison of finished runs, and generation of figures, tables and the HTML report."""
 
 from __future__ import annotations
 
@@ -26,36 +26,36 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
     Parts: TypeAlias = Sequence[tuple[Mapping[str, str], Results]]
-    """The value of each axis of a matrix, and the results for them."""
+    """Axis values and results of each matrix combination."""
 
 log = logging.getLogger(__name__)
 EVERY = 5.0
-"""seconds between messages about a long comparison."""
+"""Seconds between progress messages during a long comparison."""
 T = TypeVar("T")
-COPY = "free that path, or copy the results"
-"""What to do where a report cannot be written."""
+COPY = "make the path writable, or copy the results"
+"""Hint shown when a report cannot be written."""
 
 
 @dataclass(frozen=True)
 class OneExperiment:
-    """The comparison of the algorithms of one experiment."""
+    """Comparison of the algorithms in one experiment."""
 
     folder: Path
     results: Results
     summary: Summary
     target: str = ""
-    """The folder inside `folder` for a report on another target than the experiment's own; empty for its own."""
+    """Report subdirectory if the target was overridden; empty otherwise."""
 
     @property
     def answer(self) -> str:
-        """Which algorithm reaches the target first, by how much, and how sure that is."""
+        """Headline result: the fastest algorithm, its speedup and the uncertainty."""
         from testbed.analysis.text.headline import answer
 
         return answer(self.summary)
 
     @property
     def reason(self) -> str:
-        """Why the first algorithm is ahead of the second; empty where one of them does not reach the target."""
+        """Explanation of the gap between the two fastest algorithms; empty unless both reach the target."""
         from testbed.analysis.text.explanation import pace_in_words
 
         labels = [result.algorithm for result in self.summary.ranked]
@@ -73,13 +73,13 @@ class OneExperiment:
         return swept_of(self.folder.name, [({}, self.results, self.summary)])
 
     def figure(self) -> Figure:
-        """Draw accuracy over time and over bytes sent."""
+        """Plot accuracy against time and against bytes sent."""
         from testbed.analysis.figures.comparison import time_to_accuracy
 
         return time_to_accuracy(self.results, self.summary)
 
     def files(self) -> Iterator[Path]:
-        """Write the figures and the page, and yield each file once it is written."""
+        """Write the figures and the HTML report, yielding each path."""
         from testbed.analysis.figures.class_distribution import draw_holdings
         from testbed.analysis.figures.comparison import draw
         from testbed.analysis.figures.energy import draw_energy
@@ -87,7 +87,7 @@ class OneExperiment:
 
         folder = self.folder / self.target
         folder.mkdir(exist_ok=True)
-        page = write_page(self.results, folder / "report.html", self.summary, _purposes(self.results))
+        page = write_page(self.results, folder / "report.html", self.summary, _collect_descriptions(self.results))
         if not self.results.metrics.empty:
             yield from draw(self.results, folder, self.summary)
         yield from draw_energy(self.results, folder, self.summary)
@@ -95,7 +95,7 @@ class OneExperiment:
         yield page
 
     def write_paper(self) -> tuple[Path, int]:
-        """Write tables and all figures for a paper; return their folder and how many files there are."""
+        """Write publication tables and figures, and return their directory and the file count."""
         from testbed.analysis.exports import export
         from testbed.analysis.figures.render import draw_figures
 
@@ -106,26 +106,26 @@ class OneExperiment:
 
 @dataclass(frozen=True)
 class WholeSweep:
-    """The comparisons of all combinations of a matrix, side by side."""
+    """Comparison across all combinations of a matrix."""
 
     folder: Path
     swept: Swept
     parts: Parts
-    """Each combination that has a finished run."""
+    """Combinations with at least one finished run."""
     unlike: tuple[str, ...] = ()
-    """Runs made by other code than the latest, a line each."""
+    """Warnings about runs whose code differs from that of the latest run."""
     target: str = ""
-    """As in `OneExperiment`."""
+    """Report subdirectory if the target was overridden; empty otherwise."""
 
     @property
     def answer(self) -> str:
-        """Which algorithm reaches the target first, and in how many combinations."""
+        """Headline result: the fastest algorithm and the number of combinations that it wins."""
         from testbed.analysis.text.sweep import verdict
 
         return verdict(self.swept)
 
     def _build_example(self) -> Results:
-        """Return the first combination, for captions, with the warnings of all combinations in place of its own."""
+        """Return the first combination with the warnings of the entire sweep, for use in captions."""
         from testbed.record.scale_error import ScaleError
 
         first = self.parts[0][1]
@@ -135,13 +135,13 @@ class WholeSweep:
         )  # fmt: skip
 
     def figure(self) -> Figure:
-        """Draw the time to target over the matrix."""
+        """Plot the time to target across the matrix."""
         from testbed.analysis.figures.sweep import over_matrix
 
         return over_matrix(self.swept, self._build_example())
 
     def files(self) -> Iterator[Path]:
-        """Write the table and the figure of all combinations. `testbed report FOLDER` writes the page of one."""
+        """Write the sweep's tables and figure, yielding each path. Per-combination reports are not written."""
         from testbed.analysis.exports import as_cells
         from testbed.analysis.figures.comparison import save
         from testbed.analysis.measures.link_speed import speed_frame
@@ -157,7 +157,7 @@ class WholeSweep:
         yield from save(self.figure(), folder, "sweep")
 
     def write_paper(self) -> tuple[Path, int]:
-        """Write the figure for a paper; its folder, and how many files it got."""
+        """Write the publication figure, and return its directory and the file count."""
         from testbed.analysis.figures.render import write_figures
         from testbed.analysis.figures.sweep import sweep
 
@@ -169,17 +169,21 @@ class WholeSweep:
 Comparison: TypeAlias = OneExperiment | WholeSweep
 
 
-def aim_at(comparison: Comparison, written: str) -> Comparison:
-    """The same runs, compared by another target, like "75 %" or "loss 0.5". UserError if they cannot be."""
+def aim_at(comparison: Comparison, target: str) -> Comparison:
+    """Recompute a comparison for a different target, such as "75%" or "loss 0.5".
+
+    Raises:
+        UserError: If the target is invalid or cannot be applied to these runs.
+    """
     from testbed.analysis.measures.retarget import aimed_at
     from testbed.analysis.measures.summary import summarise
     from testbed.analysis.measures.sweep import summarise_sweep
     from testbed.spec.metric import METRICS
     from testbed.spec.sections.target import read_goal
 
-    own = next(iter(comparison.parts[0][1].specs.values())).horizon
+    horizon = comparison.parts[0][1].horizon
     try:
-        metric, value = read_goal(written, own.metric)
+        metric, value = read_goal(target, horizon.metric)
     except ValueError as error:
         raise UserError(f"--target: {error}") from None
     goal = re.sub(r"[^\w.]+", "-", METRICS[metric].goal(value)).strip("-")  # a "%" begins a comment in LaTeX
@@ -196,59 +200,60 @@ def aim_at(comparison: Comparison, written: str) -> Comparison:
 
 
 def compare(sweep: Sweep, results: Path) -> Comparison | None:
-    """Compare the finished runs of a file's experiments; None if there are none."""
+    """Compare the finished runs of an experiment file, or return None if there are none."""
     from testbed.runner.scale_check import update_scale_errors
 
     update_scale_errors(sweep, results)
     update_targets(sweep, results)
     update_power(sweep, results)
-    if sweep.swept:
-        return compare_sweep(sweep, results)
-    return compare_one(results / sweep.name, sweep.runs)
+    return compare_sweep(sweep, results) if sweep.swept else compare_one(results / sweep.name, sweep.runs)
 
 
 def compare_one(folder: Path, expected: Sequence[RunSpec] = ()) -> OneExperiment | None:
-    """Compare the finished runs in an experiment's folder; None if there are none.
+    """Compare the finished runs in an experiment directory, or return None if there are none.
 
-    `expected` are the runs that should be there. UserError if runs cannot be compared.
+    If `expected` is given, other runs are ignored.
+
+    Raises:
+        UserError: If the runs are not comparable.
     """
     from testbed.analysis.measures.summary import summarise
 
     if (folder / "sweep.csv").is_file():
-        log.warning("%s also holds a matrix, which is not compared; give one of the two another name", folder)
-    found = _load(folder.parent, folder.name, expected)
-    log_lost_runs(found)
-    if not len(found.done):
+        log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", folder)
+    records = _load(folder.parent, folder.name, expected)
+    log_lost_runs(records)
+    if not len(records.done):
         return None
     try:
-        return OneExperiment(folder, found, summarise(found))
+        return OneExperiment(folder, records, summarise(records))
     except ValueError as error:
-        raise UserError(f"{error}; move the runs that differ to a folder of their own") from None
+        raise UserError(f"{error}; move the differing runs to a separate directory") from None
 
 
 def _load(results: Path, name: str, expected: Sequence[RunSpec] = ()) -> Results:
-    """Load an experiment's results, which say if an algorithm of the user's own has changed since."""
+    """Load an experiment's results, with warnings about user code that has changed since."""
     from testbed.record import load_results
 
-    found = load_results(results, name, [(run.algorithm.label, run.seed) for run in expected])
-    return with_changes_since(found, expected)
+    records = load_results(results, name, [(run.algorithm.label, run.seed) for run in expected])
+    return with_changes_since(records, expected)
 
 
 def compare_folder(folder: Path) -> Comparison | None:
-    """Compare the finished runs below the folder of an experiment or a matrix; None if there are none."""
+    """Compare the finished runs in an experiment or sweep directory, or return None if there are none."""
     if any(folder.glob("*/seed=*")):
         return compare_one(folder)
     parts = {run.parents[1].name for run in folder.glob("*/*/seed=*") if "=" in run.parents[1].name}
-    known = _values_by_folder(folder)
-    names = [name for name in known if name in parts] + sorted(parts - known.keys())
-    values = [known.get(name) or dict(axis.split("=", 1) for axis in name.split(",")) for name in names]
-    return _side_by_side(folder, [(one, _load(folder, name)) for one, name in zip(values, names, strict=True)])
+    axis_values = _read_axis_values(folder)
+    names = [name for name in axis_values if name in parts] + sorted(parts - axis_values.keys())
+    values = [axis_values.get(name) or dict(axis.split("=", 1) for axis in name.split(",")) for name in names]
+    return _compare_parts(folder, [(axes, _load(folder, name)) for axes, name in zip(values, names, strict=True)])
 
 
-def _values_by_folder(folder: Path) -> dict[str, dict[str, str]]:
-    """Return each combination's values in the order of the matrix, by the name of its folder.
+def _read_axis_values(folder: Path) -> dict[str, dict[str, str]]:
+    """Return the axis values of each combination in matrix order, keyed by directory name.
 
-    They are read from the sweep's table, as names of folders lack some characters.
+    The values are read from `sweep.csv`, because directory names are sanitised.
     """
     import pandas as pd
 
@@ -268,74 +273,80 @@ def _values_by_folder(folder: Path) -> dict[str, dict[str, str]]:
 
 def compare_sweep(sweep: Sweep, results: Path) -> WholeSweep | None:
     """Compare the finished runs of all combinations; None if there are none."""
-    found, missing = [], []
+    parts, missing = [], []
     runs: dict[str, list[RunSpec]] = {}
     for run in sweep.runs:
         runs.setdefault(run.experiment, []).append(run)
     for part in _told(sweep.parts, "read"):
         if (results / part.experiment.name).is_dir():
-            found.append((part.values, _load(results, part.experiment.name, runs[part.experiment.name])))
+            parts.append((part.values, _load(results, part.experiment.name, runs[part.experiment.name])))
         else:
             missing.append(part.experiment.name)
     if missing:
-        log.warning("%d of %d combinations have no results, like %s", len(missing), len(sweep.parts), missing[0])
-    return _side_by_side(results / sweep.name, found)
+        log.warning("%d of %d combinations have no results, e.g. %s", len(missing), len(sweep.parts), missing[0])
+    return _compare_parts(results / sweep.name, parts)
 
 
-def _told(combinations: Sequence[T], doing: str) -> Iterator[T]:
-    """Yield each, and say every few seconds how far that is."""
-    told = time.monotonic()
-    for number, each in enumerate(combinations):
-        if time.monotonic() > told + EVERY:
-            log.info("%d of %d combinations %s", number, len(combinations), doing)
-            told = time.monotonic()
-        yield each
+def _told(combinations: Sequence[T], verb: str) -> Iterator[T]:
+    """Iterate over combinations, logging progress every few seconds."""
+    last_log = time.monotonic()
+    for index, combination in enumerate(combinations):
+        if time.monotonic() > last_log + EVERY:
+            log.info("%d of %d combinations %s", index, len(combinations), verb)
+            last_log = time.monotonic()
+        yield combination
 
 
-def _side_by_side(folder: Path, found: Parts) -> WholeSweep | None:
+def _compare_parts(folder: Path, parts: Parts) -> WholeSweep | None:
     from testbed.analysis.measures.sweep import summarise_sweep
 
-    log_lost_runs(*(one for _, one in found))
-    unlike = code_differences([one for _, one in found])
-    for line in unlike:
+    log_lost_runs(*(records for _, records in parts))
+    warnings = code_differences([records for _, records in parts])
+    for line in warnings:
         log.warning(line)
-    done = [(values, one) for values, one in found if len(one.done)]
+    done = [(values, records) for values, records in parts if len(records.done)]
     if not done:
         return None
     try:
         swept = summarise_sweep(folder.name, _told(done, "compared"))
     except ValueError as error:
-        raise UserError(f"{error}; move the runs that differ to a folder of their own") from None
-    return WholeSweep(folder, swept, done, tuple(unlike))
+        raise UserError(f"{error}; move the differing runs to a separate directory") from None
+    return WholeSweep(folder, swept, done, tuple(warnings))
 
 
 def write_report(comparison: Comparison) -> Iterator[Path]:
-    """Write the report, and yield each file once it is written. UserError if the folder cannot be written."""
+    """Write the report, yielding each path.
+
+    Raises:
+        UserError: If the directory cannot be written.
+    """
     with writing(COPY):
-        yield from comparison.files()
+        for path in comparison.files():
+            log.debug("wrote %s", path)
+            yield path
 
 
-def _purposes(found: Results) -> dict[str, str]:
-    """Return the description of each of the project's algorithms, by label. The user's own files are not imported."""
+def _collect_descriptions(records: Results) -> dict[str, str]:
+    """Return descriptions of built-in algorithms and programs by label, without importing user code."""
     from testbed.node.algorithm_info import describe_algorithms
     from testbed.node.algorithm_loader import NoSuchAlgorithm
 
-    purposes = {}
-    for run in found.specs.values():
+    descriptions = {}
+    for run in records.specs.values():
         choice = run.algorithm
         with suppress(NoSuchAlgorithm):
             if choice.programs:
-                purposes[choice.label] = "; ".join(program.run for program in choice.programs)
+                descriptions[choice.label] = "; ".join(program.run for program in choice.programs)
             elif not choice.file:
-                purposes[choice.label] = describe_algorithms([choice.name])[0].purpose
-    return purposes
+                descriptions[choice.label] = describe_algorithms([choice.name])[0].purpose
+    return descriptions
 
 
-def log_lost_runs(*every: Results) -> None:
-    """Log which runs are missing, and why."""
+def log_lost_runs(*experiments: Results) -> None:
+    """Log a warning with the reason for each run that is not done."""
     from testbed.analysis.measures.run_status import lost_in_words
 
-    for found in every:
-        where = f"{found.experiment}: " if len(every) > 1 else ""
-        for text in lost_in_words(found):
-            log.warning(f"{where}{text}")
+    for records in experiments:
+        prefix = f"{records.experiment}: " if len(experiments) > 1 else ""
+        for text in lost_in_words(records):
+            log.warning(f"{prefix}{text}")

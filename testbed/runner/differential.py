@@ -19,7 +19,7 @@ from testbed.spec.run import RunSpec, Torch
 TOLERANCE = 2.0
 """Ratio of two times above which they disagree."""
 TIMEOUT = 1200.0
-"""Wall-clock seconds per run."""
+"""Wall-clock timeout per run, in seconds."""
 
 
 @dataclass(frozen=True)
@@ -47,7 +47,7 @@ class Measurement:
 
 @contextmanager
 def run_temporarily(run: RunSpec) -> Iterator[RunFolder]:
-    """Execute a run and yield its temporary folder.
+    """Execute a run and yield its temporary directory.
 
     Raises:
         RuntimeError: If the run fails, which includes exhausting a shared resource.

@@ -1,9 +1,9 @@
-"""The events of an experiment, for a terminal, a notebook or a test."""
+"""Callbacks for observing an experiment from a terminal, a notebook or a test."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
@@ -14,32 +14,45 @@ if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
 
 Show: TypeAlias = "Callable[[Progress], None]"
-"""Called with the progress of each run, from any thread."""
+"""Callback that receives progress updates. It may be called from any thread."""
 
 
 @dataclass(frozen=True)
 class Batch:
-    """Runs that are carried out together."""
+    """A group of runs that are scheduled together."""
 
     runs: tuple[RunSpec, ...]
+    """Specs of the runs, in scheduling order."""
     seconds_left: Callable[[], float | None]
-    """Estimates how long all of them still take on this machine; None while that is unknown."""
+    """Function that returns the estimated remaining wall-clock seconds, or None if there is no estimate yet."""
 
 
 class Listener:
-    """Receives the events of an experiment. It does nothing by itself; override the methods that you need."""
+    """Observer of an experiment. All methods are no-ops by default; override them as needed."""
 
     def running(self, batch: Batch) -> AbstractContextManager[Show]:
-        """Runs begin. The context is left when all have ended; it yields the function that receives their progress."""
-        return _silent()
+        """Handle the start of a batch. Tuning trials and the main runs are separate batches.
+
+        Args:
+            batch: The runs about to start.
+
+        Returns:
+            A context manager that is exited when the batch ends. It yields a callback that receives each
+                `testbed.record.progress.Progress` update, possibly from another thread.
+        """
+        return nullcontext(lambda progress: None)
 
     def compared(self, comparison: Comparison) -> None:
-        """The runs have been compared; the report is not written yet."""
+        """Handle a completed comparison, before its report is written.
+
+        Args:
+            comparison: Comparison of the finished runs.
+        """
 
     def reported(self, comparison: Comparison, files: Sequence[Path]) -> None:
-        """The report has been written."""
+        """Handle a completed report.
 
-
-@contextmanager
-def _silent() -> Iterator[Show]:
-    yield lambda progress: None
+        Args:
+            comparison: Comparison of the finished runs.
+            files: Paths of the files that were written.
+        """

@@ -1,114 +1,98 @@
-"""Carrying out runs, on this machine or wherever an `Executor` sends them."""
+"""Execution of a batch of runs, locally or on a cluster."""
 
 from __future__ import annotations
 
-import os
+import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
+from testbed.engines.host.resources import cores
+from testbed.engines.registry import create_engine
 from testbed.errors import UserError
+from testbed.record.progress_file import Reporter
+from testbed.record.run_dir import RunFolder
 from testbed.runner.events import Batch, Listener, Show
 from testbed.runner.forecast import Countdown
+from testbed.runner.reruns import Reruns
+from testbed.spec.engines import ENGINES
+from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.engines.emulated.engine import EmulatingEngine
     from testbed.engines.runtime_estimate import Forecast
-    from testbed.record.run_dir import RunFolder
-    from testbed.spec.run import RunSpec
 
     Work: TypeAlias = Sequence[tuple[RunSpec, RunFolder]]
-    """Runs to carry out, each with its folder."""
+    """Runs to execute and their directories."""
+
+log = logging.getLogger(__name__)
 
 
 class Executor(Protocol):
-    """Carries out runs."""
+    """Backend that executes runs."""
 
     def side_by_side(self, engine: str) -> int:
-        """Return how many runs of an engine it carries out in parallel."""
+        """Return the maximum number of parallel runs on an engine."""
 
     @property
     def longest_first(self) -> bool:
-        """Whether it prefers the longest runs first, whatever the order given."""
+        """Whether runs should always be submitted in order of decreasing duration."""
 
-    def run(self, work: Work, show: Show, keep_going: bool) -> int:
-        """Carry out every run, and return how many failed.
+    def run(self, work: Work, on_progress: Show, keep_going: bool) -> int:
+        """Execute all runs and return the number of failures.
 
-        With `keep_going` runs train even if the network measures outside its tolerance.
+        With `keep_going`, training proceeds even if the measured network is outside its tolerance.
         """
 
 
 @dataclass(frozen=True)
 class ThisMachine:
-    """Carries out runs on this machine."""
+    """Executor for the local machine."""
 
     kernel: Path | None
-    """of the guests; None without guests."""
+    """Guest kernel; None if the runs need none."""
     at_once: int | None
     limit: float
-    """seconds of this machine that one run may take."""
+    """Wall-clock timeout per run, in seconds."""
     longest_first = False
 
     def side_by_side(self, engine: str) -> int:
-        return 1 if engine == "live" else self.at_once or len(os.sched_getaffinity(0))
+        return 1 if ENGINES[engine].real_time else self.at_once or cores()
 
-    def run(self, work: Work, show: Show, keep_going: bool) -> int:
-        """Carry out runs of one engine."""
-        engine = work[0][0].engine
-        if engine == "sim":
-            from testbed.engines.sim.engine import SimEngine
-
-            return SimEngine(show, at_once=self.at_once, limit=self.limit).run(work)
-        longest = max(run.horizon.time for run, _ in work) if engine == "live" else 0.0  # which goes on in real time
-        programs = [one for one in work if one[0].algorithm.programs]
-        failed = 0
-        if algorithms := [one for one in work if one not in programs]:
-            failed += self._emulating(engine, show, self.limit + longest, keep_going).run(algorithms)
-        if programs:
-            from testbed.engines.programs.engine import ProgramEngine
-
-            kernel, limit = (None if engine == "live" else self.kernel), self.limit + longest
-            failed += ProgramEngine(kernel, show, at_once=self.at_once, limit=limit, keep_going=keep_going).run(
-                programs
-            )
+    def run(self, work: Work, on_progress: Show, keep_going: bool) -> int:
+        """Execute runs that share an engine, and return the number of failures."""
+        timeout, failed = self.limit, 0
+        if ENGINES[work[0][0].engine].real_time:
+            timeout += max(run.horizon.time for run, _ in work)
+        for programs in (False, True):
+            if group := [(run, folder) for run, folder in work if bool(run.algorithm.programs) == programs]:
+                engine = create_engine(group[0][0], on_progress, self.kernel, self.at_once, timeout, keep_going)
+                failed += engine.run(group)
         return failed
-
-    def _emulating(self, engine: str, show: Show, limit: float, keep_going: bool) -> EmulatingEngine:
-        """Return the engine for algorithms on an emulated network."""
-        from testbed.engines.emulated.engine import Limits
-        from testbed.engines.live.engine import LiveEngine
-        from testbed.engines.virtual.engine import VirtualEngine
-
-        limits = Limits(whole=limit)
-        if engine == "live":
-            return LiveEngine(show, limits=limits, keep_going=keep_going)
-        assert self.kernel is not None
-        return VirtualEngine(self.kernel, show, at_once=self.at_once, limits=limits, keep_going=keep_going)
 
 
 @contextmanager
 def executor_for(
-    runs: Sequence[RunSpec], kernel: Path | None, cluster: str, at_once: int | None, limit: float
+    runs: Sequence[RunSpec], kernel: Path | None, cluster: str, jobs: int | None, timeout: float
 ) -> Iterator[Executor]:
-    """The cluster whose scheduler has the address `cluster`, or this machine where that is empty."""
+    """Yield a Dask executor for the scheduler address `cluster`, or a local executor if it is empty."""
     if not cluster or not runs:
-        if simulated := [run for run in runs if run.engine == "sim"]:
+        if simulated := [run for run in runs if ENGINES[run.engine].simulated]:
             from testbed.engines.sim.forkserver import start_server
 
-            start_server(simulated)  # already now, to have it ready for the first run
-        yield ThisMachine(kernel, at_once, limit)
+            start_server(simulated)  # start early to hide its startup latency
+        yield ThisMachine(kernel, jobs, timeout)
         return
     if any(run.algorithm.programs for run in runs):
-        raise UserError("programs of your own run on this machine; leave out --cluster")
+        raise UserError("programs can only run locally; omit --cluster")
     from testbed.cluster.validation import require_package
 
     require_package()
     from testbed.cluster.executor import connected
 
-    with connected(cluster, runs, kernel, at_once, limit) as there:
-        yield there
+    with connected(cluster, runs, kernel, jobs, timeout) as executor:
+        yield executor
 
 
 def carry_out(
@@ -120,24 +104,30 @@ def carry_out(
     keep_going: bool = False,
     has_result: Callable[[RunFolder], bool] = lambda folder: folder.done,
 ) -> int:
-    """Carry out runs, pass their progress to the listener, and return how many failed.
+    """Execute a batch of runs and return the number that produced no result.
 
-    They start in the order given, so that comparisons are complete early. A long sweep ends sooner if the longest runs
-    start first. A folder that `has_result` is replaced only by another that has; any other run counts as failed.
+    Args:
+        work: Runs and their directories.
+        executor: Backend that executes the runs.
+        listener: Receiver of progress updates.
+        forecast: Runtime estimator.
+        longest_first: Whether to start the longest runs first, which shortens a large sweep. Otherwise the given order
+            is kept, so that comparisons are complete early.
+        keep_going: Whether to train even if the measured network is outside its tolerance.
+        has_result: Predicate for a directory with a usable result. Only another such result may replace it.
     """
     from testbed.engines.runtime_estimate import Forecast
-    from testbed.record.progress_file import Reporter
-    from testbed.runner.reruns import Reruns
 
     if not work:
         return 0
     forecast = forecast or Forecast()
     if longest_first or executor.longest_first:
-        work = sorted(work, key=lambda one: forecast.seconds(one[0]), reverse=True)
+        work = sorted(work, key=lambda item: forecast.seconds(item[0]), reverse=True)
     runs = tuple(run for run, _ in work)
+    log.debug("executing %d runs on the %s engine", len(runs), runs[0].engine)
     countdown = Countdown(runs, forecast, executor.side_by_side(runs[0].engine))
     reruns = Reruns(work, has_result)
     reporter = Reporter(reruns.work, left=countdown.seconds)
-    with listener.running(Batch(runs, countdown.seconds)) as show:
-        executor.run(reruns.work, countdown.before(reporter.before(reruns.before(show))), keep_going)
+    with listener.running(Batch(runs, countdown.seconds)) as on_progress:
+        executor.run(reruns.work, countdown.before(reporter.before(reruns.before(on_progress))), keep_going)
     return reruns.finish()

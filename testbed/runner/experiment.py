@@ -1,4 +1,4 @@
-"""From an experiment to its answer: tune learning rates if asked, carry out missing runs, compare, report."""
+"""The phases of an experiment: planning, tuning, execution, comparison and reporting."""
 
 from __future__ import annotations
 
@@ -14,47 +14,49 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.paths import cache_folder, owned_by_caller
 from testbed.record.provenance.invocation import choose_other_results, read_command, write_command
+from testbed.record.run_dir import experiment_lock
 from testbed.runner.comparison import Comparison, aim_at, compare, write_report
 from testbed.runner.events import Listener
 from testbed.runner.executor import carry_out, executor_for
 from testbed.runner.forecast import beyond_limit, forecast_of
 from testbed.runner.loading import holds_runs, no_results, read_experiment, warn_about_ignored_settings
 from testbed.runner.planning import missing_or_outdated
+from testbed.runner.reruns import complete_swaps
 from testbed.runner.smoke_test import try_own_algorithms
 from testbed.runner.tuning import as_many_as_go_on, keep_rates, refuse_foreign, tuned, with_earlier_rates
 from testbed.runner.tuning_trials import missing_trials, try_out
+from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
     from testbed.runner.executor import Work
-    from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
 SHORT = 10.0
-"""seconds; runs that take longer leave time for importing what figures need."""
+"""Seconds after which the plotting modules are preloaded if runs are still in progress."""
 
 
 @dataclass(frozen=True)
 class Options:
-    """How an experiment is carried out: options that are not in its file."""
+    """Execution options that are not part of the experiment file."""
 
     at_once: int | None = None
-    """runs side by side; None: one per core."""
+    """Maximum number of parallel runs; None for one per CPU core."""
     limit: float = 3600.0
-    """seconds of this machine that one run may take."""
+    """Wall-clock timeout per run, in seconds."""
     keep_going: bool = False
-    """Train even if the network measures outside its tolerance."""
+    """Whether to train even if the measured network is outside its tolerance."""
     again: bool = False
-    """Repeat finished runs that other code than today's has made."""
+    """Whether to repeat finished runs that were produced by a different version of the code."""
     cluster: str = ""
-    """The address of a Dask scheduler whose workers do the runs; empty: this machine does."""
+    """Address of a Dask scheduler; empty for local execution."""
     command: str = ""
-    """The command or Python call that repeats an experiment which has no file of its own."""
+    """Command or Python call that reproduces an experiment without a file."""
 
     def __post_init__(self) -> None:
-        for name, value in (("at_once", self.at_once), ("limit", self.limit)):
+        for name, value in (("jobs", self.at_once), ("timeout", self.limit)):
             if value is not None and (not isinstance(value, (int, float)) or not value >= 1):
-                raise UserError(f"{name} is {value!r}; it must be a number of 1 or more")
+                raise UserError(f"invalid {name}: expected a number >= 1, got {value!r}")
 
 
 @dataclass(frozen=True)
@@ -62,20 +64,20 @@ class Outcome:
     """The outcome of an experiment."""
 
     failed: int
-    """how many runs failed."""
+    """Number of failed runs."""
     comparison: Comparison | None
-    """None if no run is done."""
+    """Comparison of the finished runs; None if there are none."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """The runs that are missing for an experiment, checked against its options."""
+    """The missing and stale runs of an experiment."""
 
     trials: Work
-    """of learning rates, which come first."""
+    """Tuning trials, which are executed first."""
     runs: Work
     sweep: Sweep
-    """The experiment with the learning rates that trials have found, unless some are missing."""
+    """The experiment, with tuned learning rates if no trials are pending."""
 
     @property
     def specs(self) -> list[RunSpec]:
@@ -83,9 +85,12 @@ class Plan:
 
 
 def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
-    """Return the missing runs. UserError if they cannot be carried out, or if other results are in the way.
+    """Determine and validate the runs to execute.
 
-    Before the trials, the first algorithms stand for those that will go on.
+    While trials are pending, the main runs are provisional: the first algorithms serve as placeholder finalists.
+
+    Raises:
+        UserError: If the runs cannot be executed with these options, or conflict with existing results.
     """
     from testbed.cluster.validation import require_repeatable
     from testbed.engines.preflight import require_one_at_a_time, require_programs, require_workload
@@ -98,6 +103,7 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
     refuse_foreign(sweep, results)
     runs = with_earlier_rates(as_many_as_go_on(sweep), results) if trials else sweep.runs
     planned = Plan(trials, missing_or_outdated(runs, results, options.again), sweep)
+    log.debug("plan for %s: %d trials, %d of %d runs", sweep.name, len(trials), len(planned.runs), len(runs))
     require_repeatable(options.cluster, planned.specs)
     require_one_at_a_time(planned.specs, options.at_once)
     if not options.cluster:
@@ -106,14 +112,14 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
 
 
 def run_experiment(sweep: Sweep, results: Path, options: Options, listener: Listener) -> Outcome:
-    """Carry out the missing runs of an experiment, then compare all of its runs.
+    """Execute the missing and stale runs of an experiment, then compare all runs and write the report.
 
-    UserError, before anything is written, if this machine lacks something, other results are in the way, or one of the
-    user's own algorithms fails at once. Unfinished if the cluster is lost on the way.
+    Raises:
+        UserError: If a requirement is missing, existing results conflict, or a custom algorithm fails its smoke test.
+            These checks precede any output.
+        Unfinished: If the connection to the cluster is lost.
     """
     from testbed.engines.preflight import require_engines
-    from testbed.record.run_dir import experiment_lock
-    from testbed.runner.reruns import complete_swaps
     from testbed.runner.scale_check import preview_scale_warning
 
     for name in {sweep.name, sweep.trials or sweep.name}:
@@ -129,50 +135,53 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
         owned_by_caller(folder, trials, cache_folder()),
         executor_for(planned.specs, kernel, options.cluster, options.at_once, options.limit) as executor,
     ):
-        if left := planned.trials:
+        sweep, work = planned.sweep, planned.runs
+        if pending := planned.trials:
             with experiment_lock(trials):
-                while left:
-                    try_out(left, results, executor, listener, options.keep_going)
-                    before, left = left, missing_trials(sweep, results)
-                    if left == before:
+                while pending:
+                    try_out(pending, results, executor, listener, options.keep_going)
+                    previous, pending = pending, missing_trials(sweep, results)
+                    if pending == previous:
                         problem = f"{trials}: the tuning trials are stale as soon as they finish"
                         raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
-        sweep = tuned(sweep, results) if planned.trials else planned.sweep
+            sweep = tuned(sweep, results)
+            work = missing_or_outdated(sweep.runs, results, options.again)
         keep_rates(sweep, results)
         failed = 0
-        if work := missing_or_outdated(sweep.runs, results, options.again):
-            ended = Event()
-            Thread(target=_import_analysis, args=(ended,), name="imports", daemon=True).start()
+        if work:
+            finished = Event()
+            Thread(target=_import_analysis, args=(finished,), name="imports", daemon=True).start()
             forecast = forecast_of(sweep.runs, results)
             if warning := beyond_limit([run for run, _ in work], forecast, options.limit):
                 log.warning(warning)
             with experiment_lock(folder):
                 _record_command(sweep, results, options)
                 failed = carry_out(work, executor, listener, forecast, sweep.swept, options.keep_going)
-            ended.set()
+            finished.set()
         else:
-            log.info("every run of %s is done already", sweep.name)
+            log.info("all runs of %s are already done", sweep.name)
             if not read_command(folder):
                 _record_command(sweep, results, options)
         return Outcome(failed, conclude(sweep, results, listener))
 
 
 def _record_command(sweep: Sweep, results: Path, options: Options) -> None:
-    """Record how to repeat the experiment, with the options that decide whether its runs succeed."""
+    """Record the command that reproduces the experiment, including the options that its runs need to succeed."""
     command = options.command
     if sweep.arguments:
-        words = ["testbed", "run", *sweep.arguments]
-        words += ["--keep-going"] if options.keep_going else []
-        words += ["--limit", f"{options.limit:g}"] if options.limit != Options.limit else []
-        command = shlex.join([*words, "--results", choose_other_results(results)])
-    with suppress(OSError):  # the runs and the report give the error for a folder that cannot be written
+        argv = ["testbed", "run", *sweep.arguments]
+        argv += ["--keep-going"] if options.keep_going else []
+        argv += ["--timeout", f"{options.limit:g}"] if options.limit != Options.limit else []
+        command = shlex.join([*argv, "--results", choose_other_results(results)])
+    with suppress(OSError):  # an unwritable directory is reported when results are written
         write_command(results / sweep.name, command)
 
 
 def begun(file: Path, engine: str | None, results: Path) -> Sweep:
-    """Read an experiment file that has results, with the learning rates that trials have found.
+    """Read an experiment that already has results, and apply its tuned learning rates.
 
-    UserError if there are no results, or if they belong to another file.
+    Raises:
+        UserError: If there are no results, or their settings differ from the file.
     """
     sweep = read_experiment(file, engine)
     if not holds_runs(results / sweep.name):
@@ -182,31 +191,30 @@ def begun(file: Path, engine: str | None, results: Path) -> Sweep:
     return sweep
 
 
-def _import_analysis(ended: Event) -> None:
-    """Import what the comparison needs, which takes seconds, while the runs go on.
+def _import_analysis(finished: Event) -> None:
+    """Preload the analysis modules, which takes seconds, while runs are in progress.
 
-    Figures follow the answer, so short runs do not share the processor with their imports.
+    Plotting is only needed after the headline is printed, so its import is delayed to leave the CPU to short runs.
     """
     for module in ("measures.summary", "text.headline", "text.explanation"):
         importlib.import_module(f"testbed.analysis.{module}")
-    if not ended.wait(SHORT):
+    if not finished.wait(SHORT):
         for module in ("figures.comparison", "figures.class_distribution", "report.build"):
             importlib.import_module(f"testbed.analysis.{module}")
 
 
 def conclude(sweep: Sweep, results: Path, listener: Listener, target: str = "") -> Comparison | None:
-    """Compare the finished runs and write the report; None if there are none.
+    """Compare the finished runs and write the report, or return None if there are none.
 
-    `target` is another one than the file's, as `aim_at` takes it.
+    A non-empty `target`, such as "75%", overrides the experiment's target.
     """
+    log.debug("comparing the runs of %s", sweep.name)
     comparison = compare(sweep, results)
-    if comparison is None:
-        return None
-    return tell(comparison, listener, target)
+    return None if comparison is None else tell(comparison, listener, target)
 
 
 def tell(comparison: Comparison, listener: Listener, target: str = "") -> Comparison:
-    """Pass a comparison to the listener, for another `target` if one is given, then write its report."""
+    """Apply an optional target override, notify the listener and write the report."""
     if target:
         comparison = aim_at(comparison, target)
     listener.compared(comparison)

@@ -1,4 +1,4 @@
-"""The results of exactly the runs that an experiment asks for."""
+"""Loading, updating and consistency checks of an experiment's finished runs."""
 
 from __future__ import annotations
 
@@ -19,15 +19,12 @@ if TYPE_CHECKING:
 
 
 def expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
-    """Return label and seed of each run: every algorithm with the first seed, then with the next."""
+    """Return the (label, seed) pair of each run, ordered by seed."""
     return [(choice.label, seed) for seed in experiment.seeds for choice in experiment.algorithms]
 
 
 def update_targets(sweep: Sweep, results: Path) -> None:
-    """Write the file's target into finished runs. It only affects the comparison, so a changed one needs no new runs.
-
-    UserError if that cannot be written.
-    """
+    """Store the current target in finished runs. It only affects the analysis, so no rerun is needed."""
     from testbed.record.run_dir import RunFolder
 
     for run in sweep.runs:
@@ -39,10 +36,7 @@ def update_targets(sweep: Sweep, results: Path) -> None:
 
 
 def update_power(sweep: Sweep, results: Path) -> None:
-    """Write what the file's devices use beside finished runs, which need not run again for it.
-
-    UserError if that cannot be written.
-    """
+    """Store the current power parameters with the results. They only affect the analysis."""
     from testbed.record.energy import write_power
 
     for part in sweep.parts:
@@ -52,70 +46,70 @@ def update_power(sweep: Sweep, results: Path) -> None:
                 write_power(folder, part.experiment.power)
 
 
-def with_changes_since(found: Results, runs: Sequence[RunSpec] = ()) -> Results:
-    """Add a line to `unlike` for each algorithm of the user's own that has changed since it ran.
+def with_changes_since(records: Results, runs: Sequence[RunSpec] = ()) -> Results:
+    """Return the results with a warning for each algorithm whose user code or learning rate has changed since it ran.
 
-    `runs` are those of the experiment's file. Without them the user's files are looked for where they were then.
+    `runs` are the experiment's current specs. Without them, user files are looked up at their recorded paths.
     """
     from testbed.engines.inputs import collect_user_inputs
     from testbed.record.provenance.collect import own_part, provenance_differences
     from testbed.record.run_dir import RunFolder
 
-    today = {run.algorithm.label: run for run in runs}
-    folders = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in found.done.itertuples()}
-    rates = {label: found.specs[label, seed].workload.lr for label, seed in found.done[["algorithm", "seed"]].values}
+    requested = {run.algorithm.label: run for run in runs}
+    folders = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in records.done.itertuples()}
+    rates = {
+        label: records.specs[label, seed].workload.lr for label, seed in records.done[["algorithm", "seed"]].values
+    }
     lines = []
-    for label, folder in folders.items():  # all runs with the same label were made alike
-        if folder.path.parent.name == label:  # others are called earlier ones already
-            run = today.get(label) or next(spec for (name, _), spec in found.specs.items() if name == label)
-            current = collect_user_inputs(run) if label in today else own_part(run)
+    for label, folder in folders.items():  # runs with the same label have the same provenance
+        if folder.path.parent.name == label:  # skip runs already relabelled "(earlier)"
+            run = requested.get(label) or next(spec for (name, _), spec in records.specs.items() if name == label)
+            current = collect_user_inputs(run) if label in requested else own_part(run)
             if changed := provenance_differences(folder.provenance(run), current):
-                lines.append(f"{label}: made by an earlier version of {', '.join(changed)}")
-            if label in today and (before := rates[label]) != run.workload.lr:
-                lines.append(f"{label}: ran with learning rate {before:g}; tuning now selects {run.workload.lr:g}")
-    return replace(found, unlike=(*found.unlike, *lines))
+                lines.append(f"{label}: produced by an earlier version of {', '.join(changed)}")
+            if label in requested and (old_lr := rates[label]) != run.workload.lr:
+                lines.append(f"{label}: ran with learning rate {old_lr:g}; tuning now selects {run.workload.lr:g}")
+    return replace(records, unlike=(*records.unlike, *lines))
 
 
-def code_differences(found: Sequence[Results]) -> list[str]:
-    """Return a line for each difference in the code that made the runs of a sweep, in or between combinations."""
+def code_differences(parts: Sequence[Results]) -> list[str]:
+    """Return warnings about provenance differences within and between the combinations of a sweep."""
     from testbed.record.provenance.collect import provenance_differences
     from testbed.record.run_dir import RunFolder
 
     latest = []
-    for one in found:
-        done = one.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
-        runs = [(RunFolder(Path(path)), one.specs[label, seed]) for label, seed, path in done]
+    for records in parts:
+        done = records.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
+        runs = [(RunFolder(Path(path)), records.specs[label, seed]) for label, seed, path in done]
         if runs:
             latest.append(max(runs, key=lambda run: run[0].ended))
-    made = [folder.provenance(spec) for folder, spec in latest]
-    newest = made[max(range(len(latest)), key=lambda place: latest[place][0].ended)] if latest else {}
-    others = Counter(", ".join(provenance_differences(one, newest)) for one in made)
-    del others[""]
-    said = [
-        f"{count} of {len(found)} combinations were made by other code than the latest: {what}"
-        for what, count in others.items()
-    ]
-    return [*dict.fromkeys(line for one in found for line in one.unlike), *said]
+    provenances = [folder.provenance(spec) for folder, spec in latest]
+    newest = provenances[max(range(len(latest)), key=lambda index: latest[index][0].ended)] if latest else {}
+    counts = Counter(", ".join(provenance_differences(entry, newest)) for entry in provenances)
+    del counts[""]
+    lines = list(dict.fromkeys(line for records in parts for line in records.unlike))
+    for changes, count in counts.items():
+        lines.append(f"{count} of {len(parts)} combinations used different code than the latest run: {changes}")
+    return lines
 
 
 def complete_results(experiment: Experiment, results: Path, tables: Collection[str] | None = None) -> Results:
-    """Return the results of all runs of an experiment; if `tables` are named, only these and the metrics.
+    """Load all runs of an experiment. If `tables` is given, read only those tables and `metrics`.
 
-    UserError if a run is missing, cannot be read or has no evaluated model.
+    Raises:
+        UserError: If a run is missing, unreadable, cannot be pooled or has no evaluations.
     """
     from testbed.record import load_results
     from testbed.record.tables import TABLES
 
-    runs = expected_runs(experiment)
-    found = load_results(
-        results, experiment.name, runs, tuple(TABLES) if tables is None else {"metrics", *tables}
-    ).only(runs)
-    for label, seed in sorted(set(runs) - set(found.runs[["algorithm", "seed"]].itertuples(index=False, name=None))):
-        raise UserError(f"{label} seed {seed} was made by other code than the rest; run the experiment again")
-    for run in found.lost.itertuples():
-        raise UserError(f"{run.path} is {run.state}: {run.reason}; remove that folder and run the experiment again")
-    shown = set(found.metrics[["algorithm", "seed"]].itertuples(index=False, name=None))
-    for run in found.done.itertuples():
-        if (run.algorithm, run.seed) not in shown:
-            raise UserError(f"{run.path} has no evaluated model; remove that folder and run the experiment again")
-    return found
+    runs, tables = expected_runs(experiment), tuple(TABLES) if tables is None else {"metrics", *tables}
+    records = load_results(results, experiment.name, runs, tables).only(runs)
+    for label, seed in sorted(set(runs) - set(records.runs[["algorithm", "seed"]].itertuples(index=False, name=None))):
+        raise UserError(f"{label} seed {seed} used different code than the other seeds; rerun the experiment")
+    for run in records.lost.itertuples():
+        raise UserError(f"{run.path} is {run.state}: {run.reason}; remove the directory and rerun the experiment")
+    evaluated = set(records.metrics[["algorithm", "seed"]].itertuples(index=False, name=None))
+    for run in records.done.itertuples():
+        if (run.algorithm, run.seed) not in evaluated:
+            raise UserError(f"{run.path} has no evaluations; remove the directory and rerun the experiment")
+    return records

@@ -1,4 +1,4 @@
-"""Estimates of how long runs take, from finished runs like them."""
+"""Wall-clock time estimates, calibrated on similar finished runs."""
 
 from __future__ import annotations
 
@@ -8,17 +8,19 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.record.progress_file import FILE, read_report
+from testbed.record.run_dir import RunFolder
+from testbed.spec.engines import ENGINES
+from testbed.spec.run import RunSpec
+
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import Forecast
     from testbed.record.progress import Progress
-    from testbed.spec.run import RunSpec
 
 
 def forecast_of(runs: Sequence[RunSpec], results: Path) -> Forecast:
-    """Return an estimate that has learnt from those of these runs that are finished."""
+    """Return a runtime estimator fitted to the finished runs among `runs`."""
     from testbed.engines.runtime_estimate import Forecast
-    from testbed.record.progress_file import FILE, read_report
-    from testbed.record.run_dir import RunFolder
 
     forecast = Forecast()
     for run in runs:
@@ -28,70 +30,64 @@ def forecast_of(runs: Sequence[RunSpec], results: Path) -> Forecast:
     return forecast
 
 
-def beyond_limit(runs: Sequence[RunSpec], forecast: Forecast, limit: float) -> str:
-    """Return a warning if runs may take longer than `limit` seconds of this machine; else an empty text.
+def beyond_limit(runs: Sequence[RunSpec], forecast: Forecast, timeout: float) -> str:
+    """Return a warning if any run is expected to exceed the timeout, or an empty string.
 
-    Runs in real time are not meant: their limit is counted from the horizon on.
+    Real-time runs are exempt, because their timeout starts at the horizon.
     """
     from testbed.analysis.durations import in_words
 
-    needed = [seconds for run in runs if run.engine != "live" and (seconds := forecast.seconds(run)) > limit]
-    if not needed:
+    overruns = [eta for run in runs if not ENGINES[run.engine].real_time and (eta := forecast.seconds(run)) > timeout]
+    if not overruns:
         return ""
-    which = f"{len(needed)} of {len(runs)} runs" if len(runs) > 1 else "the run"
-    return (
-        f"{which} may take up to {in_words(max(needed))} of this machine, and a run that has not ended after "
-        f"{in_words(limit)} is stopped without a result; add --limit {ceil(2 * max(needed) / 3600) * 3600}"
-    )
+    subject = f"{len(overruns)} of {len(runs)} runs" if len(runs) > 1 else "the run"
+    hint = f"use --timeout {ceil(2 * max(overruns) / 3600) * 3600}"
+    return f"{subject} may take up to {in_words(max(overruns))} but will time out after {in_words(timeout)}; {hint}"
 
 
 class Countdown:
-    """Estimates how long a command's runs still take, and learns from each one that finishes.
+    """Estimator of a batch's remaining wall-clock time, refined as runs finish.
 
-    Until the first one has, the rest is assumed to go as fast as what is done.
+    Until a run has finished, the progress so far is extrapolated linearly.
     """
 
     def __init__(
-        self,
-        runs: Sequence[RunSpec],
-        forecast: Forecast,
-        at_once: int,
-        clock: Callable[[], float] = time.monotonic,
+        self, runs: Sequence[RunSpec], forecast: Forecast, at_once: int, clock: Callable[[], float] = time.monotonic
     ) -> None:
         from testbed.engines.runtime_estimate import estimate
 
-        self._clock, self._began = clock, clock()
-        self._share_done = {(run.title, run.seed): 0.0 for run in runs}
-        self._open = {(run.title, run.seed): run for run in runs}
-        self._estimates = {key: estimate(run) for key, run in self._open.items()}
-        self._forecast, self._at_once = forecast, at_once
-        self._going: dict[tuple[str, int], float] = {}
+        self._clock, self._start_time = clock, clock()
+        self._progress = {(run.title, run.seed): 0.0 for run in runs}
+        self._unfinished = {(run.title, run.seed): run for run in runs}
+        self._estimates = {key: estimate(run) for key, run in self._unfinished.items()}
+        self._forecast, self._jobs = forecast, at_once
+        self._elapsed: dict[tuple[str, int], float] = {}
 
-    def before(self, show: Callable[[Progress], None]) -> Callable[[Progress], None]:
-        """Return a function that records progress and passes it on to `show`."""
+    def before(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
+        """Wrap a progress callback so that each update also refines the estimate."""
 
-        def both(progress: Progress) -> None:
+        def wrapper(progress: Progress) -> None:
             key = progress.label, progress.seed
             ended = progress.state in ("done", "failed")
-            if key in self._open:
-                self._share_done[key] = 1.0 if ended else min(1.0, progress.time / self._open[key].horizon.time)
+            if key in self._unfinished:
+                self._progress[key] = 1.0 if ended else min(1.0, progress.time / self._unfinished[key].horizon.time)
             if ended:
-                run, _ = self._open.pop(key, None), self._going.pop(key, None)
+                run, _ = self._unfinished.pop(key, None), self._elapsed.pop(key, None)
                 if run is not None and progress.state == "done":
                     self._forecast.learn(run, progress.machine_seconds)
-            elif key in self._open:
-                self._going[key] = progress.machine_seconds
-            show(progress)
+            elif key in self._unfinished:
+                self._elapsed[key] = progress.machine_seconds
+            on_progress(progress)
 
-        return both
+        return wrapper
 
     def seconds(self) -> float | None:
-        """Return the remaining seconds on this machine; None while that is unknown."""
+        """Return the remaining wall-clock seconds, or None if there is no estimate yet."""
         from testbed.engines.runtime_estimate import makespan
 
         if not self._forecast.learnt:
-            done = sum(self._share_done.values())
-            return (self._clock() - self._began) * (len(self._share_done) / done - 1) if done else None
-        each = [self._estimates[key] * self._forecast.scale(run) for key, run in self._open.items()]
-        whole = makespan(each, self._at_once)
-        return max(0.0, whole - sum(self._going.values()) / self._at_once)
+            done = sum(self._progress.values())
+            return (self._clock() - self._start_time) * (len(self._progress) / done - 1) if done else None
+        durations = [self._estimates[key] * self._forecast.scale(run) for key, run in self._unfinished.items()]
+        total = makespan(durations, self._jobs)
+        return max(0.0, total - sum(self._elapsed.values()) / self._jobs)

@@ -1,4 +1,4 @@
-"""Reads experiment files, and refuses what their engine cannot carry."""
+"""Loading of experiment files, and validation against the limits of their engine."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.network.plan import MOST_SITES
 from testbed.paths import NETWORKS
+from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
     from testbed.spec.experiment import Experiment
@@ -19,9 +20,11 @@ if TYPE_CHECKING:
 
 
 def read_experiment(file: Path, engine: str | None = None) -> Sweep:
-    """Return all experiments of a file, on another engine if one is named.
+    """Read an experiment file, optionally overriding its engine.
 
-    SpecError lists what is wrong in the file; UserError if its engine cannot carry them.
+    Raises:
+        SpecError: If the file is invalid.
+        UserError: If the engine does not support the experiment.
     """
     from testbed.spec.parsing.yaml_loader import read
 
@@ -30,9 +33,8 @@ def read_experiment(file: Path, engine: str | None = None) -> Sweep:
 
 
 def read_document(document: Document, file: Path, engine: str | None = None) -> Sweep:
-    """As `read_experiment`, for a document that is already parsed."""
+    """Build a sweep from a parsed YAML document; see `read_experiment`."""
     from testbed.node.algorithm_loader import catalogue
-    from testbed.spec.experiment import ENGINES
     from testbed.spec.parsing.diagnostics import unknown
     from testbed.spec.sweep import sweep_of
 
@@ -40,8 +42,7 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
         raise UserError(unknown(str(engine), "an engine", ENGINES))
     sweep = sweep_of(document, file, catalogue(), [NETWORKS], None if engine is None else str(engine))
     for part in sweep.parts:
-        _refuse_programs(part.experiment, document.file)
-        _refuse_too_large(part.experiment, document.file)
+        _check_engine_limits(part.experiment, document.file)
     return sweep
 
 
@@ -54,61 +55,62 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
 
 
 def read_single(file: Path, engine: str | None = None) -> tuple[Experiment, list[RunSpec]]:
-    """Return the experiment of a file, and its runs. UserError if the file has a matrix."""
+    """Read an experiment file without a matrix, and return the experiment and its runs."""
     return only_one(read_experiment(file, engine), file)
 
 
 def only_one(sweep: Sweep, file: Path) -> tuple[Experiment, list[RunSpec]]:
-    """Return the experiment of a file that has no matrix, and its runs; else UserError."""
+    """Return the only experiment of a sweep, and its runs.
+
+    Raises:
+        UserError: If the file has a matrix.
+    """
     if sweep.swept:
-        fault = f"{file} has a matrix of {len(sweep.parts)} experiments"
-        raise UserError(f"{fault}; write the one you need into a file of its own")
+        raise UserError(f"{file} has a matrix of {len(sweep.parts)} experiments; copy one of them to a separate file")
     return sweep.first, sweep.runs
 
 
 def run_command(file: Path, engine: str | None, results: Path) -> str:
-    """Return the command that carries out the experiment of a file."""
+    """Format the shell command that runs an experiment file."""
     options = (f" --engine {engine}" if engine else "") + (f" --results {results}" if str(results) != "results" else "")
     return f"testbed run {file}{options}"
 
 
 def holds_runs(folder: Path) -> bool:
-    """Whether a folder of results holds runs of an experiment or a matrix, finished or not; trials do not count."""
+    """Return whether an experiment or sweep directory contains runs in any state, excluding tuning trials."""
     return any(folder.glob("*/seed=*")) or any(folder.glob("*/*/seed=*"))
 
 
 def no_results(sweep: Sweep, file: Path, engine: str | None, results: Path) -> UserError:
-    """Return the error for an experiment without results: which engine has some, or how to make them."""
-    from testbed.spec.experiment import ENGINES
-
+    """Build the error for an experiment without results, pointing to results on another engine if there are any."""
     folder, command = results / sweep.name, run_command(file, engine, results)
-    places = {"leave out --engine": sweep.trials, **{f"use --engine {one}": f"{sweep.trials}-{one}" for one in ENGINES}}
-    fault = "holds no run" if folder.is_dir() else "does not exist"
-    for remedy, name in places.items():
+    candidates = {
+        "omit --engine": sweep.trials,
+        **{f"use --engine {name}": f"{sweep.trials}-{name}" for name in ENGINES},
+    }
+    problem = "does not contain any runs" if folder.is_dir() else "does not exist"
+    for hint, name in candidates.items():
         if holds_runs(results / name):
-            return UserError(f"{folder} {fault}, but {results / name} does: {remedy}, or run it first: {command}")
-    return UserError(f"{folder} {fault}; run it first: {command}")
+            return UserError(f"{folder} {problem}, but {results / name} does: {hint}, or run it first: {command}")
+    return UserError(f"{folder} {problem}; run it first: {command}")
 
 
-def _refuse_programs(experiment: Experiment, file: str) -> None:
-    """Raise UserError for programs on a model of the network."""
-    if experiment.engine == "sim" and any(choice.programs for choice in experiment.algorithms):
-        raise UserError(f"{file}: programs need an emulated network; use the virtual engine, or live")
-
-
-def _refuse_too_large(experiment: Experiment, file: str) -> None:
-    """Raise UserError for more sites than emulated networks can have, or more models than fit into a guest."""
+def _check_engine_limits(experiment: Experiment, file: str) -> None:
+    """Reject programs on the sim engine, too many emulated sites, and models that exceed guest memory."""
+    engine = ENGINES[experiment.engine]
+    if engine.simulated and any(choice.programs for choice in experiment.algorithms):
+        raise UserError(f"{file}: programs need an emulated network; use the virtual or live engine")
     sites = len(experiment.network.network.sites)
-    if experiment.engine != "sim" and sites > MOST_SITES:
-        fault = f"{file}: the network has {sites} sites, and the {experiment.engine} engine carries {MOST_SITES}"
-        raise UserError(f"{fault}; use a smaller one, or simulate it: --engine sim")
-    if experiment.engine != "virtual":
+    if engine.emulated and sites > MOST_SITES:
+        problem = f"{file}: the network has {sites} sites, but the {experiment.engine} engine supports {MOST_SITES}"
+        raise UserError(f"{problem}; use a smaller network or --engine sim")
+    if not engine.needs_kernel:
         return
     from testbed.engines.virtual.guest import MOST_MODELS
     from testbed.workload.layout import model_bytes
 
-    load, nodes = experiment.workload, len(experiment.network.network.workers) + 1
-    if (size := model_bytes(load.model, load.data) * nodes) > MOST_MODELS:
-        fault = f"{nodes} nodes with {load.model} need {size / 1e6:,.0f} MB for their models, and a guest has"
-        small = f'train a small model that sends as much ("payload: {size // nodes / 1e6:.3g} MB")'
-        raise UserError(f"{fault} {MOST_MODELS / 1e6:g} MB; {small}, or use --engine sim")
+    workload, nodes = experiment.workload, len(experiment.network.network.workers) + 1
+    if (size := model_bytes(workload.model, workload.data) * nodes) > MOST_MODELS:
+        problem = f"{nodes} nodes with {workload.model} need {size / 1e6:,.0f} MB for their models, but a guest has"
+        hint = f'train a small model with the same payload size ("payload: {size // nodes / 1e6:.3g} MB")'
+        raise UserError(f"{problem} {MOST_MODELS / 1e6:g} MB; {hint}, or use --engine sim")

@@ -1,6 +1,6 @@
-"""Which finished runs are kept, and which runs are missing: the same answer for every command.
+"""Detection of missing and stale runs, shared by all commands.
 
-`testbed.record.provenance.pooling` decides which runs may be pooled.
+The pooling rules are in `testbed.record.provenance.pooling`.
 """
 
 from __future__ import annotations
@@ -16,137 +16,132 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError
+from testbed.record.json_file import read_json
+from testbed.record.provenance.collect import (
+    Provenance,
+    find_changed_keys,
+    hash_built_in_algorithms,
+    provenance,
+    provenance_differences,
+)
+from testbed.record.provenance.environment import environment
+from testbed.record.provenance.pooling import may_keep
+from testbed.record.revisions import list_components
+from testbed.record.run_dir import RunFolder
+from testbed.record.spec_diff import summary
+from testbed.spec.engines import ENGINES
+from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.record.provenance.collect import Provenance
-    from testbed.record.run_dir import RunFolder
-    from testbed.spec.run import RunSpec
-
     Work: TypeAlias = list[tuple[RunSpec, RunFolder]]
 
 log = logging.getLogger(__name__)
 
 
-def missing_runs(runs: Sequence[RunSpec], results: Path, again: bool = False, only_read: bool = False) -> Work:
-    """Return the runs that are missing, with `again` also finished ones made by other code than the current one.
+def missing_runs(runs: Sequence[RunSpec], results: Path, again: bool = False, read_only: bool = False) -> Work:
+    """Check for conflicting results and return the runs to execute.
 
-    If results are `only_read`, every finished run will do. UserError if their folders hold other runs.
+    With `rerun_stale`, all stale runs are included. With `read_only`, every intact run is accepted as it is.
+
+    Raises:
+        UserError: If a finished run has different settings.
     """
     refuse_other(runs, results)
-    if only_read:
-        return [(run, folder) for run, folder in _places(runs, results) if not folder.intact]
+    if read_only:
+        return [(run, folder) for run, folder in _locate_runs(runs, results) if not folder.intact]
     return missing_or_outdated(runs, results, again)
 
 
 def refuse_other(runs: Sequence[RunSpec], results: Path) -> None:
-    """Raise UserError if the folders of these runs hold other ones; the message says what differs."""
-    from testbed.record.spec_diff import summary
-
-    other = []
-    for run, folder in _places(runs, results):
-        there = next(path for path in (folder.path, *folder.path.parents) if path.exists())
-        if not there.is_dir():
-            raise UserError(
-                f"{there} is a file where a folder of results belongs; remove it, or use another --results folder"
-            )
-        if folder.done and (found := folder.spec.differences_from(run)):
-            other.append((folder.path, summary(found)))
-    if other:
-        path, what = other[0]
+    """Raise UserError if the directory of any run contains a finished run with different settings."""
+    conflicts = []
+    for run, folder in _locate_runs(runs, results):
+        existing = next(path for path in (folder.path, *folder.path.parents) if path.exists())
+        if not existing.is_dir():
+            raise UserError(f"{existing} is not a directory; remove it, or use another --results directory")
+        if folder.done and (changes := folder.spec.differences_from(run)):
+            conflicts.append((folder.path, summary(changes)))
+    if conflicts:
+        path, description = conflicts[0]
         raise UserError(
-            f"{path} holds a finished run with other settings ({len(other)} in all); {what}; "
-            'add a new name to the file, like "name: second", use another --results folder, or remove the old results'
+            f"{path} contains a finished run with different settings ({len(conflicts)} in total); {description}; "
+            'rename the experiment (e.g. "name: second"), use another --results directory, or remove the old results'
         )
 
 
-def missing_or_outdated(runs: Sequence[RunSpec], results: Path, again: bool = False) -> Work:
-    """As `missing_runs`, for runs whose finished ones are known to be of the same experiment.
+def missing_or_outdated(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False) -> Work:
+    """Return the runs to execute, without checking for conflicts, and log a warning about stale runs.
 
-    Finished runs are repeated if trials have chosen another learning rate since, or if the user has changed the
-    algorithm, model, data or image. Those of otherwise different code are kept until new ones would be averaged with
-    them, as a curve only has runs of the same code. The log says which.
+    A finished run is repeated if its tuned learning rate or its custom algorithm, model, data or image has changed.
+    Other stale runs are kept unless `rerun_stale` is set or they would be pooled with new runs.
     """
-    from testbed.record.provenance.pooling import may_keep
-
     curves: dict[tuple[str, str], Work] = {}
-    for run, folder in _places(runs, results):
-        curves.setdefault(_curve(run), []).append((run, folder))
-    wanted: set[Path] = set()
-    said: dict[str, list[Path]] = {}
-    now = _CurrentCode()
+    for run, folder in _locate_runs(runs, results):
+        curves.setdefault(_get_group_key(run), []).append((run, folder))
+    pending: set[Path] = set()
+    warnings: dict[tuple[bool, str], list[Path]] = {}
+    checker = _StalenessChecker()
     for curve in curves.values():
-        made = {folder.path: folder.provenance(run) for run, folder in curve if folder.intact}
-        keep = not again and may_keep([*made.values()], more=len(made) < len(curve))
+        stored = {folder.path: folder.provenance(run) for run, folder in curve if folder.intact}
+        keep = not rerun_stale and may_keep([*stored.values()], incomplete=len(stored) < len(curve))
         for run, folder in curve:
-            if folder.path not in made:
+            if folder.path not in stored:
                 if folder.done:
-                    _say(f"{folder.find_damage()}; that run will be repeated")
-                wanted.add(folder.path)
+                    _warn_once(f"{folder.find_damage()}; the run will be repeated")
+                pending.add(folder.path)
                 continue
-            what, own = now.difference(run, folder, made[folder.path])
-            if not what and (edited := now.find_local_edits(run, folder)):
-                what = f"an earlier text of {edited} with the same revision"
-                if not again:
-                    hint = "if the edit changes results, use --again, or increment it in testbed/record/revisions.py"
-                    said.setdefault(f"{what}, and will stay; {hint}", []).append(folder.path)
-                    continue
-            if not what:
-                continue
-            if own or not keep:
-                wanted.add(folder.path)
-                what += ", and will run again" + ("" if own or again else ": no curve mixes the two")
-            else:
-                what += ", and will stay; testbed run --again makes all of that anew"
-            said.setdefault(what, []).append(folder.path)
-    for text, paths in said.items():
-        several = f"{os.path.commonpath(paths)}: {len(paths)} finished runs were"
-        _say(f"{several if len(paths) > 1 else f'{paths[0]} was'} made by {text}")
-    return [(run, folder) for run, folder in _places(runs, results) if folder.path in wanted]
+            cause, forced = checker.check(run, folder, stored[folder.path])
+            rerun = forced or not keep
+            hint = "different versions cannot be pooled" if rerun else "use --rerun-stale to rerun"
+            if not cause and (edited := checker.find_local_edits(run, folder)):
+                cause, rerun = f"an earlier version of {edited} with the same revision", rerun_stale
+                hint = "if the edit changes results, use --rerun-stale or increment it in testbed/record/revisions.py"
+            if cause:
+                log.debug("%s is stale: produced by %s", folder.path, cause)
+                warnings.setdefault((rerun, cause if forced or rerun_stale else f"{cause}; {hint}"), []).append(
+                    folder.path
+                )
+                if rerun:
+                    pending.add(folder.path)
+    for (rerun, cause), paths in warnings.items():
+        count = f"{len(paths)} runs" if len(paths) > 1 else "1 run"
+        _warn_once(f"{os.path.commonpath(paths)}: {'repeating' if rerun else 'keeping'} {count} produced by {cause}")
+    return [(run, folder) for run, folder in _locate_runs(runs, results) if folder.path in pending]
 
 
-class _CurrentCode:
-    """The code and versions that runs would be made with."""
+class _StalenessChecker:
+    """Comparison of stored runs with the current code and versions, which are cached."""
 
     def __init__(self) -> None:
-        self._known: dict[tuple[object, ...], Provenance] = {}
-        self._own: dict[tuple[object, ...], Provenance] = {}
+        self._current: dict[tuple[object, ...], Provenance] = {}
+        self._user_inputs: dict[tuple[object, ...], Provenance] = {}
         self._built_in: dict[tuple[str, str], Provenance] = {}
 
-    def provenance(self, run: RunSpec) -> Provenance:
-        """Return the provenance of a run; it is computed once for all runs that share it."""
+    def _get_current(self, run: RunSpec) -> Provenance:
+        """Return the provenance that a run would have if it were executed now."""
         from testbed.engines.inputs import describe_inputs
-        from testbed.record.provenance.collect import provenance
-        from testbed.record.provenance.environment import environment
-        from testbed.record.revisions import list_components
 
-        load, choice = run.workload, run.algorithm
-        key = *list_components(run), repr(replace(load, lr=0.0)), repr(replace(choice, lr=None)), run.container
-        if key not in self._known:
-            made_with = environment(_kernel() if run.engine == "virtual" else None, choice)
-            self._known[key] = provenance(run, made_with | describe_inputs(run))
-        return self._known[key]
+        workload, choice = run.workload, run.algorithm
+        key = *list_components(run), repr(replace(workload, lr=0.0)), repr(replace(choice, lr=None)), run.container
+        if key not in self._current:
+            metadata = environment(_find_kernel() if ENGINES[run.engine].needs_kernel else None, choice)
+            self._current[key] = provenance(run, metadata | describe_inputs(run))
+        return self._current[key]
 
-    def difference(self, run: RunSpec, folder: RunFolder, made: Provenance) -> tuple[str, bool]:
-        """Say what has `made` a finished run instead, and whether that is the user's own; empty if it is the same."""
-        from testbed.record.provenance.collect import provenance_differences
-        from testbed.record.spec_diff import summary
-
+    def check(self, run: RunSpec, folder: RunFolder, stored: Provenance) -> tuple[str, bool]:
+        """Return the reason why a run is stale (empty if it is not), and whether that reason forces a rerun."""
         if rates := folder.spec.differences_from(run):
             return f"an earlier choice of learning rates ({summary(rates)})", True
-        changed = [*provenance_differences(made, self.provenance(run)), *folder.spec.naming_differences(run)]
-        if own := provenance_differences(made, self.own_files(run)):
-            return f"an earlier version of {summary(own)}", True
-        return f"other code than today's ({summary(changed)})" if changed else "", False
+        changed = [*provenance_differences(stored, self._get_current(run)), *folder.spec.naming_differences(run)]
+        if user_changes := provenance_differences(stored, self._get_user_inputs(run)):
+            return f"an earlier version of {summary(user_changes)}", True
+        return f"a different version ({summary(changed)})" if changed else "", False
 
     def find_local_edits(self, run: RunSpec, folder: RunFolder) -> str:
-        """Name the built-in algorithms that were edited since a run although the testbed's version is the same.
+        """Return the names of built-in algorithms that were edited since the run without a change of version.
 
-        Between versions, the reference runs vouch for a revision. Nothing does for an edit in the user's checkout.
+        Regression tests guard the revisions of released versions, but not local edits.
         """
-        from testbed.record.json_file import read_json
-        from testbed.record.provenance.collect import find_changed_keys, hash_built_in_algorithms
-        from testbed.record.provenance.environment import environment
-
         key, stored = (run.algorithm.name, run.algorithm.file), read_json(folder.path / "env.json")
         if key not in self._built_in:
             self._built_in[key] = hash_built_in_algorithms(run)
@@ -154,40 +149,39 @@ class _CurrentCode:
         same_version = edited and stored.get("testbed") == environment(None, run.algorithm)["testbed"]
         return ", ".join(edited) if same_version else ""
 
-    def own_files(self, run: RunSpec) -> Provenance:
-        """Return the part of it that the user supplies: code, data and image."""
+    def _get_user_inputs(self, run: RunSpec) -> Provenance:
+        """Return the digests of a run's custom code, data and image."""
         from testbed.engines.inputs import collect_user_inputs
 
-        load, choice = run.workload, run.algorithm
-        key = choice.name, choice.file, choice.programs, load.model, load.data, run.engine, run.container
-        if key not in self._own:
-            self._own[key] = collect_user_inputs(run)
-        return self._own[key]
+        workload, choice = run.workload, run.algorithm
+        key = choice.name, choice.file, choice.programs, workload.model, workload.data, run.engine, run.container
+        if key not in self._user_inputs:
+            self._user_inputs[key] = collect_user_inputs(run)
+        return self._user_inputs[key]
 
 
 @cache
-def _kernel() -> Path | None:
-    """Return the guests' kernel, if there is one."""
+def _find_kernel() -> Path | None:
+    """Return the guest kernel, or None if it is unavailable."""
     from testbed.engines.virtual.kernel.build import find_kernel
     from testbed.engines.virtual.kernel.recipe import KernelError
 
-    with suppress(KernelError):  # reported by whatever needs it
+    with suppress(KernelError):  # reported later if the kernel is required
         return find_kernel()
     return None
 
 
-def _places(runs: Sequence[RunSpec], results: Path) -> Work:
-    from testbed.record.run_dir import RunFolder
+def _locate_runs(runs: Sequence[RunSpec], results: Path) -> Work:
 
     return [(run, RunFolder.of(results, run)) for run in runs]
 
 
-def _curve(run: RunSpec) -> tuple[str, str]:
-    """Return what runs that are kept or repeated together share: an algorithm's seeds, or its trials of all rates."""
+def _get_group_key(run: RunSpec) -> tuple[str, str]:
+    """Return the key of a group of runs that are kept or repeated together: an algorithm's seeds, or its trials."""
     trial = "/trials/" in run.experiment
     return re.sub(r"lr=[^,/]*$", "", run.experiment) if trial else run.experiment, run.algorithm.label
 
 
-@cache  # a command may ask more than once
-def _say(text: str) -> None:
+@cache  # the plan is recomputed after each tuning phase
+def _warn_once(text: str) -> None:
     log.warning(text)

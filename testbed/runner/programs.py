@@ -1,4 +1,4 @@
-"""The network and the programs of an experiment file, for a trial that writes nothing."""
+"""Loading of an experiment file's network and programs for `testbed exec`, which stores no results."""
 
 from __future__ import annotations
 
@@ -10,23 +10,20 @@ if TYPE_CHECKING:
     from testbed.spec.run import AlgorithmChoice, RunSpec
 
 NOT_NEEDED = {"horizon": {"time": "1 min", "target": "80 %"}, "programs": ["true"]}
-"""What an experiment must have, but its network does not need; any valid sections will do."""
+"""Placeholders for required sections that do not affect the network."""
 
 
 def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
-    """Return a run on the network of an experiment file, and its programs: each entry has those that run together.
-
-    The file may lack every section but `network`.
-    """
+    """Return a run on the file's network, and the file's program groups. Only `network` is required."""
     from testbed.runner.loading import only_one, read_document, warn_about_ignored_settings
     from testbed.spec.parsing.yaml_loader import read
 
     document = read(file)
-    written = document.value if isinstance(document.value, dict) else {}
-    if written:
-        needed = {key: value for key, value in written.items() if key != "algorithms"}
-        document = replace(document, value={**NOT_NEEDED, **needed})
+    sections = document.value if isinstance(document.value, dict) else {}
+    if sections:
+        relevant = {key: value for key, value in sections.items() if key != "algorithms"}
+        document = replace(document, value={**NOT_NEEDED, **relevant})
     sweep = read_document(document, file, "virtual")
     experiment, (run, *_) = only_one(sweep, file)
     warn_about_ignored_settings(sweep)
-    return run, [*experiment.algorithms] if "programs" in written else []
+    return run, [*experiment.algorithms] if "programs" in sections else []

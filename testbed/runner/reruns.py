@@ -1,4 +1,4 @@
-"""Reruns of finished runs. Engines write them to a separate folder, which is swapped in once the run has succeeded."""
+"""Reruns of finished runs, which are written to a separate directory and swapped in on success."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ log = logging.getLogger(__name__)
 
 
 class Reruns:
-    """Redirects the runs of a batch that would overwrite a result.
+    """Redirection of the runs in a batch that would overwrite a result.
 
     Args:
-        work: The runs, each with its final folder.
-        has_result: Whether a folder holds a result, which is worth keeping and may replace another.
+        work: The runs, each with its final directory.
+        has_result: Predicate for a directory with a usable result. Only another such result may replace it.
 
     Attributes:
-        work: The runs, each with the folder that the engine writes to.
+        work: The runs, each with the directory that the engine writes to.
     """
 
     def __init__(self, work: Sequence[tuple[RunSpec, RunFolder]], has_result: Callable[[RunFolder], bool]) -> None:
@@ -42,15 +42,15 @@ class Reruns:
                 folder = self._pending[run.title, run.seed] = rerun
             self.work.append((run, folder))
 
-    def before(self, show: Show) -> Show:
+    def before(self, on_progress: Show) -> Show:
         """Wrap a progress callback so that each rerun is swapped in as soon as it ends with a result."""
 
-        def swap_and_show(progress: Progress) -> None:
+        def wrapper(progress: Progress) -> None:
             if progress.state in ("done", "failed"):
                 self._swap((progress.label, progress.seed))
-            show(progress)
+            on_progress(progress)
 
-        return swap_and_show
+        return wrapper
 
     def _swap(self, key: tuple[str, int]) -> None:
         if key in self._pending and self._has_result(self._pending[key]):
@@ -63,7 +63,7 @@ class Reruns:
                 log.warning("%s cannot be moved into place: %s", self._pending[key].path, error)
 
     def finish(self) -> int:
-        """Log what was replaced and what was not, and return the number of runs that produced no result."""
+        """Log replaced runs and failed reruns, and return the number of runs that produced no result."""
         if self._swapped:
             runs = "the replaced run" if self._swapped == 1 else f"the {self._swapped} replaced runs"
             log.info("kept %s in <algorithm>/%s; to delete: testbed clean --superseded", runs, SUPERSEDED)
@@ -75,10 +75,10 @@ class Reruns:
 
 
 def complete_swaps(folder: Path) -> None:
-    """Swap in the finished reruns that a killed command has left in an experiment's folder.
+    """Swap in the finished reruns that a killed command has left in an experiment's directory.
 
     Raises:
-        UserError: There are some, and the folder is in use or cannot be written.
+        UserError: If a swap is pending and the directory is locked or not writable.
     """
 
     def find_finished() -> list[Path]:

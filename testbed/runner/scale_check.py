@@ -1,4 +1,4 @@
-"""Estimate the error of `workload.scale` for the algorithms of an experiment, and store it with the results."""
+"""Estimation and storage of the timing error that `workload.scale` causes in an experiment."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
 MAX_PREVIEWS = 12
-"""Estimates made before any run starts. Reports cover all algorithms and combinations."""
+"""Maximum number of estimates computed before the runs start. Reports cover all configurations."""
 BATCH = 24
-"""Estimates between writes, which bounds the work that an interruption loses."""
+"""Number of estimates between writes, which bounds the work lost on interruption."""
 TIMEOUT = 120.0
-"""Wall-clock seconds per estimate."""
+"""Wall-clock timeout per estimate, in seconds."""
 
 _cache: dict[str, ScaleError] = {}
 """Estimates by digest."""
@@ -47,8 +47,8 @@ def preview_scale_warning(sweep: Sweep, results: Path) -> str:
 def update_scale_errors(sweep: Sweep, results: Path) -> None:
     """Store up-to-date estimates for all scaled algorithms that have results."""
     pairs = [pair for pair in _pair_runs(sweep) if (results / pair[0].experiment / pair[0].algorithm.label).is_dir()]
-    for first in range(0, len(pairs), BATCH):
-        batch = pairs[first : first + BATCH]
+    for start in range(0, len(pairs), BATCH):
+        batch = pairs[start : start + BATCH]
         for (scaled, _), error in zip(batch, _estimate(batch, results), strict=True):
             folder, label = results / scaled.experiment, scaled.algorithm.label
             if (stored := read_scale_errors(folder)).get(label) != error:
@@ -70,24 +70,24 @@ def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
 def _estimate(pairs: Sequence[tuple[RunSpec, RunSpec]], results: Path) -> list[ScaleError]:
     for name in {scaled.experiment for scaled, _ in pairs}:
         _cache.update({error.digest: error for error in read_scale_errors(results / name).values()})
-    digests = [_digest(*pair) for pair in pairs]
+    digests = [_hash_pair(*pair) for pair in pairs]
     if missing := {digest: pair for digest, pair in zip(digests, pairs, strict=True) if digest not in _cache}:
         if len(missing) > MAX_PREVIEWS:
-            log.info("estimating the error of scaling for %d configurations", len(missing))
+            log.info("estimating the scaling error for %d configurations", len(missing))
         for digest, error in zip(missing, _simulate(list(missing.values())), strict=False):
             _cache[digest] = replace(error, digest=digest)
     return [_cache.get(digest, ScaleError(unknown="its simulation did not finish")) for digest in digests]
 
 
-def _digest(scaled: RunSpec, full: RunSpec) -> str:
-    """Hash what an estimate depends on. Learning rates are left out, so that tuning invalidates nothing."""
+def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
+    """Hash what an estimate depends on. Learning rates are excluded, so that tuning keeps it valid."""
     algorithm, workload = replace(full.algorithm, lr=None), replace(scaled.workload, lr=0.0)
     run = replace(full, experiment="", algorithm=algorithm, workload=workload)
     return hashlib.sha256(repr((run, algorithm_digest(algorithm), get_revision(FLOW_MODEL))).encode()).hexdigest()[:16]
 
 
 def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleError]:
-    """Return the estimates of a subprocess, which isolates custom algorithms; fewer if it crashes or times out."""
+    """Compute estimates in a subprocess to isolate user code. A crash or timeout truncates the list."""
     command = [sys.executable, "-m", "testbed.runner.scale_simulation"]
     try:
         output = subprocess.run(

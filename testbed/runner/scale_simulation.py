@@ -21,21 +21,22 @@ from testbed.network.sysctl import largest_bdp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.record.scale_error import TOLERANCE, ScaleError
 from testbed.runner.smoke_test_main import CheapObjective
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import FlowModel, RunSpec
 from testbed.workload.optimiser import Optimiser
 
 MODELS_PER_WORKER = 6
-"""Traffic after which a simulation ends: three rounds of FedAvg."""
+"""Traffic per worker, in model sizes, after which a simulation ends. Equivalent to three FedAvg rounds."""
 MAX_MESSAGES, MAX_GRADIENTS, MAX_GRADIENT_VALUES = 3000, 10_000, 10**9
 """Limits on the work of one simulation. They are counts, so that estimates are reproducible."""
 LARGE_WINDOW = 3e6
-"""Bytes. CUBIC needs over 10 s to regain such a window after a loss, so a small estimate is not trustworthy."""
+"""Window size in bytes above which estimates are unreliable, as CUBIC needs over 10 s to recover from a loss."""
 CPU_TIMEOUT = 30.0
-"""Seconds per estimate, for algorithms that never yield."""
+"""CPU time limit per estimate in seconds, for algorithms that never yield."""
 
 
 class _CountingObjective(CheapObjective):
-    """Synthetic gradients, with a single one for any number of local steps."""
+    """Synthetic objective that counts gradients and computes only one per `train` call."""
 
     gradients = 0
 
@@ -57,12 +58,12 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleError:
         return ScaleError(unknown="the links are scaled, but the messages of programs are not")
     estimate = compare_messages(_simulate_messages(scaled), _simulate_messages(full))
     small, large = scaled.tcp.buffer, full.tcp.buffer
-    if scaled.engine != "sim" and small and large and large / 2 < largest_bdp(full.network, full.changes):
+    if ENGINES[scaled.engine].emulated and small and large and large / 2 < largest_bdp(full.network, full.changes):
         if small > (1 + TOLERANCE) * scaled.workload.scale * large:
             return ScaleError(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
         if estimate.magnitude <= TOLERANCE:
-            return ScaleError(unknown="tcp.buffer limits the window, which the flow model leaves out")
-    if estimate.magnitude <= TOLERANCE and scaled.engine != "sim":
+            return ScaleError(unknown="tcp.buffer limits the window, which the flow model ignores")
+    if estimate.magnitude <= TOLERANCE and ENGINES[scaled.engine].emulated:
         window = min(full.workload.payload or 0, largest_bdp(full.network, full.changes))
         if window > LARGE_WINDOW:
             return replace(estimate, unknown="the flow model underestimates loss recovery on fast, long paths")
@@ -72,13 +73,13 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleError:
 def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleError:
     """Return the error between two `messages` tables, over as many scaled messages as both contain.
 
-    Control messages, which have the same size in both, are left out.
+    Control messages, which have the same size in both, are excluded.
     """
     small, large = (
         {row["tag"]: row["bytes"] for row in sorted(rows, key=lambda row: row["bytes"])} for rows in (scaled, full)
     )
-    metadata = 64  # bytes by which the numbers in a control message may differ
-    tags = {tag for tag, size in small.items() if large.get(tag, 0) > size + metadata}
+    slack = 64  # bytes by which the numbers in a control message may differ
+    tags = {tag for tag, size in small.items() if large.get(tag, 0) > size + slack}
     tables = [sorted((row["arrived"], row["sent"]) for row in rows if row["tag"] in tags) for rows in (scaled, full)]
     if not (count := min(map(len, tables))):
         return ScaleError(unknown="no vector arrived in a short simulation")
@@ -90,7 +91,7 @@ def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, 
 
 
 def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
-    model = run.sim if run.engine == "sim" else FlowModel()
+    model = run.sim if ENGINES[run.engine].simulated else FlowModel()
     run = replace(run, engine="sim", sim=model, failures=(), compute=replace(run.compute, measured=False))
     objective, workers = _CountingObjective(run), len(run.network.workers)
     max_gradients = max(3 * workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
@@ -102,13 +103,13 @@ def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
         nonlocal messages
         messages = results.rows.setdefault("messages", [])
 
-    def finished() -> bool:
+    def is_finished() -> bool:
         nonlocal remaining, counted
         remaining -= sum(row["bytes"] for row in messages[counted:])
         counted = len(messages)
         return remaining <= 0 or counted >= MAX_MESSAGES or objective.gradients >= max_gradients
 
-    simulate(run, lambda: make_algorithm(run.algorithm), objective, lambda _: None, attach, finished=finished)
+    simulate(run, lambda: make_algorithm(run.algorithm), objective, lambda _: None, attach, finished=is_finished)
     return messages
 
 
@@ -126,7 +127,7 @@ def main() -> None:
         try:
             signal.setitimer(signal.ITIMER_PROF, CPU_TIMEOUT, 1.0)
             estimate = estimate_scale_error(scaled, full)
-        except Exception as error:  # if the algorithm is at fault, the run itself reports the details
+        except Exception as error:  # the real run reports algorithm errors in detail
             estimate = ScaleError(unknown=f"its simulation raised {type(error).__name__}")
         signal.setitimer(signal.ITIMER_PROF, 0)
         print(json.dumps(asdict(estimate)), file=output, flush=True)

@@ -1,4 +1,4 @@
-"""A first try of the user's own algorithms, so that a mistake in one is found before anything long begins."""
+"""Smoke test that catches errors in custom algorithms before long runs start."""
 
 from __future__ import annotations
 
@@ -14,23 +14,24 @@ if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
 
 LIMIT = 60.0
-"""seconds for all tries together, including the import of torch; algorithms not tried by then are taken to work."""
+"""Total timeout in seconds, including the import of torch. On timeout, the smoke test is skipped."""
 
 
 def try_own_algorithms(runs: Iterable[RunSpec]) -> None:
-    """Run each algorithm from a file of the user's for about a second on the simulated network.
+    """Run each custom algorithm for about one second on the sim engine.
 
-    UserError if one raises an error, with its line. Whatever else happens, like a deadlock, is left to the run itself.
+    Other problems, such as deadlocks, are left for the real run to report.
+
+    Raises:
+        UserError: If an algorithm raises an exception. The message includes its source line.
     """
-    own = {(run.algorithm.file, repr(run.algorithm.hyper)): run for run in runs if run.algorithm.file}
-    if not own:
+    custom = {(run.algorithm.file, repr(run.algorithm.hyper)): run for run in runs if run.algorithm.file}
+    if not custom:
         return
-    command = [sys.executable, "-m", "testbed.runner.smoke_test_main"]
+    command, request = [sys.executable, "-m", "testbed.runner.smoke_test_main"], pickle.dumps([*custom.values()])
     try:
-        done = subprocess.run(
-            command, input=pickle.dumps([*own.values()]), capture_output=True, timeout=LIMIT, check=False
-        )
+        result = subprocess.run(command, input=request, capture_output=True, timeout=LIMIT, check=False)
     except subprocess.TimeoutExpired:
         return
-    if faults := done.stdout.decode(errors="replace").splitlines():
-        raise UserError("\n".join(dict.fromkeys(faults)))
+    if errors := result.stdout.decode(errors="replace").splitlines():
+        raise UserError("\n".join(dict.fromkeys(errors)))

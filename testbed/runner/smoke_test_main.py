@@ -1,7 +1,7 @@
-"""The process that tries algorithms: reads pickled runs from stdin, prints a line for each algorithm that fails.
+"""Smoke test subprocess: reads pickled runs from stdin and prints one line per failing algorithm.
 
-The network, the workers and the hyper-parameters are those of the experiment. Gradients are made up, as real ones would
-take most of the time, and no worker fails: how an algorithm bears that is for the run to show.
+It uses the experiment's network, workers and hyperparameters. Gradients are synthetic, because real ones would dominate
+the runtime, and failure injection is disabled.
 """
 
 from __future__ import annotations
@@ -18,27 +18,28 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.api import ComputeFailed, TestbedError, Vector
+from testbed.api import ComputeFailed, PeerLost, TestbedError, Vector
 from testbed.engines.sim.simulate import Deadlock, simulate
-from testbed.node.algorithm_loader import make_algorithm
+from testbed.node.algorithm_loader import find_algorithm, make_algorithm
+from testbed.node.placement import places
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import failure
 from testbed.workload.datasets.registry import source
 from testbed.workload.layout import tensors
-from testbed.workload.objective import Objective
+from testbed.workload.objective import NotFinite, Objective
 
 ENOUGH = 1.0
-"""seconds of the processor after which an algorithm has passed."""
+"""CPU seconds after which an algorithm passes."""
 MOST = 5.0
-"""seconds after which one that neither waits nor ends is stopped; it has passed, too."""
+"""Wall-clock seconds after which an algorithm that never yields is killed. This also counts as a pass."""
 CURVATURE = 0.01
-"""of the loss: so small that no usual learning rate diverges."""
+"""Curvature of the loss, small enough that typical learning rates do not diverge."""
 
 
 class CheapObjective(Objective):
-    """A quadratic loss with as many parameters as the run's model, whose optimum is another one for every mini-batch.
+    """Quadratic loss with the dimension of the run's model and a different optimum for each mini-batch.
 
-    No two gradients are alike, as algorithms may divide by their difference.
+    Gradients are distinct, because algorithms may divide by their difference.
     """
 
     def __init__(self, run: RunSpec) -> None:
@@ -52,7 +53,7 @@ class CheapObjective(Objective):
         self.parts = np.array_split(np.arange(max(workers, source(run.workload.data).samples)), workers)
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
-        """As `Objective.gradient`."""
+        """Return the gradient and loss for a mini-batch."""
         difference = model - np.roll(self._optimum, 7919 * rank + first)
         return CURVATURE * difference, float(np.mean(difference * difference)) / 2
 
@@ -60,52 +61,52 @@ class CheapObjective(Objective):
 
 
 def fault_of(run: RunSpec) -> str:
-    """The message for the error that an algorithm raises; empty if it raises none in time."""
+    """Simulate a run briefly and return the algorithm's error message, or an empty string if it passes."""
     objective = CheapObjective(run)
-    began = time.process_time()
+    start = time.process_time()
 
-    def enough() -> bool:
-        if time.process_time() - began > ENOUGH:
-            os._exit(0)  # at once: what the algorithm has not awaited yet is no error
+    def exit_if_passed() -> bool:
+        if time.process_time() - start > ENOUGH:
+            os._exit(0)  # skip cleanup, which would report pending coroutines as errors
         return False
 
     file = Path(run.algorithm.file)
     try:
         simulate(
             replace(run, engine="sim", failures=()), lambda: make_algorithm(run.algorithm), objective,
-            keep=lambda snapshot: None, finished=enough,
+            keep=lambda snapshot: None, finished=exit_if_passed,
         )  # fmt: skip
-    except (Deadlock, MemoryError):  # may be due to the model of the network, or to this machine
+    except (Deadlock, MemoryError):  # may be caused by the flow model or the host
         return ""
     except Exception as error:
-        if isinstance(error, TestbedError) and not _is_certain(error):
+        if isinstance(error, TestbedError) and not _is_usage_error(error, run):
             return ""
-        involved = str(file) in {frame.filename for frame in traceback.extract_tb(error.__traceback__)}
-        return failure(file, "trying the algorithm", error) if involved else ""
+        in_user_code = str(file) in {frame.filename for frame in traceback.extract_tb(error.__traceback__)}
+        return failure(file, "trying the algorithm", error) if in_user_code else ""
     return ""
 
 
-def _is_certain(error: TestbedError) -> bool:
-    """Whether a call was wrong in itself, and not only with made-up gradients or on the model of the network."""
-    if isinstance(error, ComputeFailed):
-        return "not finite" not in str(error)
-    return "no such node" in str(error)
+def _is_usage_error(error: TestbedError, run: RunSpec) -> bool:
+    """Return whether an error is API misuse, rather than an effect of synthetic gradients or the flow model."""
+    if isinstance(error, PeerLost):
+        return error.peer not in {node.name for node in places(run, find_algorithm(run.algorithm))}
+    return isinstance(error, ComputeFailed) and not isinstance(error.__cause__, NotFinite)
 
 
 def main() -> None:
-    """Try each algorithm in a process of its own, which a signal ends if need be."""
+    """Test each algorithm in a forked process with a timeout."""
     runs: list[RunSpec] = pickle.load(sys.stdin.buffer)
-    faults = os.fdopen(os.dup(1), "w", encoding="utf-8")
+    output = os.fdopen(os.dup(1), "w", encoding="utf-8")
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # algorithms may print
     for run in runs:
         if child := os.fork():
             os.waitpid(child, 0)
             continue
-        with suppress(Exception):  # which the try reports
-            make_algorithm(run.algorithm)  # as importing PyTorch takes longer than the whole try
+        with suppress(Exception):  # reported by the test below
+            make_algorithm(run.algorithm)  # importing PyTorch must not count towards the timeout
         signal.setitimer(signal.ITIMER_REAL, MOST)
-        if fault := fault_of(run):
-            print(fault, file=faults, flush=True)
+        if message := fault_of(run):
+            print(message, file=output, flush=True)
         os._exit(0)
 
 

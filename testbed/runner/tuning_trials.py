@@ -1,12 +1,12 @@
-"""Trials: every algorithm tries every learning rate of an experiment's `tune`, before anything else runs.
+"""Tuning trials: a grid search over `tune.lr` for each algorithm, executed before the main runs.
 
-Models of trials are evaluated on held-out training samples, never on the test set, which the results are about. A trial
-ends at the target, and one that diverges counts as never arriving.
+Trials are evaluated on a validation split of the training data, never on the test set. A trial stops at the target; one
+that diverges counts as not reaching it.
 
-Where only the fastest algorithms go on, trials last for a small part of the horizon at first. If fewer algorithms
-arrive than go on, all run again for longer. The choice is the same: who has not arrived is slower than all who have.
+With `tune.finalists`, trials start with a fraction of the horizon, which grows until enough algorithms reach the
+target. This selects the same finalists as full-length trials, since every other algorithm is known to be slower.
 
-Version 0.1.0 evaluated trials on the test set. If all of these exist they are used as they are, with a warning.
+Version 0.1.0 evaluated trials on the test set. A complete set of such legacy trials is reused with a warning.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ from statistics import median
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError
+from testbed.record.provenance.collect import provenance_differences
+from testbed.record.run_dir import RunFolder
 from testbed.runner.executor import Executor, carry_out
 from testbed.runner.finished_runs import complete_results
 from testbed.runner.planning import missing_runs
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
-    from testbed.record.run_dir import RunFolder
     from testbed.runner.events import Listener
     from testbed.runner.executor import Work
     from testbed.spec.experiment import Experiment
@@ -34,189 +35,187 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
 TRIALS = "trials"
-"""Folder of the trials, within the experiment's."""
+"""Subdirectory of an experiment that contains its trials."""
 SHARES = (1 / 64, 1 / 16, 1 / 4, 1.0)
-"""of the horizon that trials last for, one after the other, until enough algorithms have arrived."""
+"""Successive trial lengths, as fractions of the horizon."""
 LEAST = 10
-"""evaluations without which a trial is too short to say anything."""
+"""Minimum number of evaluations in a shortened trial."""
 
 
 @dataclass(frozen=True)
 class Tried:
-    """The outcome of an algorithm with one rate."""
+    """Result of one algorithm at one learning rate."""
 
     time: float
-    """seconds to the target, median over the seeds; infinite if it is not reached."""
+    """Median time to target in seconds; infinite if the target was not reached."""
     reached: int
-    """how many runs reached it."""
+    """Number of runs that reached the target."""
     score: float
-    """of the last models; higher is better."""
+    """Mean final score, signed so that higher is better."""
 
     @property
     def rank(self) -> tuple[float, int, float]:
-        """Lower is better: a shorter time, then more runs that reach the target, then a higher score."""
+        """Sort key, best first: time to target, then number of successful runs, then final score."""
         return self.time, -self.reached, -self.score
 
 
 Outcomes: TypeAlias = dict[str, dict[float, Tried]]
-"""by algorithm and rate."""
+"""Trial results by algorithm and learning rate."""
 NOWHERE = Tried(math.inf, 0, -math.inf)
-"""The outcome of a rate with which training diverges."""
+"""Result of a learning rate at which training diverges."""
 
 
-def trials(sweep: Sweep, shares: Mapping[str, float] | None = None) -> list[tuple[str, float, Experiment]]:
-    """Return the name of each experiment of the sweep, each rate, and the experiment that tries it.
+def trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[tuple[str, float, Experiment]]:
+    """Return (experiment name, learning rate, trial experiment) for each point of the tuning grid.
 
-    `shares` are those of the horizon that the trials of an experiment last for, by its name; by default all of it.
-    UserError if the samples that are not held out cannot be split among the workers.
+    `fractions` maps experiment names to trial lengths as fractions of the horizon, which default to 1.
+
+    Raises:
+        UserError: If the training samples outside the validation split cannot be partitioned among the workers.
     """
-    found = []
+    grid = []
     for part in sweep.parts:
         experiment = part.experiment
         if experiment.tune is None:
             continue
-        _refuse_too_few_samples(experiment, experiment.tune.validation)
+        _check_partition(experiment, experiment.tune.validation)
         tune, cell = experiment.tune, experiment.name.partition("/")[2]
-        share = (shares or {}).get(experiment.name, 1.0)
-        time = share * experiment.horizon.time
-        within = f",within={time:g}s" if share < 1 else ""
-        horizon = experiment.horizon.model_copy(update={"until_target": True, "time": time})  # enough for the choice
+        fraction = (fractions or {}).get(experiment.name, 1.0)
+        time = fraction * experiment.horizon.time
+        suffix = f",within={time:g}s" if fraction < 1 else ""
+        horizon = experiment.horizon.model_copy(update={"until_target": True, "time": time})
         for rate in tune.lr:
-            where = f"{sweep.trials}/{TRIALS}/{cell + ',' if cell else ''}lr={rate:g}{within}"
-            load = experiment.workload.model_copy(update={"lr": rate})
+            name = f"{sweep.trials}/{TRIALS}/{cell + ',' if cell else ''}lr={rate:g}{suffix}"
+            workload = experiment.workload.model_copy(update={"lr": rate})
             changes = {
-                "name": where, "workload": load, "seeds": tune.seeds, "engine": tune.engine, "horizon": horizon,
+                "name": name, "workload": workload, "seeds": tune.seeds, "engine": tune.engine, "horizon": horizon,
                 "algorithms": tuple(choice for choice in experiment.algorithms if not choice.programs),
             }  # fmt: skip
-            found.append((experiment.name, rate, experiment.model_copy(update=changes)))
-    return found
+            grid.append((experiment.name, rate, experiment.model_copy(update=changes)))
+    return grid
 
 
-def _refuse_too_few_samples(experiment: Experiment, share: float) -> None:
+def _check_partition(experiment: Experiment, fraction: float) -> None:
     from testbed.workload.partition.class_counts import partition_fault
 
-    load = experiment.workload
-    holders, crowd = load.holders(experiment.network.network)
-    if fault := partition_fault(load.data, load.partition, holders, crowd, share):
-        context = f"{experiment.name}: tune holds out {100 * share:g} % of the training data, and of what is left"
-        raise UserError(f"{context}, {fault}")
+    workload = experiment.workload
+    num_shards, max_sharing = workload.holders(experiment.network.network)
+    if problem := partition_fault(workload.data, workload.partition, num_shards, max_sharing, fraction):
+        context = f"{experiment.name}: tune holds out {100 * fraction:g}% of the training data; in the remainder"
+        raise UserError(f"{context}, {problem}")
 
 
 def lasting(sweep: Sweep, results: Path) -> dict[str, float]:
-    """Return the share of its horizon that the trials of each experiment last for, by its name.
+    """Return the current trial length of each experiment, as a fraction of its horizon.
 
-    It is the least one within which as many algorithms arrive as go on, as far as trials have shown.
+    This is the shortest length whose trials are either incomplete or yield enough finalists.
     """
     return {part.experiment.name: so_far(replace(sweep, parts=(part,)), results)[0] for part in sweep.parts}
 
 
 def so_far(sweep: Sweep, results: Path) -> tuple[float, Outcomes | None]:
-    """Return that share for the only experiment of a sweep, with the outcomes where it took them to know it."""
+    """Return the current horizon fraction of a single-experiment sweep, and its trial results if they were loaded."""
     experiment = sweep.first
-    *shorter, whole = _shares(experiment)
+    *shorter, full = _iter_fractions(experiment)
     if not shorter or not missing(trial_runs(sweep), results):
-        return whole, None
+        return full, None
     assert experiment.tune is not None and experiment.tune.finalists is not None
-    for share in shorter:
-        shares = {experiment.name: share}
-        if missing(trial_runs(sweep, shares), results):
-            return share, None
-        outcomes = tried(sweep, results, shares)[experiment.name]
+    for fraction in shorter:
+        fractions = {experiment.name: fraction}
+        if missing(trial_runs(sweep, fractions), results):
+            return fraction, None
+        outcomes = tried(sweep, results, fractions)[experiment.name]
         ranked = [rates for label, rates in outcomes.items() if label not in experiment.controls]
-        arrived = sum(any(math.isfinite(one.time) for one in rates.values()) for rates in ranked)
-        if arrived >= min(experiment.tune.finalists, len(ranked)):
-            return share, outcomes
-    return whole, None
+        num_reached = sum(any(math.isfinite(item.time) for item in rates.values()) for rates in ranked)
+        if num_reached >= min(experiment.tune.finalists, len(ranked)):
+            return fraction, outcomes
+    return full, None
 
 
-def _shares(experiment: Experiment) -> Iterator[float]:
-    """Yield the shares of its horizon that trials may last for; the last is all of it."""
+def _iter_fractions(experiment: Experiment) -> Iterator[float]:
+    """Yield the candidate horizon fractions in increasing order, ending with 1."""
     horizon, tune = experiment.horizon, experiment.tune
-    if tune is not None and tune.finalists is not None:  # else slow algorithms need a rate, too
-        yield from (share for share in SHARES[:-1] if share * horizon.time >= LEAST * horizon.evaluate_every)
+    if tune is not None and tune.finalists is not None:  # otherwise slow algorithms must be tuned too
+        yield from (fraction for fraction in SHARES[:-1] if fraction * horizon.time >= LEAST * horizon.evaluate_every)
     yield SHARES[-1]
 
 
 def trials_so_far(sweep: Sweep, results: Path) -> list[RunSpec]:
-    """Return the runs of all trials up to now, those included that were too short."""
+    """Return the trial runs of all stages up to and including the current one."""
     last, runs = lasting(sweep, results), []
     for part in sweep.parts:
         name = part.experiment.name
-        for share in _shares(part.experiment):
-            if share <= last[name]:
-                runs += trial_runs(replace(sweep, parts=(part,)), {name: share})
+        for fraction in _iter_fractions(part.experiment):
+            if fraction <= last[name]:
+                runs += trial_runs(replace(sweep, parts=(part,)), {name: fraction})
     return runs
 
 
-def trial_runs(sweep: Sweep, shares: Mapping[str, float] | None = None) -> list[RunSpec]:
-    """Return the runs of all trials; `shares` are those of `trials`."""
+def trial_runs(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[RunSpec]:
+    """Expand the result of `build_trials` into runs."""
     from testbed.spec.expand import expand
 
     return [
-        _holding_out(run, trial.tune.validation)
-        for _, _, trial in trials(sweep, shares)
+        _set_validation(run, trial.tune.validation)
+        for _, _, trial in trials(sweep, fractions)
         if trial.tune is not None
         for run in expand(trial)
     ]
 
 
-def _holding_out(run: RunSpec, share: float) -> RunSpec:
-    return replace(run, workload=replace(run.workload, validation=share))
+def _set_validation(run: RunSpec, fraction: float) -> RunSpec:
+    return replace(run, workload=replace(run.workload, validation=fraction))
 
 
-def missing_trials(sweep: Sweep, results: Path, again: bool = False) -> Work:
-    """Return the trials that are missing, as far as is known; `again` is that of `missing_runs`."""
-    return missing(trial_runs(sweep, lasting(sweep, results)), results, again, only_read=False)
+def missing_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) -> Work:
+    """Return the missing and stale trials of the current stage."""
+    return missing(trial_runs(sweep, lasting(sweep, results)), results, rerun_stale, read_only=False)
 
 
-def missing(runs: Sequence[RunSpec], results: Path, again: bool = False, only_read: bool = True) -> Work:
-    """Return those of these trials that are missing. Those of version 0.1.0 run again, unless they are complete."""
-    from testbed.record.run_dir import RunFolder
-
-    earlier = [run for run in runs if judged_by_tests(RunFolder.of(results, run))]
-    changed = missing_runs([_holding_out(run, 0.0) for run in earlier], results, again, only_read)
-    if earlier and len(earlier) == len(runs) and not changed:
+def missing(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = True) -> Work:
+    """Return the trials among `runs` that must be executed. An incomplete set of legacy trials is repeated."""
+    legacy = [run for run in runs if judged_by_tests(RunFolder.of(results, run))]
+    changed = missing_runs([_set_validation(run, 0.0) for run in legacy], results, rerun_stale, read_only)
+    if legacy and len(legacy) == len(runs) and not changed:
         return []
-    known = {RunFolder.of(results, run) for run in earlier}
-    if not again:
-        ended = [run for run in runs if _diverged(run, results)]
-        known |= {RunFolder.of(results, run) for run in ended if only_read or not _is_outdated(run, results)}
-    left = missing_runs([run for run in runs if RunFolder.of(results, run) not in known], results, again, only_read)
-    return [*left, *((run, RunFolder.of(results, run)) for run in earlier)]
+    skipped = {RunFolder.of(results, run) for run in legacy}
+    if not rerun_stale:
+        diverged = [run for run in runs if _has_diverged(run, results)]
+        skipped |= {RunFolder.of(results, run) for run in diverged if read_only or not _is_stale(run, results)}
+    pending = missing_runs(
+        [run for run in runs if RunFolder.of(results, run) not in skipped], results, rerun_stale, read_only
+    )
+    return [*pending, *((run, RunFolder.of(results, run)) for run in legacy)]
 
 
-def _diverged(run: RunSpec, results: Path) -> bool:
-    """Whether this trial has ended because its rate is too high."""
-    from testbed.record.run_dir import RunFolder
-
+def _has_diverged(run: RunSpec, results: Path) -> bool:
+    """Return whether a stored trial with this spec failed by diverging."""
     folder = RunFolder.of(results, run)
     return _failed_by_divergence(folder) and folder.same_spec(run)
 
 
 def _has_result(folder: RunFolder) -> bool:
-    """Return whether a trial has finished or diverged; either tells how good its learning rate is."""
+    """Return whether a trial finished or diverged. Both are valid results for its learning rate."""
     return folder.done or _failed_by_divergence(folder)
 
 
 def _failed_by_divergence(folder: RunFolder) -> bool:
     if (reason := folder.failure) is None:
         return False
-    from testbed.workload.objective import DIVERGED  # imports much
+    from testbed.workload.objective import DIVERGED  # slow import
 
     return bool(DIVERGED.search(reason))
 
 
-def _is_outdated(run: RunSpec, results: Path) -> bool:
-    """Whether the user has changed the algorithm, model, data or image since."""
+def _is_stale(run: RunSpec, results: Path) -> bool:
+    """Return whether the custom algorithm, model, data or image has changed since the trial ran."""
     from testbed.engines.inputs import collect_user_inputs
-    from testbed.record.provenance.collect import provenance_differences
-    from testbed.record.run_dir import RunFolder
 
     return bool(provenance_differences(RunFolder.of(results, run).provenance(run), collect_user_inputs(run)))
 
 
 def judged_by_tests(folder: RunFolder) -> bool:
-    """Whether it holds a finished trial of version 0.1.0, whose spec has no held-out samples."""
+    """Return whether a directory contains a finished trial from version 0.1.0, which had no validation split."""
     try:
         return folder.done and "\n  validation: " not in (folder.path / "spec.yaml").read_text()
     except (OSError, UnicodeDecodeError):
@@ -224,44 +223,50 @@ def judged_by_tests(folder: RunFolder) -> bool:
 
 
 def try_out(trials: Work, results: Path, executor: Executor, listener: Listener, keep_going: bool) -> None:
-    """Carry out trials. UserError if one fails, as the choice needs all of them; to diverge is no failure."""
+    """Execute trials, grouped by engine.
+
+    Raises:
+        UserError: If a trial fails for any reason other than divergence.
+    """
     for engine in dict.fromkeys(run.engine for run, _ in trials):
-        of_engine = [one for one in trials if one[0].engine == engine]
-        if carry_out(of_engine, executor, listener, longest_first=True, keep_going=keep_going, has_result=_has_result):
-            raise UserError("a trial of a learning rate failed; run it again, or remove that rate from `tune`")
+        batch = [item for item in trials if item[0].engine == engine]
+        if carry_out(batch, executor, listener, longest_first=True, keep_going=keep_going, has_result=_has_result):
+            raise UserError("a tuning trial failed; rerun the experiment, or remove that learning rate from tune.lr")
 
 
-def tried(sweep: Sweep, results: Path, shares: Mapping[str, float]) -> dict[str, Outcomes]:
-    """Return all outcomes by experiment; `shares` are those of `trials`."""
-    every: dict[str, Outcomes] = {}
-    diverged = {(run.experiment, run.algorithm.label) for run in trial_runs(sweep, shares) if _diverged(run, results)}
-    for name, rate, trial in trials(sweep, shares):
-        mine = every.setdefault(name, {})
-        whole = tuple(choice for choice in trial.algorithms if (trial.name, choice.label) not in diverged)
-        outcomes = {choice.label: NOWHERE for choice in trial.algorithms if choice not in whole}
-        if whole:
-            found = complete_results(trial.model_copy(update={"algorithms": whole}), results, [])
-            outcomes |= _outcomes(found, trial.horizon.horizon())
+def tried(sweep: Sweep, results: Path, fractions: Mapping[str, float]) -> dict[str, Outcomes]:
+    """Load the trial results of each experiment at the given horizon fractions."""
+    by_experiment: dict[str, Outcomes] = {}
+    diverged = {
+        (run.experiment, run.algorithm.label) for run in trial_runs(sweep, fractions) if _has_diverged(run, results)
+    }
+    for name, rate, trial in trials(sweep, fractions):
+        by_label = by_experiment.setdefault(name, {})
+        stable = tuple(choice for choice in trial.algorithms if (trial.name, choice.label) not in diverged)
+        outcomes = {choice.label: NOWHERE for choice in trial.algorithms if choice not in stable}
+        if stable:
+            records = complete_results(trial.model_copy(update={"algorithms": stable}), results, [])
+            outcomes |= _compute_outcomes(records, trial.horizon.horizon())
         for label, outcome in outcomes.items():
-            mine.setdefault(label, {})[rate] = outcome
-    return every
+            by_label.setdefault(label, {})[rate] = outcome
+    return by_experiment
 
 
-def _outcomes(found: Results, horizon: Horizon) -> dict[str, Tried]:
+def _compute_outcomes(records: Results, horizon: Horizon) -> dict[str, Tried]:
     """Return the outcome of each algorithm."""
     from testbed.analysis.measures.curves import score_steps
     from testbed.analysis.measures.milestones import run_times
     from testbed.spec.metric import METRICS
 
     metric = METRICS[horizon.metric]
-    steps = score_steps(found.metrics, horizon.time, metric, horizon.score)
-    times = run_times(found, steps, horizon.target, horizon.time, metric)
-    arrivals = times.assign(time=times["time"].where(times["reached"], math.inf)).groupby("algorithm")
+    steps = score_steps(records.metrics, horizon.time, metric, horizon.score)
+    times = run_times(records, steps, horizon.target, horizon.time, metric)
+    groups = times.assign(time=times["time"].where(times["reached"], math.inf)).groupby("algorithm")
     scores = steps.groupby(["algorithm", "seed"])["score"].last().groupby("algorithm").mean()
     outcomes = {}
-    for label, mine in arrivals:
+    for label, rows in groups:
         final = float(scores.get(label, math.nan))
         final = metric.if_missing if math.isnan(final) else final
-        reached = int(mine["reached"].sum())
-        outcomes[str(label)] = Tried(median(mine["time"]), reached, final if metric.rises else -final)
+        reached = int(rows["reached"].sum())
+        outcomes[str(label)] = Tried(median(rows["time"]), reached, final if metric.rises else -final)
     return outcomes

@@ -1,4 +1,1 @@
-"""The testbed from Python: experiments with objects of your own in them, and results that show themselves.
-
-`import testbed as tb` has what is meant for you.
-"""
+"""Python interface for defining, running and loading experiments. Use it through `import testbed as tb`."""

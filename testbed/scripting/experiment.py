@@ -1,4 +1,4 @@
-"""Experiments written in Python: the sections of an experiment file, which may contain your own objects."""
+"""Experiments defined in Python."""
 
 from __future__ import annotations
 
@@ -17,23 +17,32 @@ HEAD = "# Written by testbed.Experiment.\n"
 
 
 class Experiment:
-    """A comparison of algorithms, as an experiment file describes it.
+    """The Python equivalent of an experiment file.
 
-    Every argument is a section of such a file, with the same keys, units and checks:
+    Each keyword argument is a section of the file, with the same keys, units and validation. Algorithm classes and
+    functions that return a dataset or a model can be passed in place of file paths.
 
-        class MyIdea(tb.Algorithm): ...
+    Args:
+        name: Name of the experiment and of its results directory.
+        network: Topology and link parameters, or the name or path of a network.
+        workload: Dataset, model and optimiser settings.
+        compute: Step times of the workers.
+        algorithms: Algorithms to compare: names, paths, classes, or mappings with hyperparameters.
+        horizon: Duration, evaluation interval and target.
+        **further: Other sections, such as `seeds`, `tune` or `matrix`.
+
+    Example:
+        class MyAlgorithm(tb.Algorithm): ...
 
         experiment = tb.Experiment(
-            "first-try",
-            network={"preset": "star", "workers": 4, "links": {"rate": "10 Mbit/s", "delay": "20 ms"}},
-            workload={"data": "digits", "model": "mlp", "batch": 32, "lr": 0.1},
+            "example",
+            network={"preset": "star", "workers": 4, "links": {"bandwidth": "10 Mbit/s", "delay": "20 ms"}},
+            workload={"data": "digits", "model": "mlp", "batch_size": 32, "lr": 0.1},
             compute={"step": "20 ms"},
-            algorithms=["fedavg", {"use": MyIdea, "beta": 0.9}],
-            horizon={"time": "60 s", "evaluate_every": "2 s", "target": "80 %"},
+            algorithms=["fedavg", {"use": MyAlgorithm, "beta": 0.9}],
+            horizon={"time": "60 s", "evaluate_every": "2 s", "target": "80%"},
         )
         results = tb.run(experiment, engine="sim")
-
-    Classes of algorithms, and functions that return data or a model, can be used instead of the names of their files.
     """
 
     def __init__(
@@ -47,32 +56,43 @@ class Experiment:
         horizon: Section,
         **further: Any,
     ) -> None:
-        """`name` is also the name of the results folder; `further` are other sections, like seeds, tune or matrix."""
-        sections = {
-            "network": network, "workload": workload, "compute": compute, "algorithms": algorithms, "horizon": horizon,
-        }  # fmt: skip
-        self.name, self.sections = name, {**sections, **further}
+        sections = {"network": network, "workload": workload, "compute": compute, "algorithms": algorithms}
+        self.name, self.sections = name, {**sections, "horizon": horizon, **further}
 
     def document(self) -> Document:
-        """Return the equivalent experiment file. UserError if an object cannot be written to one."""
+        """Convert the experiment to a YAML document.
+
+        Returns:
+            The document, in which classes and functions are replaced by references to source files.
+
+        Raises:
+            UserError: If a value cannot be serialised.
+        """
         return document_of({"name": self.name, **self.sections})
 
     def write(self, file: Path | str) -> Path:
-        """Write the experiment into a file for `testbed run`, with the paths of the files of your own objects.
+        """Write the experiment to a YAML file for `testbed run`.
 
-        Only files written by this method are replaced.
+        Args:
+            file: Destination. An existing file is overwritten only if this method created it.
+
+        Returns:
+            The path of the file.
+
+        Raises:
+            UserError: If a different file exists at that path, or a value cannot be serialised.
         """
         from ruamel.yaml import YAML
 
         file = Path(file)
         if file.is_file() and not file.read_bytes().startswith(HEAD.encode()):
-            raise UserError(f"{file} exists already, and was not written by testbed.Experiment; use another name")
+            raise UserError(f"{file} already exists and was not written by testbed.Experiment; use another name")
         content = self.document().value
         yaml = YAML()
         yaml.default_flow_style = None
-        with file.open("w", encoding="utf-8") as text:
-            text.write(HEAD)
-            yaml.dump(content, text)
+        with file.open("w", encoding="utf-8") as stream:
+            stream.write(HEAD)
+            yaml.dump(content, stream)
         return file
 
     def __repr__(self) -> str:
@@ -80,29 +100,29 @@ class Experiment:
 
 
 def document_of(sections: Section) -> Document:
-    """Return the experiment file with these sections. UserError if an object cannot be written to one."""
+    """Convert experiment sections to a YAML document.
+
+    Raises:
+        UserError: If a value cannot be serialised.
+    """
     from testbed.spec.parsing.yaml_loader import Document
 
     try:
-        return Document(str(sections.get("name", "")), _plain(sections))
+        return Document(str(sections.get("name", "")), _to_plain(sections))
     except RecursionError:
-        raise UserError("a section of the experiment contains itself") from None
+        raise UserError("the experiment contains a circular reference") from None
 
 
-def _plain(value: Any) -> Any:
-    """Convert a value to what YAML can hold: strings, numbers, lists, and mappings with strings as keys."""
+def _to_plain(value: Any) -> Any:
+    """Convert a value to YAML types: strings, numbers, lists and mappings with string keys."""
     if isinstance(value, Mapping):
-        return {_key(key): _plain(item) for key, item in value.items()}
+        return {key if isinstance(key, str) else str(_to_plain(key)): _to_plain(item) for key, item in value.items()}
     if isinstance(value, (str, bool, int, float)) or value is None:
         return value
     if isinstance(value, Path):
         return str(value)
-    if hasattr(value, "tolist"):  # NumPy's numbers and arrays
+    if hasattr(value, "tolist"):  # NumPy scalars and arrays
         return value.tolist()
     if isinstance(value, (list, tuple, set, frozenset, range)):
-        return [_plain(item) for item in value]
+        return [_to_plain(item) for item in value]
     return file_of(value)
-
-
-def _key(key: Any) -> str:
-    return key if isinstance(key, str) else str(_plain(key))

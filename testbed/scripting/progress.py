@@ -1,4 +1,4 @@
-"""The progress of runs, on stderr of a script or in a cell of a notebook."""
+"""Progress display for scripts (stderr) and notebooks (cell output)."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from testbed.terminal.console import as_text
 from testbed.terminal.listener import RunsInTerminal, view_of
 
 EVERY = 0.5
-"""seconds between updates of the table."""
+"""Seconds between table refreshes."""
 
 
 def default_listener() -> Listener:
-    """Return the listener for a notebook or a script, whichever this is called from."""
+    """Return a notebook listener under Jupyter, and a terminal listener otherwise."""
     return RunsInNotebook() if _in_notebook() else RunsInTerminal(Console(stderr=True))
 
 
@@ -32,30 +32,30 @@ def _in_notebook() -> bool:
 
 
 class RunsInNotebook(Listener):
-    """Shows a table in the cell's output, and updates it."""
+    """Listener that displays a live progress table in the cell output."""
 
     @contextmanager
     def running(self, batch: Batch) -> Iterator[Show]:
         from IPython.display import display
 
-        # Pretends to be a terminal, so that the view keeps a table instead of printing lines.
-        unseen = Console(file=StringIO(), force_terminal=True, width=100, height=30)
-        view, lock, drawn = view_of(batch, unseen), Lock(), 0.0
+        # Force terminal mode so that the view renders a table instead of log lines.
+        console = Console(file=StringIO(), force_terminal=True, width=100, height=30)
+        view, lock, last_refresh = view_of(batch, console), Lock(), 0.0
 
-        def picture() -> dict[str, Any]:
+        def render() -> dict[str, Any]:
             return {"text/plain": as_text(view.render())}
 
-        shown = display(picture(), raw=True, display_id=True)  # type: ignore[no-untyped-call]
+        handle = display(render(), raw=True, display_id=True)  # type: ignore[no-untyped-call]
 
-        def show(progress: Progress) -> None:
-            nonlocal drawn
+        def on_progress(progress: Progress) -> None:
+            nonlocal last_refresh
             view.update(progress)
             with lock:
-                if time.monotonic() - drawn >= EVERY:
-                    drawn = time.monotonic()
-                    shown.update(picture(), raw=True)
+                if time.monotonic() - last_refresh >= EVERY:
+                    last_refresh = time.monotonic()
+                    handle.update(render(), raw=True)
 
         try:
-            yield show
+            yield on_progress
         finally:
-            shown.update(picture(), raw=True)
+            handle.update(render(), raw=True)

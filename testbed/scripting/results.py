@@ -1,4 +1,4 @@
-"""Finished runs of an experiment, as pandas frames, and as an answer, a table and a figure."""
+"""The results object returned by `testbed.run` and `testbed.load`."""
 
 from __future__ import annotations
 
@@ -24,23 +24,22 @@ if TYPE_CHECKING:
 
 
 class Results:
-    """What the runs of an experiment have recorded, and the comparison of its algorithms.
+    """Recorded tables of an experiment and the comparison of its algorithms.
 
-    Tables are pandas frames whose first columns are `algorithm` and `seed`; with a matrix, its axes come before them.
-    In Jupyter the last line of a cell shows the answer, the comparison and its figure.
+    Instances are returned by `testbed.run` and `testbed.load`. Tables are DataFrames whose first columns are the matrix
+    axes, if any, then `algorithm` and `seed`. Jupyter renders the object as a headline, a table and a figure.
     """
 
     def __init__(self, comparison: Comparison) -> None:
-        """Made by `testbed.run` and `testbed.load`."""
         self.folder = comparison.folder
-        """The folder of these results, with `report.html`."""
+        """Directory that contains the results and `report.html`."""
         self._parts, self._comparison = comparison.parts, comparison
 
-    def _frame(self, name: str) -> pd.DataFrame:
-        return self._joined(attrgetter(name))
+    def _get_table(self, name: str) -> pd.DataFrame:
+        return self._concat(attrgetter(name))
 
-    def _joined(self, table: Callable[[Records], pd.DataFrame]) -> pd.DataFrame:
-        """One table of all parts, with the values of the matrix in columns of their own."""
+    def _concat(self, table: Callable[[Records], pd.DataFrame]) -> pd.DataFrame:
+        """Concatenate a table across combinations, adding a column per matrix axis."""
         frames: list[pd.DataFrame] = []
         for values, records in self._parts:
             frame = table(records)
@@ -50,86 +49,90 @@ class Results:
 
     @cached_property
     def runs(self) -> pd.DataFrame:
-        """A row for each run: state, reason (why it is not done), degraded (what was wrong with one that is), path."""
-        return self._frame("runs")
+        """One row per run: state, reason (if not done), degraded (fidelity problems), path."""
+        return self._get_table("runs")
 
     @cached_property
     def metrics(self) -> pd.DataFrame:
-        """Evaluated models: time in virtual seconds, node, version, samples, loss, accuracy."""
-        return self._frame("metrics")
+        """Model evaluations: time in virtual seconds, node, version, samples, loss, accuracy."""
+        return self._get_table("metrics")
 
     @cached_property
     def summary(self) -> pd.DataFrame:
-        """A row for each algorithm: seconds to the target with their interval, how many runs got there, final score.
+        """One row per algorithm: time to target with its interval, number of runs that reached it, and final score.
 
-        Also joules to the target, where the experiment's file says what devices use.
+        Includes the energy to target if the experiment specifies power parameters.
         """
         return self._comparison.swept.frame()
 
     @cached_property
     def by_worker(self) -> pd.DataFrame:
-        """The same models evaluated on each worker's own distribution: time, node, worker, loss, accuracy."""
-        return self._frame("by_worker")
+        """Evaluations on each worker's data distribution: time, node, worker, loss, accuracy."""
+        return self._get_table("by_worker")
 
     @cached_property
     def spans(self) -> pd.DataFrame:
-        """What nodes did: node, phase (compute, send, recv), peer, start and end in virtual seconds, bytes."""
-        return self._frame("spans")
+        """Node activity: node, phase (compute, send, recv), peer, start and end in virtual seconds, bytes."""
+        return self._get_table("spans")
 
     @cached_property
     def messages(self) -> pd.DataFrame:
-        """Every message: source, target, tag, version, bytes, sent, arrived (missing if it never did)."""
-        return self._frame("messages")
+        """Messages: source, target, tag, version, bytes, sent, arrived (NaN if undelivered)."""
+        return self._get_table("messages")
 
     @cached_property
     def links(self) -> pd.DataFrame:
-        """Every port over time: bytes, packets and drops so far, queue in bytes, utilisation."""
-        return self._frame("links")
+        """Port statistics over time: cumulative bytes, packets and drops, queue length in bytes, utilisation."""
+        return self._get_table("links")
 
     @cached_property
     def connections(self) -> pd.DataFrame:
-        """What TCP sent between each two nodes in the whole run: bytes, retransmitted bytes, segments."""
-        return self._frame("connections")
+        """TCP totals per pair of nodes: bytes, retransmitted bytes (`again`), segments."""
+        return self._get_table("connections")
 
     @cached_property
     def changes(self) -> pd.DataFrame:
-        """Changes of links during a run: time, port, rate, delay, queue, loss, jitter, discipline."""
-        return self._frame("changes")
+        """Link changes during a run: time, port, rate, delay, queue, loss, jitter, discipline."""
+        return self._get_table("changes")
 
     @cached_property
     def classes(self) -> pd.DataFrame:
-        """The training data that each worker holds: node, label, samples."""
-        return self._frame("classes")
+        """Class counts of each worker's training data: node, label, samples."""
+        return self._get_table("classes")
 
     @cached_property
     def notes(self) -> pd.DataFrame:
-        """Values recorded by the algorithms themselves: time, node, name, peer, value."""
-        return self._frame("notes")
+        """Values logged with `Node.note`: time, node, name, peer, value."""
+        return self._get_table("notes")
 
     @cached_property
     def energy(self) -> pd.DataFrame:
-        """What each device did and used in a whole run: seconds computing and waiting, bytes sent and received, joules.
+        """Totals per run and device: compute and idle seconds, bytes sent and received, joules.
 
-        Without rows unless the experiment's file says what devices use.
+        Empty unless the experiment specifies power parameters.
         """
-        return self._joined(energy_frame)
+        return self._concat(energy_frame)
 
     @property
     def records(self) -> Records:
-        """All tables of a single experiment, for the functions in `testbed.analysis`."""
+        """The underlying `testbed.record.Results`, as accepted by the functions in `testbed.analysis`.
+
+        Raises:
+            ValueError: If the results cover several matrix combinations.
+        """
         if len(self._parts) > 1:
-            one = self.folder / self._parts[0][1].experiment.rpartition("/")[2]
-            raise ValueError(f"a matrix has several experiments; load the folder of one, like {one}")
+            example = self.folder / self._parts[0][1].experiment.rpartition("/")[2]
+            raise ValueError(f"a matrix has several experiments; load a single combination, e.g. {example}")
         return self._parts[0][1]
 
     @property
     def answer(self) -> str:
-        """Which algorithm reaches the target first, by how much, and how sure that is."""
+        """Headline result: the fastest algorithm, its speedup and the uncertainty."""
         return self._comparison.answer
 
     @property
     def figure(self) -> Figure:
-        """The figure of the comparison."""
+        """The comparison as a Matplotlib figure."""
         return self._comparison.figure()
 
     def __str__(self) -> str:
@@ -140,9 +143,9 @@ class Results:
     def _repr_html_(self) -> str:
         from base64 import b64encode
 
-        picture = BytesIO()
-        self.figure.savefig(picture, format="png", dpi=110)
-        source = b64encode(picture.getvalue()).decode()
+        buffer = BytesIO()
+        self.figure.savefig(buffer, format="png", dpi=110)
+        source = b64encode(buffer.getvalue()).decode()
         return (
             f"<p><strong>{html.escape(self.answer)}</strong></p>"
             f'<pre style="line-height: 1.2">{html.escape(as_text(format_tables(self._comparison)))}</pre>'

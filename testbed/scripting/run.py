@@ -1,4 +1,4 @@
-"""`testbed.run` and `testbed.load`: what the commands do, as functions."""
+"""Implementation of `testbed.run` and `testbed.load`."""
 
 from __future__ import annotations
 
@@ -21,31 +21,38 @@ def run(
     *,
     engine: str | None = None,
     results: Path | str = "results",
-    at_once: int | None = None,
-    limit: float = 3600.0,
+    jobs: int | None = None,
+    timeout: float | None = None,
     keep_going: bool = False,
-    again: bool = False,
+    rerun_stale: bool = False,
     cluster: str = "",
     progress: bool | Listener = True,
+    at_once: int | None = None,
+    limit: float = 3600.0,
+    again: bool = False,
 ) -> Results:
-    """Run every algorithm and seed of an experiment that is not done yet, and compare them.
-
-    The same as `testbed run`, with the same folder of results.
+    """Execute the missing runs of an experiment and compare its algorithms, like `testbed run`.
 
     Args:
-        experiment: An experiment's file, or an `Experiment`, or the content of such a file as a dict with a name.
-        engine: "virtual", "sim" or "live" instead of the experiment's own; results then lie in <name>-<engine>.
-        results: The folder of all results.
-        at_once: Runs in parallel; by default one per core.
-        limit: Seconds of this machine that one run may take.
-        keep_going: Train even if the network measures outside its tolerance.
-        again: Repeat finished runs that other code has made.
-        cluster: The address of a Dask scheduler whose workers do the runs.
-        progress: Whether to show the progress of runs; or a `testbed.runner.events.Listener` that receives it.
+        experiment: Path of an experiment file, an `Experiment`, or a dict of sections that includes "name".
+        engine: Engine override: "virtual", "sim" or "live". Results are then stored in `<name>-<engine>`.
+        results: Root directory of all results.
+        jobs: Maximum number of parallel runs. Defaults to one per CPU core.
+        timeout: Wall-clock timeout per run, in seconds. Defaults to 3600.
+        keep_going: Whether to train even if the measured network is outside its tolerance.
+        rerun_stale: Whether to repeat finished runs that were produced by a different version of the code.
+        cluster: Address of a Dask scheduler. By default, runs execute locally.
+        progress: Whether to display progress, or a `testbed.runner.events.Listener` that receives it.
+        at_once: Alias of `jobs`.
+        limit: Alias of `timeout`.
+        again: Alias of `rerun_stale`.
+
+    Returns:
+        The results of all finished runs, including those of earlier calls.
 
     Raises:
-        UserError: The experiment or this machine cannot be used; the message says why, and how to fix it.
-        RuntimeError: All runs failed.
+        UserError: If the experiment or an argument is invalid, or this machine lacks a requirement.
+        RuntimeError: If all runs fail.
     """
     from testbed.record.provenance.invocation import choose_other_results
     from testbed.runner.events import Listener
@@ -54,36 +61,48 @@ def run(
 
     sweep = read(experiment, engine)
     listener = progress if isinstance(progress, Listener) else default_listener() if progress else Listener()
-    options = Options(at_once, limit, keep_going, again, cluster)
+    jobs, timeout = at_once if jobs is None else jobs, limit if timeout is None else timeout
+    if at_once not in (None, jobs) or limit not in (Options.limit, timeout):
+        raise UserError("conflicting arguments: at_once is an alias of jobs, and limit of timeout; pass one of each")
+    options = Options(jobs, timeout, keep_going, rerun_stale or again, cluster)
     if not isinstance(experiment, (str, Path)):
         document = experiment.document() if isinstance(experiment, Experiment) else document_of(experiment)
-        settings = f"{engine=}, {limit=}, {keep_going=}, results={choose_other_results(Path(results))!r}"
+        settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_other_results(Path(results))!r}"
         options = replace(options, command=f"testbed.run({document.value!r}, {settings})")
     outcome = run_experiment(sweep, Path(results), options, listener)
     if outcome.comparison is None or outcome.failed == len(sweep.runs):
-        raise RuntimeError(f"all runs of {sweep.name} failed; the files FAILED in {Path(results) / sweep.name} say why")
+        raise RuntimeError(f"all runs of {sweep.name} failed; see the FAILED files in {Path(results) / sweep.name}")
     return Results(outcome.comparison)
 
 
 def load(folder: Path | str) -> Results:
-    """The finished runs in an experiment's folder, like results/quickstart, or in that of a matrix.
+    """Load and compare finished runs without executing anything.
+
+    Args:
+        folder: Directory of an experiment or a sweep, such as "results/quickstart".
+
+    Returns:
+        The results of all finished runs.
 
     Raises:
-        UserError: There is no such folder, or it has no finished run.
+        UserError: If the directory does not exist, contains no finished run, or its runs are not comparable.
     """
     from testbed.runner.comparison import compare_folder
 
-    whole = Path(folder).resolve()
-    if not whole.is_dir():
-        raise UserError(f"there is no folder {whole}; pass that of an experiment, like results/quickstart")
-    comparison = compare_folder(whole)
-    if comparison is None:
-        raise UserError(f"{folder} holds no finished run; pass the folder of an experiment, like results/quickstart")
+    path = Path(folder).resolve()
+    if not path.is_dir():
+        raise UserError(f"no such directory: {path}; pass an experiment directory, e.g. results/quickstart")
+    if (comparison := compare_folder(path)) is None:
+        raise UserError(f"no finished runs in {folder}; pass an experiment directory, e.g. results/quickstart")
     return Results(comparison)
 
 
 def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | None = None) -> Sweep:
-    """Return all experiments that a file or an object describes. SpecError lists what is wrong with it."""
+    """Parse an experiment file, dict or `Experiment` into a sweep.
+
+    Raises:
+        SpecError: If the experiment is invalid.
+    """
     from testbed.runner.loading import read_document, read_experiment
     from testbed.spec.parsing.diagnostics import SpecError
 
@@ -94,11 +113,11 @@ def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | 
     elif not isinstance(experiment, Mapping):
         raise UserError(f"{experiment!r} is not an experiment; pass a file, a dict, or a testbed.Experiment")
     elif "name" not in experiment:
-        raise UserError('an experiment from a dict needs a "name", for the folder of its results')
+        raise UserError('an experiment dict requires a "name" key, which names its results directory')
     else:
         document = document_of(experiment)
     try:
         return read_document(document, Path.cwd() / "experiment.yaml", engine)
-    except SpecError as error:  # its line numbers refer to no file
-        own = (fault if fault.file != document.file else replace(fault, line=None) for fault in error.faults)
-        raise SpecError(own) from None
+    except SpecError as error:  # line numbers are meaningless without a file
+        diagnostics = (item if item.file != document.file else replace(item, line=None) for item in error.faults)
+        raise SpecError(diagnostics) from None

@@ -1,1 +1,1 @@
-"""Finished runs in the formats of experiment trackers: one file for each, and `tracked_run` for what they share."""
+"""Export of finished runs to experiment trackers: one module per tracker, and the shared `tracked_run`."""

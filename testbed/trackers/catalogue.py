@@ -1,4 +1,4 @@
-"""The experiment trackers that runs can be exported to."""
+"""Registry of supported experiment trackers."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from testbed.trackers.tracked_run import TrackedRun
 
 @dataclass(frozen=True)
 class Tracker:
-    """A format, written by the module of the same name in this package."""
+    """An export format, implemented by the module of the same name in this package."""
 
     name: str
     packages: tuple[str, ...]
-    """What its module imports."""
+    """Packages that the exporter imports."""
     requirement: str
-    """What pip installs to have them."""
+    """The pip requirement that provides `packages`."""
     view: str
-    """The command that shows what was written to {folder}."""
+    """Command template for viewing the export in `{folder}`."""
 
     def require_packages(self) -> None:
         """Raise UserError if a package is missing."""
@@ -32,12 +32,16 @@ class Tracker:
             raise UserError(f"--to {self.name} needs {self.requirement}; install it with: {install(self.requirement)}")
 
     def write(self, runs: Sequence[TrackedRun], folder: Path) -> None:
-        """Write runs into a folder. UserError if that is impossible."""
+        """Export runs to a directory.
+
+        Raises:
+            UserError: If the directory cannot be written.
+        """
         try:
             import_module(f"testbed.trackers.{self.name}").write(runs, folder)
         except OSError as error:
-            fault = f"{error.filename or folder} cannot be written: {error.strerror or error}"
-            raise UserError(f"{fault}; name another folder with --into") from None
+            message = f"{error.filename or folder} cannot be written: {error.strerror or error}"
+            raise UserError(f"{message}; choose another directory with --into") from None
 
 
 TRACKERS = {

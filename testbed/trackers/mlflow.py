@@ -1,7 +1,7 @@
-"""Runs for MLflow: an experiment in a local SQLite store.
+"""Export to a local MLflow SQLite store.
 
-The step of a point is the number of samples, its timestamp the virtual time. So the horizontal axes "Step" and
-"Time (relative)" of MLflow show curves over samples and over virtual time.
+Each point uses the sample count as its step and virtual time as its timestamp, so MLflow's "Step" and "Time (relative)"
+axes show samples and virtual time.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ if TYPE_CHECKING:
 
 STORE = "mlflow.db"
 KEY = "testbed.run"
-"""The tag by which a later export finds a run again."""
+"""Tag that identifies a run across exports."""
 MOST = 50_000
-"""runs that MLflow finds at once."""
+"""Maximum number of results of an MLflow search."""
 
 
 def write(runs: Sequence[TrackedRun], folder: Path) -> None:
-    """Write every run into the store in `folder`, in the place of what an earlier export has left of it."""
-    # these are read when mlflow is imported
+    """Write runs to the store in `folder`, replacing earlier exports of the same runs."""
+    # MLflow reads these variables on import.
     os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
-    os.environ.setdefault("MLFLOW_LOGGING_LEVEL", "WARNING")  # else it reports every table that it creates
+    os.environ.setdefault("MLFLOW_LOGGING_LEVEL", "WARNING")  # suppress table creation messages
     from mlflow.exceptions import MlflowException
     from sqlalchemy.exc import SQLAlchemyError
 
@@ -41,7 +41,7 @@ def write(runs: Sequence[TrackedRun], folder: Path) -> None:
         _write_experiments(runs, folder)
     except (MlflowException, SQLAlchemyError, sqlite3.Error) as error:
         cause = str(error).partition("\n")[0].rstrip(".")
-        raise UserError(f"{folder / STORE} cannot be written: {cause}; name another folder with --into") from None
+        raise UserError(f"{folder / STORE} cannot be written: {cause}; choose another directory with --into") from None
 
 
 def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
@@ -49,41 +49,41 @@ def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
 
     client = MlflowClient(f"sqlite:///{folder.resolve() / STORE}", registry_uri=str(folder.resolve()))
     for name in dict.fromkeys(run.experiment for run in runs):
-        known = client.get_experiment_by_name(name)
-        if known and known.lifecycle_stage == "deleted":
+        existing = client.get_experiment_by_name(name)
+        if existing and existing.lifecycle_stage == "deleted":
             # The name stays reserved. Restoring the experiment also restores all its runs, so delete them again.
-            client.restore_experiment(known.experiment_id)
-            for restored in client.search_runs([known.experiment_id], max_results=MOST):
+            client.restore_experiment(existing.experiment_id)
+            for restored in client.search_runs([existing.experiment_id], max_results=MOST):
                 client.delete_run(restored.info.run_id)
-        number = known.experiment_id if known else client.create_experiment(name, (folder / "files").resolve().as_uri())
-        earlier = {
-            found.data.tags.get(KEY): found.info.run_id for found in client.search_runs([number], max_results=MOST)
-        }
+        artifacts = (folder / "files").resolve().as_uri()
+        experiment_id = existing.experiment_id if existing else client.create_experiment(name, artifacts)
+        stored = client.search_runs([experiment_id], max_results=MOST)
+        run_ids = {run.data.tags.get(KEY): run.info.run_id for run in stored}
         for run in runs:
             if run.experiment == name:
-                if run.name in earlier:
-                    client.delete_run(earlier[run.name])
-                _write_run(run, client, number)
+                if run.name in run_ids:
+                    client.delete_run(run_ids[run.name])
+                _write_run(run, client, experiment_id)
 
 
-def _write_run(run: TrackedRun, client: MlflowClient, experiment: str) -> None:
+def _write_run(run: TrackedRun, client: MlflowClient, experiment_id: str) -> None:
     from mlflow.entities import Metric, Param
 
-    began, ended = (round(1000 * moment) for moment in (run.began, run.ended))
+    start_ms, end_ms = (round(1000 * seconds) for seconds in (run.began, run.ended))
     tags = {KEY: run.name, "algorithm": run.algorithm}
-    number = client.create_run(experiment, began, tags, run.name).info.run_id
+    run_id = client.create_run(experiment_id, start_ms, tags, run.name).info.run_id
     metrics = [
-        Metric(name, point[name], round(began + 1000 * point["time"]), int(point["samples"]))
+        Metric(name, point[name], round(start_ms + 1000 * point["time"]), int(point["samples"]))
         for name in CURVES
         if name in run.curve
         for point in run.curve.to_dict("records")
     ]
-    metrics += [Metric(name, value, ended, 0) for name, value in run.results.items()]
-    for start in range(0, len(metrics), 1000):  # as many as the store takes at once
-        client.log_batch(number, metrics[start : start + 1000])
+    metrics += [Metric(name, value, end_ms, 0) for name, value in run.results.items()]
+    for start in range(0, len(metrics), 1000):  # MLflow's batch size limit
+        client.log_batch(run_id, metrics[start : start + 1000])
     parameters = [Param(name, str(value)) for name, value in run.parameters.items()]
     for start in range(0, len(parameters), 100):
-        client.log_batch(number, params=parameters[start : start + 100])
+        client.log_batch(run_id, params=parameters[start : start + 100])
     for file in run.files:
-        client.log_artifact(number, str(file))
-    client.set_terminated(number, end_time=ended)
+        client.log_artifact(run_id, str(file))
+    client.set_terminated(run_id, end_time=end_ms)

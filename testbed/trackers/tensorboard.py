@@ -1,7 +1,7 @@
-"""Runs for TensorBoard: a folder of events for each.
+"""Export to TensorBoard, with one event directory per run.
 
-The step of a point is the number of samples, its wall-clock time the virtual time. So the horizontal axes "Step" and
-"Relative" of TensorBoard show curves over samples and over virtual time.
+Each point uses the sample count as its step and virtual time as its wall time, so TensorBoard's "Step" and "Relative"
+axes show samples and virtual time.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def write(runs: Sequence[TrackedRun], folder: Path) -> None:
-    """Write every run into `folder`, in the place of what an earlier export has left of it."""
+    """Write runs to `folder`, replacing earlier exports of the same runs."""
     for run in runs:
         _write_run(run, folder / run.experiment / run.part.replace("/", "-") / run.algorithm / f"seed={run.seed}")
     figures = {run.experiment: file for run in runs for file in run.files if file.suffix == ".png"}
@@ -28,7 +28,7 @@ def write(runs: Sequence[TrackedRun], folder: Path) -> None:
 def _write_run(run: TrackedRun, folder: Path) -> None:
     from torch.utils.tensorboard.summary import hparams
 
-    with _writer(folder) as writer:
+    with _open_writer(folder) as writer:
         for name in CURVES:
             if name in run.curve:
                 for point in run.curve.to_dict("records"):
@@ -37,22 +37,22 @@ def _write_run(run: TrackedRun, folder: Path) -> None:
             writer.add_scalar(f"results/{name}", value, 0, run.ended)
         results = {f"results/{name}": value for name, value in run.results.items()}
         # TensorBoard applies the first schema that it finds to all runs. Without any, it derives one from all of
-        # them, including those of other experiments in the same folder.
+        # them, including those of other experiments in the same directory.
         _schema, *session = hparams(run.parameters, results)  # type: ignore[no-untyped-call]
         for summary in session:
             writer.file_writer.add_summary(summary, walltime=run.ended)
 
 
-def _write_figure(figure: Path, folder: Path, ended: float) -> None:
+def _write_figure(figure: Path, folder: Path, timestamp: float) -> None:
     from matplotlib.image import imread
 
-    with _writer(folder) as writer:
-        writer.add_image("comparison", imread(figure), 0, ended, dataformats="HWC")
+    with _open_writer(folder) as writer:
+        writer.add_image("comparison", imread(figure), 0, timestamp, dataformats="HWC")
 
 
-def _writer(folder: Path) -> SummaryWriter:
+def _open_writer(folder: Path) -> SummaryWriter:
     from torch.utils.tensorboard import SummaryWriter
 
-    for earlier in folder.glob("events.out.tfevents.*"):
-        earlier.unlink()
+    for old_file in folder.glob("events.out.tfevents.*"):
+        old_file.unlink()
     return SummaryWriter(str(folder))

@@ -1,4 +1,4 @@
-"""A finished run as experiment trackers describe one: parameters, curves, results and files."""
+"""Tracker-independent representation of a finished run: parameters, curves, results and artefacts."""
 
 from __future__ import annotations
 
@@ -21,93 +21,95 @@ from testbed.spec.serialisation import to_plain
 
 CURVES = ("accuracy", "loss")
 AXES = ("time", "samples", "rounds", "sent")
-"""What a curve can be drawn over: virtual seconds, samples of all workers, rounds, bytes sent by all nodes."""
+"""Available x-axes: virtual seconds, total samples, rounds and total bytes sent."""
 
 Value = str | float | int | bool
 
 
 @dataclass(frozen=True)
 class TrackedRun:
-    """One algorithm with one seed."""
+    """A run of one algorithm with one seed."""
 
     experiment: str
     part: str
-    """Which combination of a matrix, like "rate=10 Mbit/s"; empty without one."""
+    """Matrix combination, e.g. "rate=10 Mbit/s"; empty if there is no matrix."""
     algorithm: str
     seed: int
     ended: float
-    """seconds since 1970."""
+    """Unix time at which the run finished."""
     parameters: dict[str, Value]
-    """The settings of the frozen spec, like {"workload.lr": 0.1}."""
+    """Flattened run spec, e.g. {"workload.lr": 0.1}."""
     curve: pd.DataFrame
-    """A row for each evaluated model, in the order of time: AXES and CURVES, the latter only if recorded."""
+    """One row per evaluation in chronological order, with the `AXES` columns and the recorded `CURVES` columns."""
     results: dict[str, float]
-    """`time_to_target`, `bytes_to_target`, ... of a run that reached it, and the last value of each curve."""
+    """Final value of each curve and, if the target was reached, `time_to_target`, `bytes_to_target`, etc."""
     files: tuple[Path, ...]
-    """The spec, and the figure of the comparison if it was drawn."""
+    """The spec and, if it exists, the comparison figure."""
 
     @property
     def name(self) -> str:
-        """Unique within the experiment."""
+        """Run name, unique within the experiment."""
         return " ".join(filter(None, [self.part, self.algorithm, f"seed={self.seed}"]))
 
     @property
     def began(self) -> float:
-        """Seconds since 1970 that stand for virtual time 0, such that the last point is at the end of the run."""
+        """Unix time that represents virtual time 0, chosen so that the last point falls on `end_time`."""
         return self.ended - (float(self.curve["time"].iloc[-1]) if len(self.curve) else 0.0)
 
 
-def tracked_runs(experiment: str, values: Mapping[str, str], found: Results, figure: Path) -> Iterator[TrackedRun]:
-    """Yield the finished runs of an experiment, or of the combination of a matrix that has these `values`."""
-    curves = _curves(found)
-    reached = milestones(found).set_index(["algorithm", "seed"])
-    for run in found.done.to_dict("records"):
+def tracked_runs(experiment: str, values: Mapping[str, str], records: Results, figure: Path) -> Iterator[TrackedRun]:
+    """Yield the finished runs of an experiment, or of the matrix combination given by `values`."""
+    curves = _build_curves(records)
+    target_costs = milestones(records).set_index(["algorithm", "seed"])
+    for run in records.done.to_dict("records"):
         label, seed, folder = run["algorithm"], run["seed"], RunFolder(Path(run["path"]))
-        mine = curves[(curves["algorithm"] == label) & (curves["seed"] == seed)]
-        curve = mine.drop(columns=["algorithm", "seed"]).dropna(axis="columns", how="all").reset_index(drop=True)
-        taken = reached.loc[(label, seed)]
-        results = {f"{quantity}_to_target": float(taken[quantity]) for quantity in QUANTITIES}
-        results |= {"time_per_epoch": float(taken[EPOCH])} if EPOCH in taken else {}
+        rows = curves[(curves["algorithm"] == label) & (curves["seed"] == seed)]
+        curve = rows.drop(columns=["algorithm", "seed"]).dropna(axis="columns", how="all").reset_index(drop=True)
+        costs = target_costs.loc[(label, seed)]
+        results = {f"{quantity}_to_target": float(costs[quantity]) for quantity in QUANTITIES}
+        results |= {"time_per_epoch": float(costs[EPOCH])} if EPOCH in costs else {}
         results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in CURVES if name in curve}
-        marks = {"degraded": run["degraded"]} if run["degraded"] else {}
-        marks |= {f"matrix.{axis}": value for axis, value in values.items()}
+        tags = {"degraded": run["degraded"]} if run["degraded"] else {}
+        tags |= {f"matrix.{axis}": value for axis, value in values.items()}
         files = (folder.path / "spec.yaml", figure)
         yield TrackedRun(
             experiment, ", ".join(f"{axis}={value}" for axis, value in values.items()), label, seed, folder.ended,
-            {**marks, **parameters(found.specs[label, seed])},
+            {**tags, **parameters(records.specs[label, seed])},
             curve, {name: value for name, value in results.items() if math.isfinite(value)},
             tuple(file for file in files if file.is_file()),
         )  # fmt: skip
 
 
-def _curves(found: Results) -> pd.DataFrame:
-    """The curves of all runs, each over all AXES."""
+def _build_curves(records: Results) -> pd.DataFrame:
+    """Return the curves of all runs, with a column for each of `AXES`."""
     accuracy, loss = (
-        score_steps(found.metrics, metric=METRICS[name], score=found.horizon.score).rename(columns={"score": name})
+        score_steps(records.metrics, metric=METRICS[name], score=records.horizon.score).rename(columns={"score": name})
         for name in CURVES
     )
-    both = accuracy.merge(loss, on=["algorithm", "seed", "time"])
-    runs = pd.MultiIndex.from_frame(both[RUN])
-    for name in CURVES:  # a regression has no accuracy, and a program may print no loss
-        both[name] = both[name].where(runs.isin(pd.MultiIndex.from_frame(found.metrics.dropna(subset=[name])[RUN])))
-    return with_payload(with_progress(both, found.metrics), crossing(found))
+    curves = accuracy.merge(loss, on=["algorithm", "seed", "time"])
+    runs = pd.MultiIndex.from_frame(curves[RUN])
+    for name in CURVES:  # regression tasks have no accuracy, and programs may not report a loss
+        curves[name] = curves[name].where(
+            runs.isin(pd.MultiIndex.from_frame(records.metrics.dropna(subset=[name])[RUN]))
+        )
+    return with_payload(with_progress(curves, records.metrics), crossing(records))
 
 
 def parameters(run: RunSpec) -> dict[str, Value]:
-    """The settings of a run by their place in its spec. Sites, links and events are left to the spec's file."""
-    whole = {**to_plain(run), "workers": len(run.network.workers)}
-    del whole["experiment"]
-    if run.algorithm.programs:  # they bring their own model and data
-        del whole["workload"], whole["horizon"]["evaluate_every"]
-    return dict(_flattened(whole, ""))
+    """Flatten a run spec into dotted keys, omitting sites, links and events."""
+    spec = {**to_plain(run), "workers": len(run.network.workers)}
+    del spec["experiment"]
+    if run.algorithm.programs:  # programs supply their own model and data
+        del spec["workload"], spec["horizon"]["evaluate_every"]
+    return dict(_flatten(spec, ""))
 
 
-def _flattened(value: Any, place: str) -> Iterator[tuple[str, Value]]:
+def _flatten(value: Any, prefix: str) -> Iterator[tuple[str, Value]]:
     if isinstance(value, dict):
         for key, item in value.items():
-            yield from _flattened(item, f"{place}.{key}" if place else str(key))
+            yield from _flatten(item, f"{prefix}.{key}" if prefix else str(key))
     elif isinstance(value, list):
         if value and not any(isinstance(item, (dict, list)) for item in value):
-            yield place, ", ".join(map(str, value))
+            yield prefix, ", ".join(map(str, value))
     elif value is not None and value != "":
-        yield place, value
+        yield prefix, value

@@ -1,4 +1,4 @@
-"""Runs for Weights & Biases: an offline run for each, which `wandb sync` uploads if one wants that."""
+"""Export to Weights & Biases as offline runs, which `wandb sync` can upload."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from testbed.trackers.tracked_run import CURVES, TrackedRun
 
 
 def write(runs: Sequence[TrackedRun], folder: Path) -> None:
-    """Write every run into `folder`/wandb, in the place of what an earlier export has left of it."""
+    """Write runs to `<folder>/wandb`, replacing earlier exports of the same runs."""
     os.environ["WANDB_ERROR_REPORTING"] = "false"  # read when wandb is imported
     import wandb
 
@@ -23,18 +23,18 @@ def write(runs: Sequence[TrackedRun], folder: Path) -> None:
     )  # fmt: skip
     folder.mkdir(parents=True, exist_ok=True)
     for run in runs:
-        number = hashlib.sha256(f"{run.experiment}/{run.name}".encode()).hexdigest()[:16]
-        for earlier in (folder / "wandb").glob(f"offline-run-*-{number}"):
-            shutil.rmtree(earlier)
+        run_id = hashlib.sha256(f"{run.experiment}/{run.name}".encode()).hexdigest()[:16]
+        for old_dir in (folder / "wandb").glob(f"offline-run-*-{run_id}"):
+            shutil.rmtree(old_dir)
         with wandb.init(
-            id=number, dir=folder, project=re.sub(r"[/\\#?%:]", "-", run.experiment), group=run.algorithm,
+            id=run_id, dir=folder, project=re.sub(r"[/\\#?%:]", "-", run.experiment), group=run.algorithm,
             name=run.name, config=run.parameters, settings=settings,
-        ) as written:  # fmt: skip
+        ) as wandb_run:  # fmt: skip
             for name in CURVES:
-                written.define_metric(name, step_metric="time")
+                wandb_run.define_metric(name, step_metric="time")
             for point in run.curve.to_dict("records"):
-                written.log(point)
-            written.summary.update(run.results)
+                wandb_run.log(point)
+            wandb_run.summary.update(run.results)
             for file in run.files:
-                copy = shutil.copy(file, written.dir)  # else it would be a link, which does not outlive the results
-                written.save(copy, base_path=written.dir, policy="now")
+                copy = shutil.copy(file, wandb_run.dir)  # save() alone creates a symlink, which could dangle
+                wandb_run.save(copy, base_path=wandb_run.dir, policy="now")

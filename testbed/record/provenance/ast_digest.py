@@ -12,53 +12,53 @@ from pathlib import Path
 from typing import Any
 
 LENGTH = 16
-"""hexadecimal digits of a digest; the probability of a collision among a million digests is below 1e-7."""
-_SILENT = ("ctx", "kind", "type_comment", "type_ignores")
+"""Digest length in hex digits. The probability of a collision among a million digests is below 1e-7."""
+_IGNORED_FIELDS = ("ctx", "kind", "type_comment", "type_ignores")
 """Fields of the syntax tree that are redundant or have no effect."""
 
 
 @lru_cache(maxsize=4096)
 def code_digest(text: bytes) -> str:
-    """Digest of a file's content. What is not valid Python is hashed byte by byte."""
+    """Hash the syntax tree of a source file, or its raw bytes if it is not valid Python."""
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # about invalid escapes, which are reported when the file is run
+        warnings.simplefilter("ignore")  # invalid escapes are reported when the file is executed
         try:
-            tree = "\n".join(_serialised(ast.parse(text)))
+            tree = "\n".join(_serialise(ast.parse(text)))
         except (SyntaxError, ValueError, RecursionError, MemoryError):
-            return _digest(text)
-    return _digest(tree.encode("utf-8", "surrogatepass"))
+            return _hash_bytes(text)
+    return _hash_bytes(tree.encode("utf-8", "surrogatepass"))
 
 
 def combined_digest(files: Iterable[Path]) -> str:
-    """One digest of many files, including their paths relative to their common folder."""
+    """Hash several files together with their paths relative to their common directory."""
     digests = {str(file): code_digest(file.read_bytes()) for file in files}
     root = os.path.commonpath(digests) if digests else ""
-    return _digest("".join(f"{os.path.relpath(name, root)} {digests[name]}\n" for name in sorted(digests)).encode())
+    return _hash_bytes("".join(f"{os.path.relpath(name, root)} {digests[name]}\n" for name in sorted(digests)).encode())
 
 
-def _digest(text: bytes) -> str:
+def _hash_bytes(text: bytes) -> str:
     return hashlib.sha256(text).hexdigest()[:LENGTH]
 
 
-def _serialised(node: ast.AST) -> Iterator[str]:
-    """Serialise a syntax tree. Empty fields are left out, as later versions of Python add some."""
+def _serialise(node: ast.AST) -> Iterator[str]:
+    """Serialise a syntax tree. Empty fields are omitted because newer Python versions add fields."""
     yield type(node).__name__
     for name, value in ast.iter_fields(node):
         if isinstance(node, ast.Constant) and name == "value":
             yield f"{type(value).__name__} {value!r}"
         elif isinstance(value, list):
-            if kept := [item for item in value if not _does_nothing(item)]:
-                yield f"{name} {len(kept)}"
-                for item in kept:
-                    yield from _serialised(item) if isinstance(item, ast.AST) else (repr(item),)
-        elif isinstance(value, ast.AST) and name not in _SILENT:
+            if items := [item for item in value if not _is_noop(item)]:
+                yield f"{name} {len(items)}"
+                for item in items:
+                    yield from _serialise(item) if isinstance(item, ast.AST) else (repr(item),)
+        elif isinstance(value, ast.AST) and name not in _IGNORED_FIELDS:
             yield name
-            yield from _serialised(value)
-        elif value is not None and name not in _SILENT:
+            yield from _serialise(value)
+        elif value is not None and name not in _IGNORED_FIELDS:
             yield f"{name} {value!r}"
 
 
-def _does_nothing(statement: Any) -> bool:
-    """Whether a statement is a docstring, any other lone string, or `pass`, which a docstring may replace."""
+def _is_noop(statement: Any) -> bool:
+    """Return whether a statement is a bare string, such as a docstring, or `pass`."""
     is_text = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
     return isinstance(statement, ast.Pass) or (is_text and isinstance(statement.value.value, str))

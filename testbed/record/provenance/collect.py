@@ -1,4 +1,4 @@
-"""The provenance of results: code, the user's own data, libraries, and the guests' kernel.
+"""Provenance of results: code, custom data, libraries and the guest kernel.
 
 Runs with different provenance are never pooled. It is stored in a run's `env.json`, under `revisions` and `code`.
 """
@@ -30,33 +30,34 @@ from testbed.record.provenance.user_code import (
     with_imports,
 )
 from testbed.record.revisions import CORE, VERSIONED_ALGORITHMS, find_algorithm_component, get_revision, list_components
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 
 Provenance: TypeAlias = Mapping[str, str]
 """Revision, version or digest of each item, by a stable identifier. `format_key` gives its name in messages."""
 KERNEL = "guest.kernel"
-_CHECKS = "annotated_types"
-"""Not counted, as it only declares the limits of hyper-parameters."""
+_BOUNDS_PACKAGE = "annotated_types"
+"""Package that only declares hyperparameter bounds, and is therefore not tracked."""
 _UNRECORDED = "not recorded"
-_LABELS = {CORE: "the testbed's own code", KERNEL: "the guest kernel"}
+_LABELS = {CORE: "testbed core", KERNEL: "the guest kernel"}
 
 
 def provenance(run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
-    """Provenance of a run started now. `environment` is the content of `env.json`, with the digest of the data."""
+    """Return the provenance of a new run. `environment` is the content of `env.json`, including the data digest."""
     return _deserialise(serialise_provenance(run, environment), run)
 
 
 def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries of `env.json` that hold the provenance of a run started now."""
-    sources = _algorithm(run)
+    """Return the provenance entries of `env.json` for a new run."""
+    sources = _read_algorithm_sources(run)
     if is_user_code(run.workload.model):
         sources |= {name: text for name, text in code_of_function(run.workload.model).items() if name not in sources}
     components = _list_all_components(run, filter(None, map(find_algorithm_component, sources)))
     digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return {
         "revisions": {component: get_revision(component) for component in components},
-        "code": digests | hash_inputs(run) | _libraries(sources.values()) | _versions(run, environment),
+        "code": digests | hash_inputs(run) | _list_libraries(sources.values()) | _select_versions(run, environment),
         "built_in_sources": hash_built_in_algorithms(run),
     }
 
@@ -82,94 +83,98 @@ def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
 
 
 def own_part(run: RunSpec) -> Provenance:
-    """The user's own files in the provenance of a run started now: its algorithm, model and input files.
+    """Return the digests of a run's custom algorithm, model and input files.
 
-    Other than a change of the project or a library, one of these is meant to change the results.
+    Unlike an upgrade of the testbed or a library, an edit to these files is assumed to change the results.
     """
-    named, sources = run.workload.model.rpartition(":")[0], _algorithm(run)
-    if named.endswith(".py") and Path(named).is_file():
-        sources = with_imports(Path(named)) | sources
+    model_file, sources = run.workload.model.rpartition(":")[0], _read_algorithm_sources(run)
+    if model_file.endswith(".py") and Path(model_file).is_file():
+        sources = with_imports(Path(model_file)) | sources
     digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return digests | hash_inputs(run)
 
 
 def hash_built_in_algorithms(run: RunSpec) -> Provenance:
     """Return source digests of the built-in algorithms that a run uses. They do not affect pooling."""
-    return {name: code_digest(text) for name, text in _algorithm(run).items() if find_algorithm_component(name)}
+    return {
+        name: code_digest(text) for name, text in _read_algorithm_sources(run).items() if find_algorithm_component(name)
+    }
 
 
 def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
-    """Return the provenance entries of a run's custom dataset and container image, as far as they are known."""
+    """Return the available provenance entries for a run's custom dataset and container image."""
     digests = {f"data:{Path(run.workload.data).name}": environment.get("data")}
     if run.container is not None:
         digests[f"image:{Path(run.container.image).name}"] = environment.get("image")
     return {key: str(digest) for key, digest in digests.items() if digest}
 
 
-def _algorithm(run: RunSpec) -> dict[str, bytes]:
-    """The algorithm's source, with what it imports from its own folder or from the project's algorithms."""
-    own, file = Path(run.algorithm.file), ALGORITHMS / f"{run.algorithm.name}.py"
-    sources = with_imports(own) if own.is_file() else {}
+def _read_algorithm_sources(run: RunSpec) -> dict[str, bytes]:
+    """Return the source of the algorithm and of the sibling modules and built-in algorithms that it imports."""
+    custom_file, file = Path(run.algorithm.file), ALGORITHMS / f"{run.algorithm.name}.py"
+    sources = with_imports(custom_file) if custom_file.is_file() else {}
     if not run.algorithm.file and not run.algorithm.programs and file.is_file():
         sources = {f"{ALGORITHMS.name}/{file.name}": file.read_bytes()}
     for program in program_files(run.algorithm):
         sources |= with_imports(program) if program.suffix == ".py" else {program.name: program.read_bytes()}
-    waiting = list(sources.values())
-    while waiting:
-        for module in imported_modules(waiting.pop()):
+    pending = list(sources.values())
+    while pending:
+        for module in imported_modules(pending.pop()):
             package, _, rest = module.partition(".")
-            beside = ALGORITHMS / f"{rest.partition('.')[0]}.py"
-            name = f"{ALGORITHMS.name}/{beside.name}"
-            if package == ALGORITHMS.name and name not in sources and beside.is_file():
-                sources[name] = beside.read_bytes()
-                waiting.append(sources[name])
+            module_file = ALGORITHMS / f"{rest.partition('.')[0]}.py"
+            name = f"{ALGORITHMS.name}/{module_file.name}"
+            if package == ALGORITHMS.name and name not in sources and module_file.is_file():
+                sources[name] = module_file.read_bytes()
+                pending.append(sources[name])
     return sources
 
 
-def _libraries(sources: Iterable[bytes]) -> dict[str, str]:
-    """Versions of the libraries that the user's or an algorithm's code imports directly."""
+def _list_libraries(sources: Iterable[bytes]) -> dict[str, str]:
+    """Return the versions of the third-party libraries that `sources` import directly."""
     modules = {module.partition(".")[0] for source in sources for module in imported_modules(source)}
-    return {name: release for name in sorted(modules - {*EVERYWHERE, _CHECKS}) if (release := _version(name))}
+    return {
+        name: release for name in sorted(modules - {*EVERYWHERE, _BOUNDS_PACKAGE}) if (release := _get_version(name))
+    }
 
 
 @cache
-def _version(module: str) -> str:
-    """Version of the package that provides a module; empty for the standard library and modules without a package."""
+def _get_version(module: str) -> str:
+    """Return the version of the distribution that provides a module, or an empty string if there is none."""
     if module in sys.stdlib_module_names or not is_library(module, Path()):
         return ""
     try:
         return version(module)
-    except PackageNotFoundError:  # most packages are named like their module, and listing all is slow
+    except PackageNotFoundError:  # slow path: the distribution and module names differ
         names = packages_distributions().get(module)
         return version(names[0]) if names else ""
 
 
 def recorded_provenance(path: Path, run: RunSpec) -> Provenance:
-    """Provenance of the results in a folder, as far as recorded. `run` is that run, or one with the same spec."""
+    """Read the provenance stored in a run directory. `run` must match the stored spec."""
     try:
         environment = json.loads((path / "env.json").read_text())
         if "code" in environment:
             return _deserialise(environment, run)
     except (OSError, ValueError, TypeError):
         return {CORE: _UNRECORDED}
-    return _reconstructed(path, run, environment)
+    return _reconstruct(path, run, environment)
 
 
-def _reconstructed(path: Path, run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
-    """Provenance of a run by an earlier version of the project, which did not record its own code."""
-    known = {CORE: f"{_UNRECORDED} {environment.get('flow_model', '')}".strip()}
-    for kept, file in own_files(run).items():
-        if kept != "data.py" and (path / kept).exists():
-            known[file.name] = code_digest((path / kept).read_bytes())
+def _reconstruct(path: Path, run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
+    """Reconstruct the provenance of a legacy run whose `env.json` has no `code` entry."""
+    entries = {CORE: f"{_UNRECORDED} {environment.get('flow_model', '')}".strip()}
+    for copy_name, file in own_files(run).items():
+        if copy_name != "data.py" and (path / copy_name).exists():
+            entries[file.name] = code_digest((path / copy_name).read_bytes())
     if not run.algorithm.file:
         file = ALGORITHMS / f"{run.algorithm.name}.py"
         text = file.read_bytes() if file.is_file() else b""
-        whole = str(environment.get("algorithm", ""))  # SHA-256 of the file, comments included
+        file_digest = str(environment.get("algorithm", ""))  # SHA-256 of the file, comments included
         name = f"{ALGORITHMS.name}/{file.name}"
         component = find_algorithm_component(name)
         current = str(get_revision(component)) if component else code_digest(text)
-        known[component or name] = current if hashlib.sha256(text).hexdigest() == whole else whole
-    return known | _versions(run, environment)
+        entries[component or name] = current if hashlib.sha256(text).hexdigest() == file_digest else file_digest
+    return entries | _select_versions(run, environment)
 
 
 def find_changed_keys(old: Provenance, new: Provenance) -> list[str]:
@@ -182,7 +187,7 @@ def find_changed_keys(old: Provenance, new: Provenance) -> list[str]:
 
 
 def provenance_differences(old: Provenance, new: Provenance) -> list[str]:
-    """Describe what differs, like ["idea.py", "algorithm.fedavg 1 -> 2", "torch 2.12.0 -> 2.13.0"]."""
+    """Format the differences, e.g. ["idea.py", "algorithm.fedavg 1 -> 2", "torch 2.12.0 -> 2.13.0"]."""
     return [_format_change(key, old[key], new[key]) for key in find_changed_keys(old, new)]
 
 
@@ -195,20 +200,20 @@ def format_key(key: str) -> str:
 def _format_change(key: str, old: str, new: str) -> str:
     name = format_key(key)
     if key == CORE and _UNRECORDED in (old + new):
-        return f"{name}, which was not recorded then"
+        return f"{name} (revision not recorded)"
     are_versions = all(re.fullmatch(r"\d{1,8}(\..+)?", value) for value in (old, new))
     return f"{name} {old} -> {new}" if are_versions else name
 
 
-def _versions(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
-    """Versions and digests from the environment that matter to the run's engine."""
+def _select_versions(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
+    """Return the versions and digests in `environment` that are relevant to the run's engine."""
     packages, kernel = environment.get("packages") or {}, environment.get("kernel") or {}
     python = ".".join(str(environment.get("python", "")).split(".")[:2])  # patch releases do not affect results
     versions = {"Python": python, "torch": packages.get("torch"), "numpy": packages.get("numpy")}
-    if run.engine != "sim":
+    if ENGINES[run.engine].emulated:
         versions["mininet"] = packages.get("mininet")
-    if run.network.forwarding == "sdn" and run.engine != "sim":
-        versions["os-ken"] = packages.get("os-ken")
+        if run.network.forwarding == "sdn":
+            versions["os-ken"] = packages.get("os-ken")
     versions[KERNEL] = str(kernel.get("sha256", ""))[:12]
     versions[f"dataset:{run.workload.data}"] = environment.get("installed_data")
     return {name: str(value) for name, value in versions.items() if value} | list_content_digests(run, environment)

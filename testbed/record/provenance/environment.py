@@ -1,4 +1,4 @@
-"""The software versions and the machine of a run, for `env.json`."""
+"""Software versions and host details recorded in `env.json`."""
 
 from __future__ import annotations
 
@@ -10,23 +10,22 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from testbed.paths import ALGORITHMS
-from testbed.record.provenance.project_code import hash_package
-from testbed.record.revisions import FLOW_MODEL, get_revision
-from testbed.spec.run import AlgorithmChoice
+from testbed.paths import ALGORITHMS, PACKAGE
+from testbed.record.revisions import FLOW_MODEL, PARSER, get_revision, list_components
+from testbed.spec.run import AlgorithmChoice, RunSpec
 from testbed.version import version as project_version
 
 _PACKAGES = ("torch", "numpy", "scipy", "mininet", "scikit-learn", "pandas", "pyarrow", "os-ken")
 
 
-def _version(package: str) -> str | None:
+def _get_version(package: str) -> str | None:
     try:
         return version(package)
     except PackageNotFoundError:
         return None
 
 
-def _processor() -> str:
+def _read_cpu_model() -> str:
     for line in Path("/proc/cpuinfo").read_text().splitlines():
         if line.startswith("model name"):
             return line.partition(":")[2].strip()
@@ -34,37 +33,50 @@ def _processor() -> str:
 
 
 def algorithm_digest(choice: AlgorithmChoice) -> str:
-    """SHA-256 of the chosen algorithm's file; empty where there is no such file."""
-    shipped = ALGORITHMS / f"{choice.name}.py"
-    path = Path(choice.file) if choice.file else shipped
+    """Return the SHA-256 of an algorithm's source file, or an empty string if the file does not exist."""
+    path = Path(choice.file) if choice.file else ALGORITHMS / f"{choice.name}.py"
     return hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""
 
 
 def flow_model_digest() -> str:
-    """Return the revision of the model that decides how long simulated messages take."""
+    """Return the revision of the sim engine's flow model."""
     return str(get_revision(FLOW_MODEL))
 
 
-def environment(kernel: Path | None, choice: AlgorithmChoice) -> dict[str, Any]:
-    """The content of `env.json`. `kernel` is the guest's kernel binary, None where the engine has no guest."""
-    model = {} if kernel else {"flow_model": flow_model_digest()}
-    return {"algorithm": algorithm_digest(choice), **model, **_machine(kernel)}
+def reading_digest() -> str:
+    """Return the parser revision, as stored under `reading` in `env.json`."""
+    return str(get_revision(PARSER))
+
+
+def project_digests(run: RunSpec) -> dict[str, str]:
+    """Return the current revision of each component that a run uses, as provenance entries."""
+    return {component: str(get_revision(component)) for component in list_components(run)}
 
 
 @cache
-def _machine(kernel: Path | None) -> dict[str, Any]:
-    """Everything else that could affect results, and a description of the machine.
+def hash_package() -> str:
+    """Return a SHA-256 of the package's source. It is recorded for auditing and never makes a run stale."""
+    digest = hashlib.sha256()
+    for file in filter(Path.is_file, sorted(PACKAGE.rglob("*.py"))):
+        digest.update(f"{file.relative_to(PACKAGE)}\0".encode() + file.read_bytes())
+    return digest.hexdigest()
 
-    Virtual times depend on the kernel's build, so its digest is recorded.
-    """
+
+def environment(kernel: Path | None, choice: AlgorithmChoice) -> dict[str, Any]:
+    """Return the content of `env.json`. `kernel` is the guest kernel binary, or None if the engine has no guest."""
+    model = {} if kernel else {"flow_model": flow_model_digest()}
+    return {"algorithm": algorithm_digest(choice), **model, **_describe_host(kernel)}
+
+
+@cache
+def _describe_host(kernel: Path | None) -> dict[str, Any]:
+    """Return software versions and host details. The kernel is hashed because virtual times depend on its build."""
     return {
         "testbed": project_version(),
         "package_digest": hash_package(),
         "kernel": kernel and {"path": str(kernel), "sha256": hashlib.sha256(kernel.read_bytes()).hexdigest()},
         "python": platform.python_version(),
-        "packages": {package: _version(package) for package in _PACKAGES},
+        "packages": {package: _get_version(package) for package in _PACKAGES},
         "instruction_set": "avx2",
-        "machine": {
-            "processor": _processor(), "cores": os.cpu_count(), "system": platform.platform(),
-        },
-    }  # fmt: skip
+        "machine": {"processor": _read_cpu_model(), "cores": os.cpu_count(), "system": platform.platform()},
+    }

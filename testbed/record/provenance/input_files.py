@@ -1,4 +1,4 @@
-"""Digests of the data files that a run's programs or custom model name."""
+"""Digests of the data files referenced by a run's programs or custom model."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ INPUT = "input:"
 
 
 def find_inputs(run: RunSpec) -> dict[str, Path]:
-    """Return the files and subfolders in the programs' commands, and the files named in scripts, by provenance key."""
+    """Return the paths referenced by program arguments and by string literals in scripts, by provenance key."""
     model = Path(run.workload.model.rpartition(":")[0])
     if run.algorithm.programs:
         folder, scripts = Path(run.algorithm.folder), program_files(run.algorithm)
     else:
         folder, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
-    arguments = [word for program in run.algorithm.programs for word in program.words]
+    arguments = [token for program in run.algorithm.programs for token in program.words]
     literals = [
         text for script in scripts for source in with_imports(script).items() for text in list_literals(*source)
     ]
     inputs = {}
-    for word in (*arguments, *literals):
-        for name in (word, word.partition("=")[2]):
+    for token in (*arguments, *literals):
+        for name in (token, token.partition("=")[2]):
             path = Path(os.path.normpath(folder / name))
             is_data_file = os.path.isfile(path) and not (path in scripts and path.suffix in (".py", ".sh"))
-            is_data_folder = word in arguments and folder in path.parents and os.path.isdir(path)
+            is_data_folder = token in arguments and folder in path.parents and os.path.isdir(path)
             if (is_data_file or is_data_folder) and not str(path).startswith(SYSTEM_FOLDERS):
                 inputs[f"{INPUT}{os.path.normpath(name)}"] = path
     return inputs
@@ -57,7 +57,7 @@ def stamp_inputs(run: RunSpec) -> dict[str, dict[str, str]]:
 
 
 def drop_outputs(environment: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the content of `env.json` without the supposed inputs that were written during the run.
+    """Return the content of `env.json` without the candidate inputs that were written during the run.
 
     They are outputs, such as checkpoints and logs, and would otherwise make every run stale.
     """

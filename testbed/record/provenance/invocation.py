@@ -1,4 +1,4 @@
-"""The command that repeats an experiment, recorded as `invocation.json` in its folder."""
+"""The command that reproduces an experiment, stored in `invocation.json`."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ FILE = "invocation.json"
 
 
 def choose_other_results(results: Path) -> str:
-    """Return a results folder for the repetition that differs from the original one."""
+    """Return a results directory name for the reproduction that differs from `results`."""
     return "again-2" if results.resolve().name == "again" else "again"
 
 
 def write_command(folder: Path, command: str) -> None:
-    """Record the shell command or Python call that repeats the experiment in a folder."""
+    """Record the shell command or Python call that reproduces an experiment."""
     write_whole(folder / FILE, json.dumps({"repeat": command}, indent=1) + "\n")
 
 

@@ -1,7 +1,6 @@
-"""The user's own code that a run uses: an algorithm, and functions that return a data set or a model.
+"""Discovery of the user code that a run depends on: custom algorithms, datasets, models and programs.
 
-A copy of each file is stored with the results. The files' folder is not part of a run, since projects are moved and
-cloned.
+A copy of each file is stored with the results. Its location does not identify a run, so projects can be moved.
 """
 
 from __future__ import annotations
@@ -18,77 +17,77 @@ from testbed.spec.run import AlgorithmChoice, RunSpec
 from testbed.spec.user_code import FILES, code_files, is_user_code
 
 EVERYWHERE = ("testbed", ALGORITHMS.name) if ALGORITHMS.parent == IMPORTED_FROM else ("testbed",)
-"""Packages that every machine has. If the project is installed as a package, `algorithms` belongs to the user."""
+"""Packages installed on every machine. Outside a source checkout, `algorithms` is user code."""
 
 LARGEST = 1_000_000
-"""bytes of a program's file that is kept with the results; larger ones are data."""
+"""Maximum size of a program file that is copied to the results. Larger files are treated as data."""
 
 
 def own_files(run: RunSpec) -> dict[str, Path]:
-    """The user's files, by the name of their copy in the results."""
+    """Return a run's user files, keyed by the name of their copy in the run directory."""
     copies = {"algorithm.py": Path(run.algorithm.file)} if run.algorithm.file else {}
     copies |= {f"program-{file.name}": file for file in program_files(run.algorithm)}
-    for kept, name in {"data.py": run.workload.data, "model.py": run.workload.model}.items():
+    for copy_name, name in {"data.py": run.workload.data, "model.py": run.workload.model}.items():
         if is_user_code(name) and (files := code_files(name)) and files[0].suffix == ".py":
-            copies[kept] = files[0]
+            copies[copy_name] = files[0]
     return copies
 
 
 def program_files(choice: AlgorithmChoice) -> list[Path]:
-    """The files that the commands of programs name, in their order; of a folder, all that is Python."""
-    named = dict.fromkeys(Path(choice.folder, word) for program in choice.programs for word in program.words)
-    files = [file for path in named for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
+    """Return the files referenced by program commands, in order. Directories expand to their Python files."""
+    paths = dict.fromkeys(Path(choice.folder, word) for program in choice.programs for word in program.words)
+    files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
     return [file for file in files if file.is_file() and file.stat().st_size <= LARGEST]
 
 
-def with_paths_of(run: RunSpec, like: RunSpec) -> RunSpec:
-    """Return the run with the paths that another has for the same files."""
-    choice, before = run.algorithm, like.algorithm
+def with_paths_of(run: RunSpec, reference: RunSpec) -> RunSpec:
+    """Return `run` with its user file paths replaced by the corresponding paths of `reference`."""
+    choice, original = run.algorithm, reference.algorithm
     if choice.file or choice.folder:
-        moved = replace(choice, file=before.file or choice.file, folder=before.folder or choice.folder)
+        moved = replace(choice, file=original.file or choice.file, folder=original.folder or choice.folder)
         run = replace(run, algorithm=moved)
-    if run.container and like.container and run.container.image.startswith("/"):  # a file, and no name
-        run = replace(run, container=replace(run.container, image=_moved(run.container.image, like.container.image)))
-    load, other = run.workload, like.workload
-    return replace(
-        run, workload=replace(load, data=_moved(load.data, other.data), model=_moved(load.model, other.model))
-    )
+    if run.container and reference.container and run.container.image.startswith("/"):  # a path rather than a tag
+        run = replace(
+            run, container=replace(run.container, image=_relocate(run.container.image, reference.container.image))
+        )
+    workload, other = run.workload, reference.workload
+    data, model = _relocate(workload.data, other.data), _relocate(workload.model, other.model)
+    return replace(run, workload=replace(workload, data=data, model=model))
 
 
-def _moved(name: str, other: str) -> str:
+def _relocate(name: str, other: str) -> str:
     """Return `other` if it names the same function in a file of the same name, else `name`."""
     return other if Path(name).name == Path(other).name else name
 
 
 def code_of_function(name: str) -> dict[str, bytes]:
-    """The source files of `file.py:function` or `module:function`, by their paths relative to the import root.
+    """Read the sources of `file.py:function` or `module:function`, keyed by path relative to the import root.
 
-    These include what a file imports from its own folder, and the whole package of a module.
+    A file includes the sibling modules that it imports; a module includes its entire package.
     """
-    where = name.rpartition(":")[0]
-    if where.endswith(FILES):
-        return with_imports(Path(where))
+    location = name.rpartition(":")[0]
+    if location.endswith(FILES):
+        return with_imports(Path(location))
     if not (files := code_files(name)):
         return {}
-    own = files[0]
-    root = own.parents[where.count(".") + (own.name == "__init__.py")]
+    root = files[0].parents[location.count(".") + (files[0].name == "__init__.py")]
     return {str(file.relative_to(root)): file.read_bytes() for file in files}
 
 
 def with_imports(file: Path) -> dict[str, bytes]:
-    """The file and all that it imports from its own folder, directly or not, by their paths relative to that folder."""
+    """Read a file and the sibling modules that it imports transitively, keyed by path relative to its directory."""
     sources: dict[str, bytes] = {}
-    waiting = [file]
-    while waiting:
-        current = waiting.pop()
+    pending = [file]
+    while pending:
+        current = pending.pop()
         name = str(current.relative_to(file.parent))
         if name not in sources:
             sources[name] = current.read_bytes()
             for module in imported_modules(sources[name]):
-                first = module.partition(".")[0]
-                if first not in EVERYWHERE and not is_library(first, file.parent):
-                    beside = file.parent / f"{first}.py"
-                    waiting += [beside] if beside.is_file() else sorted((file.parent / first).rglob("*.py"))
+                package = module.partition(".")[0]
+                if package not in EVERYWHERE and not is_library(package, file.parent):
+                    sibling = file.parent / f"{package}.py"
+                    pending += [sibling] if sibling.is_file() else sorted((file.parent / package).rglob("*.py"))
     return sources
 
 
@@ -107,7 +106,7 @@ def imported_modules(source: bytes) -> Iterator[str]:
 
 
 def is_library(module: str, folder: Path) -> bool:
-    """Whether Python finds a module outside the user's folder, which it searches last."""
+    """Return whether a module resolves outside the user's directory, which is last on the search path."""
     if module in sys.stdlib_module_names:
         return True
     search_path = [entry for entry in sys.path if Path(entry).resolve() != folder.resolve()]

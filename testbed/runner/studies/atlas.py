@@ -1,4 +1,4 @@
-"""The atlas: one suite of networks and trainings, who is first in each, and where another algorithm would stand."""
+"""The atlas: algorithm rankings across a suite of networks and workloads (`testbed atlas`)."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from testbed.runner.experiment import Options, run_experiment
 from testbed.runner.loading import read_document, read_experiment, run_command
 from testbed.runner.studies.common import finished, relative_path, write_markdown
 from testbed.spec.catalogue import is_path
+from testbed.spec.parsing.diagnostics import SpecError
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.leaderboard import Standing
@@ -18,42 +19,46 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
 
-def add_to_atlas(idea: str, file: Path, results: Path, options: Options, listener: Listener) -> list[Standing]:
-    """Run an algorithm in every combination of a suite, and return where it stands in each.
+def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, listener: Listener) -> list[Standing]:
+    """Run an algorithm in every combination of a suite and return its rank in each.
 
-    `idea` is a name, or a file with or without its ending. What it is held against is the table beside the suite, a
-    copy of the `sweep.csv` of its results. UserError if one of them cannot be used, or if no run finishes.
+    `algorithm` is a built-in name or a path, with or without ".py". The baseline is the CSV file next to the suite, a
+    copy of the suite's `sweep.csv`.
+
+    Raises:
+        UserError: If the algorithm or the baseline is invalid, or no run finishes.
     """
     from testbed.analysis.measures.leaderboard import earlier_times, standings
     from testbed.node.algorithm_loader import algorithm_names
     from testbed.spec.experiment import named_after
-    from testbed.spec.parsing.diagnostics import SpecError
     from testbed.spec.parsing.yaml_loader import Document, read
 
-    combinations, table = [part.values for part in _suite(file).parts], file.with_suffix(".csv")
+    combinations, table = [part.values for part in _read_suite(file).parts], file.with_suffix(".csv")
     if not table.is_file():
-        raise UserError(f"{table} does not exist; run {file}, and copy the sweep.csv of its results there")
+        raise UserError(f"{table} does not exist; run {file} and copy its sweep.csv to that path")
     try:
-        earlier = earlier_times(table, combinations)
+        baseline = earlier_times(table, combinations)
     except ValueError as error:
-        raise UserError(f"{table} {error}; run {file}, and copy the sweep.csv of its results there again") from None
-    if idea not in algorithm_names() and Path(f"{idea}.py").is_file():
-        idea = f"{idea}.py"
-    name = f"{named_after(file)}-{named_after(Path(idea))}"
-    used = str(Path(idea).resolve()) if is_path(idea) else idea  # other paths are relative to the suite's folder
+        raise UserError(f"{table} {error}; run {file} and copy its sweep.csv to that path") from None
+    if algorithm not in algorithm_names() and Path(f"{algorithm}.py").is_file():
+        algorithm = f"{algorithm}.py"
+    name = f"{named_after(file)}-{named_after(Path(algorithm))}"
+    entry = (
+        str(Path(algorithm).resolve()) if is_path(algorithm) else algorithm
+    )  # otherwise it would be resolved relative to the suite
     sections = {key: section for key, section in read(file).value.items() if key != "programs"}
     try:
-        sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [used]}), file)
-    except SpecError as error:  # the rest of the file has been read before
-        raise UserError("\n".join(f"--add: {fault.message}" for fault in error.faults)) from None
+        sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [entry]}), file)
+    except SpecError as error:  # the other sections are already validated
+        raise UserError("\n".join(f"--add: {item.message}" for item in error.faults)) from None
     comparison = run_experiment(sweep, results, options, listener).comparison
     if comparison is None:
-        raise UserError(f"no run of {idea} finished; see {results / name}")
-    return standings(comparison.swept, earlier)
+        raise UserError(f"no run of {algorithm} finished; see {results / name}")
+    return standings(comparison.swept, baseline)
 
 
-def _suite(file: Path, engine: str | None = None) -> Sweep:
-    """Read an experiment file with a matrix; else UserError."""
+def _read_suite(file: Path, engine: str | None = None) -> Sweep:
+    """Read an experiment file, which must have a matrix."""
     sweep = read_experiment(file, engine)
     if not sweep.swept:
         raise UserError(f"{file} has no matrix; compare its algorithms with: testbed run {file}")
@@ -61,16 +66,20 @@ def _suite(file: Path, engine: str | None = None) -> Sweep:
 
 
 def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None) -> None:
-    """Write a page on who is first in each combination of a suite, and why. UserError if runs are missing."""
+    """Write a Markdown page with the fastest algorithm in each combination of a suite.
+
+    Raises:
+        UserError: If runs are missing.
+    """
     from testbed.analysis.markdown.atlas import HEAD, atlas_chapters
     from testbed.spec.parsing.encoding import read_text
 
-    suite, shown = _suite(file, engine), relative_path(file)
-    sweep, drawn = finished(shown, suite, results, engine)
+    suite, display_path = _read_suite(file, engine), relative_path(file)
+    sweep, figure_file = finished(display_path, suite, results, engine)
     comparison = compare(sweep, results)
     assert comparison is not None
     figure = f"{page.stem}/winners.png"
-    again = run_command(shown, engine, Path("results"))  # readers of the page have no other folder
+    command = run_command(display_path, engine, Path("results"))  # the page always shows the default directory
     limits = file.with_suffix(".limits.md")
-    chapters = atlas_chapters(comparison.swept, suite, figure, again, read_text(limits) if limits.is_file() else "")
-    write_markdown(page, HEAD, chapters, {figure: drawn}, "write another --page")
+    chapters = atlas_chapters(comparison.swept, suite, figure, command, read_text(limits) if limits.is_file() else "")
+    write_markdown(page, HEAD, chapters, {figure: figure_file}, "choose another --output")

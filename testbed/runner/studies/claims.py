@@ -1,4 +1,4 @@
-"""Claims of papers about algorithms, checked against finished runs: a page with its figures."""
+"""Evaluation of published claims against finished runs (`testbed claims`)."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
 from testbed.runner.studies.common import MODEL, relative_path, studied_in, write_markdown
+from testbed.spec.metric import METRICS
+from testbed.spec.parsing.diagnostics import unknown
 
 if TYPE_CHECKING:
     from testbed.analysis.markdown.claims import Finding, Studied
@@ -20,133 +22,125 @@ if TYPE_CHECKING:
     from testbed.spec.experiment import Experiment
     from testbed.spec.sweep import Sweep
 
-HEAD = "# Published claims, and what comes out here\n"
+HEAD = "# Reproduction of published claims\n"
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
 class Judged:
-    """The verdicts on the claims in a file."""
+    """Result of evaluating a claims file."""
 
     verdicts: list[str]
-    """A line for each claim."""
+    """One summary line per claim."""
     page: Path
 
 
 def judge_claims(file: Path, results: Path, engine: str | None = None) -> Judged:
-    """Check the claims in a file against finished runs, and write a page named like the file beside the results."""
-    from testbed.analysis.markdown.claims import (
-        RULE,
-        claim_chapter,
-        ending_chapter,
-        ending_verdict,
-        experiments_chapter,
-        findings,
-        overview,
-        ranking_chapter,
-        study_chapter,
-    )
+    """Evaluate a claims file and write a Markdown page of the same name to the results directory."""
+    from testbed.analysis.markdown import claims as markdown
     from testbed.spec.claim import read_claims
 
     claims, name = read_claims(file), file.stem
-    if engine:  # the explanations are about the runs of the file's own engine
+    if engine:  # the explanations apply only to the original engine
         claims, name = claims.unexplained(), f"{name}-{engine}"
     sweeps = {name: read_experiment(file.parent / name, engine) for name in claims.experiments}
     for claim in claims.claims:
-        _require_part(claim, sweeps[claim.experiment], file)  # before anything is written
-    for ending in claims.endings:
-        _require_algorithms(ending, sweeps[ending.experiment], file)
-    unlike: list[str] = []
-    studied = {
-        one: studied_in(relative_path(file.parent / one), sweep, results, engine, unlike)
-        for one, sweep in sweeps.items()
+        _check_speedup_claim(claim, sweeps[claim.experiment], file)  # before anything is written
+    for score_claim in claims.endings:
+        _check_score_claim(score_claim, sweeps[score_claim.experiment], file)
+    warnings: list[str] = []
+    studies = {
+        path: studied_in(relative_path(file.parent / path), sweep, results, engine, warnings)
+        for path, sweep in sweeps.items()
     }
-    verdicts, parts = [], [f"{RULE}\n", *(f"Not made alike: {line}.\n" for line in unlike)]
+    verdicts, parts = [], [f"{markdown.RULE}\n", *(f"Warning: {line}.\n" for line in warnings)]
     outcomes: list[tuple[Claim, list[Finding]]] = []
     for claim in claims.claims:
-        summary = _part(claim, studied[claim.experiment].swept)
+        summary = _get_summary(claim, studies[claim.experiment].swept)
         _require_finalists((claim.algorithm, *claim.faster_than), summary, claim.experiment, file)
-        found = findings(claim, summary)
-        outcomes.append((claim, found))
-        parts += claim_chapter(claim, found, summary)
-        verdicts.append(f"{claim.claim}: {', '.join(f'{one.other} {one.verdict}' for one in found)}")
-    for ending in claims.endings:
-        summary = studied[ending.experiment].swept.parts[0][1]
-        _require_finalists(ending.final, summary, ending.experiment, file)
-        parts += ending_chapter(ending, summary)
-        final = {one.algorithm: one.final for one in summary.algorithms}
-        said = [f"{label} {ending_verdict(score, final[label])}" for label, score in ending.final.items()]
-        verdicts.append(f"{ending.claim}: {', '.join(said)}")
+        findings = markdown.findings(claim, summary)
+        outcomes.append((claim, findings))
+        parts += markdown.claim_chapter(claim, findings, summary)
+        verdicts.append(f"{claim.claim}: {', '.join(f'{item.other} {item.verdict}' for item in findings)}")
+    for score_claim in claims.endings:
+        summary = studies[score_claim.experiment].swept.parts[0][1]
+        _require_finalists(score_claim.final, summary, score_claim.experiment, file)
+        parts += markdown.ending_chapter(score_claim, summary)
+        final = {item.algorithm: item.final for item in summary.algorithms}
+        labels = [
+            f"{label} {markdown.ending_verdict(score, final[label])}" for label, score in score_claim.final.items()
+        ]
+        verdicts.append(f"{score_claim.claim}: {', '.join(labels)}")
     for study in claims.studies:
-        parts += study_chapter(study, studied[study.experiment])
-    parts += ranking_chapter([] if engine else _modelled(studied, file.parent, results))
-    shown = {studied[study.experiment].swept.name for study in claims.studies}
-    parts += experiments_chapter(list(studied.values()), shown, name)
+        parts += markdown.study_chapter(study, studies[study.experiment])
+    parts += markdown.ranking_chapter([] if engine else _pair_with_simulated(studies, file.parent, results))
+    featured = {studies[study.experiment].swept.name for study in claims.studies}
+    parts += markdown.experiments_chapter(list(studies.values()), featured, name)
     page = results / f"{name}.md"
-    figures = {one.beside(page.stem): one.figure for one in studied.values()}
-    write_markdown(page, HEAD, [*overview(claims.summary, outcomes), *parts], figures, "rename the file of claims")
-    for line in unlike:
+    figures = {item.beside(page.stem): item.figure for item in studies.values()}
+    overview = markdown.overview(claims.summary, outcomes)
+    write_markdown(page, HEAD, [*overview, *parts], figures, "rename the claims file")
+    for line in warnings:
         log.warning(line)
     return Judged(verdicts, page)
 
 
-def _require_part(claim: Claim, sweep: Sweep, file: Path) -> None:
-    """UserError where the experiment lacks the combination that a claim is about, or an algorithm."""
-    wanted = next((part for part in sweep.parts if dict(part.values) == claim.where), None)
-    if wanted is None:
-        like = dict(sweep.parts[0].values)
-        raise UserError(f"{file}: {claim.experiment} has no combination {claim.where}; write `where` like {like}")
+def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
+    """Check that the experiment has the combination and the algorithms that a claim refers to."""
+    match = next((part for part in sweep.parts if dict(part.values) == claim.where), None)
+    if match is None:
+        example = dict(sweep.parts[0].values)
+        raise UserError(f"{file}: {claim.experiment} has no combination {claim.where}; set `where` to e.g. {example}")
     if claim.algorithm in claim.faster_than:
         raise UserError(f"{file}: {claim.algorithm} cannot be faster than itself; correct `faster_than`")
-    _require_labels((claim.algorithm, *claim.faster_than), wanted.experiment, claim.experiment, file)
+    _require_labels((claim.algorithm, *claim.faster_than), match.experiment, claim.experiment, file)
 
 
-def _require_algorithms(ending: Ending, sweep: Sweep, file: Path) -> None:
-    """UserError where the experiment has a matrix, lacks an algorithm, or cannot end with such scores."""
-    from testbed.spec.metric import METRICS
-
+def _check_score_claim(score_claim: Ending, sweep: Sweep, file: Path) -> None:
+    """Check that a final-score claim has valid scores and refers to algorithms of a single experiment."""
     if sweep.swept:
-        raise UserError(f"{file}: {ending.experiment} has a matrix; name an experiment without one")
+        raise UserError(f"{file}: {score_claim.experiment} has a matrix; use an experiment without one")
     metric = METRICS[sweep.first.horizon.target[0]]
-    lowest, highest = min(ending.final.values()), max(ending.final.values())
+    lowest, highest = min(score_claim.final.values()), max(score_claim.final.values())
     if metric.rises and highest > 1:
-        raise UserError(f'{file}: {highest:g} is more than any accuracy; write it like "{min(highest, 100):g} %"')
+        raise UserError(f'{file}: accuracy must be at most 1, got {highest:g}; use e.g. "{min(highest, 100):g}%"')
     if metric.name == "perplexity" and lowest < 1:
-        raise UserError(f"{file}: {lowest:g} is less than any perplexity; write that of {ending.experiment}'s target")
-    _require_labels(ending.final, sweep.first, ending.experiment, file)
+        raise UserError(
+            f"{file}: {score_claim.experiment} measures perplexity, which must be at least 1, got {lowest:g}"
+        )
+    _require_labels(score_claim.final, sweep.first, score_claim.experiment, file)
 
 
-def _require_labels(wanted: Iterable[str], experiment: Experiment, name: str, file: Path) -> None:
-    from testbed.spec.parsing.diagnostics import unknown
+def _require_labels(required: Iterable[str], experiment: Experiment, name: str, file: Path) -> None:
 
     labels = [choice.label for choice in experiment.algorithms]
-    for label in wanted:
+    for label in required:
         if label not in labels:
             raise UserError(f"{file}: {unknown(label, f'an algorithm of {name}', labels)}")
 
 
-def _require_finalists(wanted: Iterable[str], summary: Summary, name: str, file: Path) -> None:
-    """UserError where an algorithm has no runs, as others were faster in trials."""
-    for label in wanted:
-        if label not in [one.algorithm for one in summary.algorithms]:
-            raise UserError(f"{file}: {label} was no finalist in {name}; remove `finalists` from its `tune`")
+def _require_finalists(required: Iterable[str], summary: Summary, name: str, file: Path) -> None:
+    """Check that none of the required algorithms was eliminated during tuning."""
+    for label in required:
+        if label not in [item.algorithm for item in summary.algorithms]:
+            raise UserError(f"{file}: {label} was eliminated during tuning in {name}; remove tune.finalists")
 
 
-def _part(claim: Claim, swept: Swept) -> Summary:
+def _get_summary(claim: Claim, swept: Swept) -> Summary:
     return next(summary for values, summary in swept.parts if dict(values) == claim.where)
 
 
-def _modelled(studied: dict[str, Studied], folder: Path, results: Path) -> list[tuple[Studied, Studied]]:
+def _pair_with_simulated(studies: dict[str, Studied], folder: Path, results: Path) -> list[tuple[Studied, Studied]]:
     """Pair each experiment with its simulated version, if that was run too."""
     pairs = []
-    for name, truth in studied.items():
+    for name, reference in studies.items():
         try:
             sweep = read_experiment(folder / name, MODEL)
-        except UserError:  # it cannot be simulated
+        except UserError:  # unsupported by the sim engine
             continue
-        if truth.engine != MODEL and (results / sweep.name).is_dir():
+        if reference.engine != MODEL and (results / sweep.name).is_dir():
             try:
-                pairs.append((truth, studied_in(relative_path(folder / name), sweep, results, MODEL, [])))
-            except UserError as refused:  # the page is written without it
-                log.warning("not compared with the %s engine: %s", MODEL, refused)
+                pairs.append((reference, studied_in(relative_path(folder / name), sweep, results, MODEL, [])))
+            except UserError as error:  # this comparison is optional
+                log.warning("not compared with the %s engine: %s", MODEL, error)
     return pairs

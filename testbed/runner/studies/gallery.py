@@ -1,4 +1,4 @@
-"""A gallery of experiments, written from their results."""
+"""Generation of the experiment gallery from stored results (`testbed gallery`)."""
 
 from __future__ import annotations
 
@@ -17,46 +17,48 @@ if TYPE_CHECKING:
 
 HEAD = "# Gallery\n"
 INTRODUCTION = """\
-Each experiment begins with a question. Its answer gives the median time, with the range over seeds in parentheses
-(from six seeds on, a 95 % confidence interval). Brackets hold the speed-up's 95 % confidence interval, unless a chapter
-says otherwise. These are demonstrations: on an easy IID task, such as `quickstart`, workers that never communicate can
-reach the target first.
+Each section states a question and its result. Times are medians, with the range over seeds in parentheses (a 95%
+confidence interval with six or more seeds). Brackets give the 95% confidence interval of the speedup, unless noted
+otherwise. These are demonstrations: on an easy IID task such as `quickstart`, workers that never communicate can reach
+the target first.
 """
 
 
 def write_gallery(files: Sequence[Path], results: Path, page: Path, engine: str | None = None) -> None:
-    """Write a page with a chapter for each experiment file. Chapters of other experiments that it has already stay.
+    """Write a page with one section per experiment file, preserving existing sections of other experiments.
 
-    Without an `engine`, simulated results are shown where the file's own engine has not finished. UserError if neither
-    has.
+    Unless `engine` is given, an experiment that is incomplete on its own engine falls back to its simulated results.
+
+    Raises:
+        UserError: If an experiment has no complete results.
     """
     from testbed.analysis.markdown.gallery import gallery_chapter
 
     figures: dict[str, Path] = {}
-    chapters = _chapters_of(page)
+    sections = _read_sections(page)
     for file in files:
-        one = _studied(file, results, engine)
+        study = _load_study(file, results, engine)
         figure = f"{page.stem}/{file.stem}.png"
         if figure in figures:
             raise UserError(f"{file}: another file has the same name; rename one of them")
-        figures[figure] = one.figure
-        chapters[file.stem] = gallery_chapter(one, file.stem, _question(file), figure)
-    write_markdown(page, HEAD, [INTRODUCTION, *chapters.values()], figures, "write another --page")
+        figures[figure] = study.figure
+        sections[file.stem] = gallery_chapter(study, file.stem, _read_description(file), figure)
+    write_markdown(page, HEAD, [INTRODUCTION, *sections.values()], figures, "choose another --output")
 
 
-def _chapters_of(page: Path) -> dict[str, str]:
-    """Return the chapters of an earlier version of the page, by the name of their experiment."""
+def _read_sections(page: Path) -> dict[str, str]:
+    """Return the sections of an existing gallery page by experiment name."""
     text = page.read_text() if page.is_file() else ""
-    found = re.split(r"^## (.+)\n", text, flags=re.MULTILINE)[1:] if text.startswith(HEAD) else []
-    return {name: f"## {name}\n{rest.rstrip()}\n" for name, rest in zip(found[::2], found[1::2], strict=True)}
+    pieces = re.split(r"^## (.+)\n", text, flags=re.MULTILINE)[1:] if text.startswith(HEAD) else []
+    return {name: f"## {name}\n{body.rstrip()}\n" for name, body in zip(pieces[::2], pieces[1::2], strict=True)}
 
 
-def _studied(file: Path, results: Path, engine: str | None) -> Studied:
+def _load_study(file: Path, results: Path, engine: str | None) -> Studied:
     sweep = read_experiment(file, engine)
     try:
         return studied_in(relative_path(file), sweep, results, engine, [])
     except UserError:
-        if engine or any(run.algorithm.programs for run in sweep.runs):  # which are not simulated
+        if engine or any(run.algorithm.programs for run in sweep.runs):  # programs cannot be simulated
             raise
         simulated = read_experiment(file, MODEL)
         if simulated.name == sweep.name or not (results / simulated.name).is_dir():
@@ -64,8 +66,8 @@ def _studied(file: Path, results: Path, engine: str | None) -> Studied:
         return studied_in(relative_path(file), simulated, results, MODEL, [])
 
 
-def _question(file: Path) -> str:
-    """Return the first paragraph of the comment that a file begins with, without a line that is the file's name."""
+def _read_description(file: Path) -> str:
+    """Return the first paragraph of a file's leading comment, skipping a line with only the file name."""
     lines = file.read_text(encoding="utf-8-sig").splitlines()
     comment = takewhile(lambda line: line.startswith("# "), lines[1:] if lines[:1] == [f"# {file.name}"] else lines)
     return " ".join(line.removeprefix("#").strip() for line in comment)

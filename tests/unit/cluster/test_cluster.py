@@ -1,4 +1,4 @@
-"""Rules of running on a cluster that need no cluster."""
+"""Tests for the parts of cluster execution that need no Dask cluster."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "cache"
 
 
-def own(folder: Path) -> RunSpec:
-    """A run whose algorithm, data and model are the user's own."""
+def make_custom_run(folder: Path) -> RunSpec:
+    """Return a run with a custom algorithm, dataset and model."""
     run = run_spec("idea", 1)
-    load = replace(run.workload, data=f"{folder}/mine.py:load", model=f"{folder}/mine.py:net")
-    return replace(run, workload=load, algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py"))
+    workload = replace(run.workload, data=f"{folder}/mine.py:load", model=f"{folder}/mine.py:net")
+    return replace(run, workload=workload, algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py"))
 
 
-def test_own_code_travels_with_what_it_imports_from_beside_it(tmp_path: Path) -> None:
+def test_bundle_includes_imported_sibling_modules(tmp_path: Path) -> None:
     home = tmp_path / "home"
     (home / "parts").mkdir(parents=True)
     (home / "idea.py").write_text("import numpy\nfrom testbed.api import Algorithm\n")
@@ -43,104 +43,111 @@ def test_own_code_travels_with_what_it_imports_from_beside_it(tmp_path: Path) ->
     (home / "other.py").write_text("import parts.deep\n\nANSWER = parts.deep.ANSWER\n")
     (home / "parts" / "__init__.py").touch()
     (home / "parts" / "deep.py").write_text("ANSWER = 42\n")
-    (home / "secret.py").write_text("nobody imports this\n")
-    run = own(home)
-    lots = pack(run)
-    assert {lot.name.rpartition("/")[2]: set(lot.files) for lot in lots} == {
+    (home / "secret.py").write_text("never imported\n")
+    run = make_custom_run(home)
+    bundles = pack(run)
+    assert {bundle.name.rpartition("/")[2]: set(bundle.files) for bundle in bundles} == {
         "idea.py": {"idea.py"},
         "mine.py:load": {"mine.py", "other.py", "parts/__init__.py", "parts/deep.py"},
         "mine.py:net": {"mine.py", "other.py", "parts/__init__.py", "parts/deep.py"},
     }
     home.rename(tmp_path / "gone")
-    there = unpack(run, lots)
-    assert Path(there.algorithm.file).read_text().startswith("import numpy")
-    assert function_of(there.workload.data)() == 42
-    assert unpack(run, lots) == there  # so what was made of it is found again
+    remote = unpack(run, bundles)
+    assert Path(remote.algorithm.file).read_text().startswith("import numpy")
+    assert function_of(remote.workload.data)() == 42
+    assert unpack(run, bundles) == remote  # stable paths keep derived caches valid
+
+
+def test_bundle_supports_legacy_module_names(tmp_path: Path) -> None:
+    source = "from testbed.runtime.finder import find_algorithm\n\ndef load():\n    return find_algorithm.__module__\n"
+    for name in ("idea.py", "mine.py"):
+        (tmp_path / name).write_text(source)
+    bundles = pack(make_custom_run(tmp_path))
+    assert [list(bundle.files) for bundle in bundles] == [["idea.py"], ["mine.py"], ["mine.py"]]
+    assert function_of(unpack(make_custom_run(tmp_path), bundles).workload.data)() == "testbed.node.algorithm_loader"
 
 
 @pytest.mark.parametrize(("name", "file"), [("packed.mine", "mine.py"), ("packed", "__init__.py")])
-def test_a_module_travels_with_its_package(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, file: str
-) -> None:
+def test_module_bundle_includes_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, file: str) -> None:
     (tmp_path / "packed").mkdir()
-    for one in ("__init__.py", "mine.py", "deep.py"):
-        (tmp_path / "packed" / one).write_text(f"# {one}\n")
+    for module in ("__init__.py", "mine.py", "deep.py"):
+        (tmp_path / "packed" / module).write_text(f"# {module}\n")
     monkeypatch.syspath_prepend(tmp_path)
     run = run_spec("ssgd", 1)
-    [lot] = pack(replace(run, workload=replace(run.workload, data=f"{name}:load")))
-    assert set(lot.files) == {"packed/__init__.py", "packed/mine.py", "packed/deep.py"}
-    assert lot.files[f"packed/{file}"] == f"# {file}\n".encode()
+    [bundle] = pack(replace(run, workload=replace(run.workload, data=f"{name}:load")))
+    assert set(bundle.files) == {"packed/__init__.py", "packed/mine.py", "packed/deep.py"}
+    assert bundle.files[f"packed/{file}"] == f"# {file}\n".encode()
 
 
-def test_a_forecast_for_a_cluster_says_whose_times_it_tells(tmp_path: Path) -> None:
+def test_dry_run_reports_local_estimate(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    done = command(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run", "--cluster", "tcp://127.0.0.1:1")
-    assert done.returncode == 0 and "6 runs, about " in done.stdout
-    assert done.stdout.endswith("that is on this machine; tcp://127.0.0.1:1 was not asked\n")
+    result = command(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run", "--cluster", "tcp://127.0.0.1:1")
+    assert result.returncode == 0 and "6 runs, about " in result.stdout
+    assert result.stdout.endswith("that is on this machine; tcp://127.0.0.1:1 was not asked\n")
 
 
-def test_runs_of_the_projects_own_have_no_luggage() -> None:
+def test_built_in_run_has_no_bundles() -> None:
     run = run_spec("ssgd", 1)
     assert pack(run) == [] and unpack(run, []) == run
 
 
 @pytest.mark.parametrize(
-    ("there", "told"),
+    ("remote", "expected"),
     [
         ({}, ""),
-        ({"Python": "3.12.1"}, "Python is 3.12.1 there and 3.11.2 here; "),
-        ({"torch": "missing"}, "torch is missing there and 2.13.0 here; "),
-        ({"testbed/cli.py": "b"}, "testbed/cli.py is not the same there as here; "),
-        ({"testbed/new.py": "c"}, "testbed/new.py is not the same there as here; "),
+        ({"Python": "3.12.1"}, "Python is 3.12.1 on the worker but 3.11.2 locally; "),
+        ({"torch": "missing"}, "torch is missing on the worker but 2.13.0 locally; "),
+        ({"testbed/cli.py": "b"}, "testbed/cli.py differs on the worker; "),
+        ({"testbed/new.py": "c"}, "testbed/new.py differs on the worker; "),
     ],
 )
-def test_the_first_difference_is_named(there: dict[str, str], told: str) -> None:
-    here = {"Python": "3.11.2", "torch": "2.13.0", "testbed/cli.py": "a"}
-    found = difference(here, {**here, **there})
-    assert found.startswith(told) and bool(found) == bool(told)
+def test_reports_first_fingerprint_mismatch(remote: dict[str, str], expected: str) -> None:
+    local = {"Python": "3.11.2", "torch": "2.13.0", "testbed/cli.py": "a"}
+    message = difference(local, {**local, **remote})
+    assert message.startswith(expected) and bool(message) == bool(expected)
 
 
-def test_a_folder_lands_in_the_place_of_an_older_one(tmp_path: Path) -> None:
+def test_received_results_replace_failed_run(tmp_path: Path) -> None:
     run = run_spec("ssgd", 1)
     folder = RunFolder.of(tmp_path, run)
     folder.fail("interrupted")
-    there = {"DONE": b"", "metrics.parquet": b"rows", "spec.yaml": b"as it was called there", "env.json": b"{}"}
-    land(run, folder, there)
-    assert {path.name for path in folder.path.iterdir()} == there.keys()
+    remote = {"DONE": b"", "metrics.parquet": b"rows", "spec.yaml": b"remote paths", "env.json": b"{}"}
+    land(run, folder, remote)
+    assert {path.name for path in folder.path.iterdir()} == remote.keys()
     assert folder.same_spec(run) and [path.name for path in folder.path.parent.iterdir()] == ["seed=1"]
 
 
-@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="there is one core for all")
-def test_a_core_is_held_against_other_commands() -> None:
-    ask = [
+@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="requires at least two cores")
+def test_core_lease_is_exclusive_across_processes() -> None:
+    argv = [
         sys.executable,
         "-c",
         "from testbed.engines.virtual.cpu_affinity import CoreLease; print(CoreLease([]).core)",
     ]
 
-    def another_command() -> int:
-        return int(subprocess.run(ask, capture_output=True, text=True, check=True).stdout)
+    def lease_in_subprocess() -> int:
+        return int(subprocess.run(argv, capture_output=True, text=True, check=True).stdout)
 
     first, second, *_ = sorted(os.sched_getaffinity(0))
     lease = CoreLease([])
-    assert (lease.core, another_command()) == (first, second)
-    beside = CoreLease([lease.core])
-    assert beside.core == second
+    assert (lease.core, lease_in_subprocess()) == (first, second)
+    second_lease = CoreLease([lease.core])
+    assert second_lease.core == second
     lease.release()
-    assert another_command() == first
-    beside.release()
+    assert lease_in_subprocess() == first
+    second_lease.release()
 
 
 @pytest.mark.parametrize(
-    ("engine", "address", "told"),
+    ("engine", "address", "expected"),
     [
         ("live", "tcp://127.0.0.1:1", "results of the live engine depend on the machine"),
-        ("sim", "somewhere", "--cluster somewhere: missing port number in address 'somewhere'; write it like tcp://"),
+        ("sim", "somewhere", "--cluster somewhere: missing port number in address 'somewhere'; expected e.g. tcp://"),
     ],
 )
-def test_what_cannot_go_to_a_cluster_is_refused(tmp_path: Path, engine: str, address: str, told: str) -> None:
+def test_rejects_invalid_cluster_options(tmp_path: Path, engine: str, address: str, expected: str) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    done = command(tmp_path, "run", "x.yaml", "--engine", engine, "--cluster", address)
-    assert (done.returncode, done.stdout) == (2, "")
-    assert done.stderr.startswith(told)
+    result = command(tmp_path, "run", "x.yaml", "--engine", engine, "--cluster", address)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert result.stderr.startswith(expected)
     assert not (tmp_path / "results").exists()

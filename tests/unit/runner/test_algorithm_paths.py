@@ -1,4 +1,4 @@
-"""Algorithms from files outside the project: what an experiment may write, and what is said when it cannot be."""
+"""Tests for custom algorithms that an experiment references by path."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ horizon: {time: 10 s, evaluate_every: 1 s, target: 90 %}
 algorithms:
 """
 
-IDEA = '''\
+SOURCE = '''\
 """An idea."""
 
 from __future__ import annotations
@@ -79,36 +79,36 @@ def load(folder: Path, entries: str) -> Experiment:
     return load_experiment(folder / "x.yaml", catalogue())
 
 
-def fault(folder: Path, entries: str) -> str:
-    with pytest.raises(SpecError) as refused:
+def get_error(folder: Path, entries: str) -> str:
+    with pytest.raises(SpecError) as excinfo:
         load(folder, entries)
-    (only,) = refused.value.faults
-    return str(only)
+    (diagnostic,) = excinfo.value.faults
+    return str(diagnostic)
 
 
-def at(path: Path, **hyper: Any) -> AlgorithmChoice:
+def make_choice(path: Path, **hyper: Any) -> AlgorithmChoice:
     return AlgorithmChoice(path.stem, path.stem, hyper, str(path))
 
 
-def test_an_algorithm_is_imported_when_it_is_looked_up() -> None:
-    """NetMax brings a solver of linear programmes, whose import takes longer than reading a file."""
-    ask = (
+def test_algorithms_are_imported_lazily() -> None:
+    """NetMax depends on an LP solver that is slow to import."""
+    code = (
         "import sys; from testbed.node.algorithm_loader import catalogue; known = catalogue().algorithms; "
         "known['ssgd'], 'netmax' in known; print(sorted(name for name in sys.modules if name[:11] == 'algorithms.'))"
     )
-    said = subprocess.run([sys.executable, "-c", ask], capture_output=True, text=True, check=True).stdout
-    assert said == "['algorithms.ssgd']\n"
+    output = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
+    assert output == "['algorithms.ssgd']\n"
 
 
-def test_a_path_counts_from_the_experiments_folder(tmp_path: Path) -> None:
+def test_path_is_relative_to_experiment_file(tmp_path: Path) -> None:
     (tmp_path / "ideas").mkdir()
     (tmp_path / "here").mkdir()
     idea = tmp_path / "ideas" / "my_idea.py"
-    idea.write_text(IDEA)
-    (tmp_path / "here" / "my_idea.py").write_text(IDEA.replace("0.9", "0.8"))
+    idea.write_text(SOURCE)
+    (tmp_path / "here" / "my_idea.py").write_text(SOURCE.replace("0.9", "0.8"))
     entries = "- ./my_idea.py\n- {use: ../ideas/my_idea.py, label: mine, beta: 0.5}\n- ssgd\n"
-    found = load(tmp_path / "here", entries).algorithms
-    assert found == (
+    choices = load(tmp_path / "here", entries).algorithms
+    assert choices == (
         AlgorithmChoice("my_idea", "my_idea", {}, str(tmp_path / "here" / "my_idea.py")),
         AlgorithmChoice("my_idea", "mine", {"beta": 0.5}, str(idea)),
         AlgorithmChoice("ssgd", "ssgd"),
@@ -117,10 +117,10 @@ def test_a_path_counts_from_the_experiments_folder(tmp_path: Path) -> None:
     assert bare == (AlgorithmChoice("my_idea", "my_idea", {"beta": 0.0}, str(tmp_path / "here" / "my_idea.py")),)
 
 
-def test_a_run_says_which_file_it_is_of(tmp_path: Path) -> None:
-    (tmp_path / "idea.py").write_text(IDEA)
-    given = "{names: [b, a], pair: [1, 2], groups: [[1], [2, 3]], bounds: {w1: 3}, either: [1], kind: b}"
-    (run,) = expand(load(tmp_path, f"- ./idea.py: {given}\n"))
+def test_custom_algorithm_spec_round_trips(tmp_path: Path) -> None:
+    (tmp_path / "idea.py").write_text(SOURCE)
+    settings = "{names: [b, a], pair: [1, 2], groups: [[1], [2, 3]], bounds: {w1: 3}, either: [1], kind: b}"
+    (run,) = expand(load(tmp_path, f"- ./idea.py: {settings}\n"))
     assert run.algorithm.hyper == {
         "names": ["a", "b"], "pair": [1, 2.0], "groups": [[1], [2, 3]], "bounds": {"w1": 3.0}, "either": [1],
         "kind": "b",
@@ -129,10 +129,10 @@ def test_a_run_says_which_file_it_is_of(tmp_path: Path) -> None:
     assert read_spec_yaml(write_spec_yaml(run)) == run
 
 
-def test_hyper_parameters_get_the_types_that_they_declare(tmp_path: Path) -> None:
+def test_hyperparameters_are_converted_to_declared_types(tmp_path: Path) -> None:
     path = tmp_path / "idea.py"
-    path.write_text(IDEA)
-    given = {
+    path.write_text(SOURCE)
+    settings = {
         "groups": [[1], [2, 3]],
         "names": ["a"],
         "bounds": {"w1": 3},
@@ -140,45 +140,45 @@ def test_hyper_parameters_get_the_types_that_they_declare(tmp_path: Path) -> Non
         "kind": "b",
         "either": [1],
     }
-    made: Any = make_algorithm(at(path, beta=0, pair=[1, 2], open=4, **given))
-    hyper = made.hyper
+    algorithm: Any = make_algorithm(make_choice(path, beta=0, pair=[1, 2], open=4, **settings))
+    hyper = algorithm.hyper
     assert (hyper.groups, hyper.names, hyper.pair) == (((1,), (2, 3)), frozenset({"a"}), (1, 2.0))
     assert (hyper.bounds, hyper.kind, hyper.open) == ({"w1": 3.0}, "b", 4)
     assert [type(v) for v in (hyper.beta, hyper.pair[1], hyper.bounds["w1"], hyper.inner.depth)] == [float] * 4
     assert type(hyper.open) is int
     assert hyper.either == (1,)
-    plain: Any = make_algorithm(at(path, pair=None))
-    assert plain.hyper == find_algorithm(at(path)).Hyper()
+    default: Any = make_algorithm(make_choice(path, pair=None))
+    assert default.hyper == find_algorithm(make_choice(path)).Hyper()
 
 
-def test_files_of_one_name_do_not_meet_and_are_run_once(tmp_path: Path) -> None:
+def test_same_named_files_are_isolated_and_imported_once(tmp_path: Path) -> None:
     paths = [tmp_path / name / "idea.py" for name in ("a", "b")]
-    for number, path in enumerate(paths):
+    for index, path in enumerate(paths):
         path.parent.mkdir()
-        path.write_text(IDEA.replace("0.9", f"0.{number}"))
-    kinds = [find_algorithm(at(path)) for path in paths]
-    assert [kind.Hyper().beta for kind in kinds] == [0.0, 0.1]
+        path.write_text(SOURCE.replace("0.9", f"0.{index}"))
+    classes = [find_algorithm(make_choice(path)) for path in paths]
+    assert [cls.Hyper().beta for cls in classes] == [0.0, 0.1]
     paths[0].write_text("raise SystemExit")
-    assert find_algorithm(at(paths[0])) is kinds[0]
+    assert find_algorithm(make_choice(paths[0])) is classes[0]
     assert not list(tmp_path.rglob("__pycache__"))
 
 
-def test_what_fails_leaves_no_module_behind(tmp_path: Path) -> None:
+def test_failed_import_is_not_cached(tmp_path: Path) -> None:
     path = tmp_path / "idea.py"
     path.write_text("x = 1 / 0\n")
     before = set(sys.modules)
     with pytest.raises(NoSuchAlgorithm):
-        find_algorithm(at(path))
+        find_algorithm(make_choice(path))
     assert not [name for name in set(sys.modules) - before if str(path) in name]
-    path.write_text(IDEA)
-    assert find_algorithm(at(path)).__name__ == "Idea"
+    path.write_text(SOURCE)
+    assert find_algorithm(make_choice(path)).__name__ == "Idea"
 
 
 MONITOR = '    async def monitor(self, node: Node) -> None:\n        node.note("beat", 1)\n\n'
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "place", "words"),
+    ("old", "new", "location", "expected"),
     [
         ("Nothing much.", 'Nothing"', ":32: is not Python: ", "correct that line"),
         ("import Ge, Lt\n", "import Ge, Lt\nimport nowhere\n", ":9: ", "cannot find the module nowhere; install it"),
@@ -203,18 +203,18 @@ MONITOR = '    async def monitor(self, node: Node) -> None:\n        node.note("
         ("    beta:", "    gamma: Unknown = 1\n    beta:", ": Idea.Hyper has a type", "'Unknown' is not defined"),
     ],
 )  # fmt: skip
-def test_a_file_that_cannot_be_used(tmp_path: Path, old: str, new: str, place: str, words: str) -> None:
-    assert IDEA.count(old) == 1
+def test_rejects_invalid_algorithm_file(tmp_path: Path, old: str, new: str, location: str, expected: str) -> None:
+    assert SOURCE.count(old) == 1
     path = tmp_path / "idea.py"
-    path.write_text(IDEA.replace(old, new))
-    message = fault(tmp_path, "- ssgd\n- ./idea.py: {}\n")
-    assert message.startswith(f'{tmp_path}/x.yaml:7: algorithms[1]["./idea.py"]: {path}{place}')
-    assert words in message
+    path.write_text(SOURCE.replace(old, new))
+    message = get_error(tmp_path, "- ssgd\n- ./idea.py: {}\n")
+    assert message.startswith(f'{tmp_path}/x.yaml:7: algorithms[1]["./idea.py"]: {path}{location}')
+    assert expected in message
     assert "\n" not in message
 
 
 @pytest.mark.parametrize(
-    ("entry", "place", "words"),
+    ("entry", "location", "expected"),
     [
         ("./absent.py", "", "there is no file {folder}/absent.py; check the path."),
         (
@@ -241,29 +241,29 @@ def test_a_file_that_cannot_be_used(tmp_path: Path, old: str, new: str, place: s
         ("{use: 3}", "", '"3" is not an algorithm'),
     ],
 )
-def test_an_entry_that_is_wrong(tmp_path: Path, entry: str, place: str, words: str) -> None:
+def test_rejects_invalid_entry(tmp_path: Path, entry: str, location: str, expected: str) -> None:
     (tmp_path / "ideas").mkdir()
     (tmp_path / "bytes.py").write_bytes(b"x = '\xff'\n")
-    (tmp_path / "odd.py").write_text(IDEA.replace("    kind:", "    odd: Node | None = None\n    kind:"))
+    (tmp_path / "odd.py").write_text(SOURCE.replace("    kind:", "    odd: Node | None = None\n    kind:"))
     for name in ("idea.py", "my idea.py"):
-        (tmp_path / name).write_text(IDEA)
-    message = fault(tmp_path, f"- {entry}\n")
-    assert message.startswith(f"{tmp_path}/x.yaml:6: algorithms[0]{place}: ")
-    assert words.format(folder=tmp_path) in message
+        (tmp_path / name).write_text(SOURCE)
+    message = get_error(tmp_path, f"- {entry}\n")
+    assert message.startswith(f"{tmp_path}/x.yaml:6: algorithms[0]{location}: ")
+    assert expected.format(folder=tmp_path) in message
     assert "\n" not in message
 
 
-def test_one_label_for_two_files_is_refused(tmp_path: Path) -> None:
-    (tmp_path / "ssgd.py").write_text(IDEA)
-    message = fault(tmp_path, "- ssgd\n- ./ssgd.py\n")
+def test_rejects_duplicate_label(tmp_path: Path) -> None:
+    (tmp_path / "ssgd.py").write_text(SOURCE)
+    message = get_error(tmp_path, "- ssgd\n- ./ssgd.py\n")
     assert (
         f'the label "ssgd" is already used by an entry above; give one of them another, like {{use: {tmp_path}/ss'
         in message
     )
 
 
-def test_a_server_from_outside_needs_a_place(tmp_path: Path) -> None:
-    (tmp_path / "idea.py").write_text(IDEA.replace("monitor", "server"))
+def test_server_role_requires_server_host(tmp_path: Path) -> None:
+    (tmp_path / "idea.py").write_text(SOURCE.replace("monitor", "server"))
     experiment = tmp_path / "x.yaml"
     text = EXPERIMENT.replace(
         "{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}", "{sites: {a: {hosts: [w1]}}}"
@@ -273,25 +273,25 @@ def test_a_server_from_outside_needs_a_place(tmp_path: Path) -> None:
         load_experiment(experiment, catalogue())
 
 
-def made_by(folder: RunFolder) -> str:
+def read_digest(folder: RunFolder) -> str:
     digest: str = json.loads((folder.path / "env.json").read_text())["algorithm"]
     return digest
 
 
-def test_results_describe_an_algorithm_from_outside(tmp_path: Path) -> None:
+def test_results_record_custom_algorithm_source(tmp_path: Path) -> None:
     path = tmp_path / "idea.py"
-    path.write_text(IDEA)
+    path.write_text(SOURCE)
     (run,) = expand(load(tmp_path, "- ./idea.py\n"))
     folder = RunFolder.of(tmp_path / "results", run)
     folder.begin(run, environment(None, run.algorithm))
-    assert (folder.path / "algorithm.py").read_text() == IDEA
-    assert made_by(folder) == hashlib.sha256(IDEA.encode()).hexdigest() == algorithm_digest(run.algorithm)
-    path.write_text(IDEA + "\n")
-    assert made_by(folder) != algorithm_digest(run.algorithm)
-    own = replace(run, algorithm=AlgorithmChoice("ssgd", "ssgd"))
-    folder.begin(own, environment(None, own.algorithm))
+    assert (folder.path / "algorithm.py").read_text() == SOURCE
+    assert read_digest(folder) == hashlib.sha256(SOURCE.encode()).hexdigest() == algorithm_digest(run.algorithm)
+    path.write_text(SOURCE + "\n")
+    assert read_digest(folder) != algorithm_digest(run.algorithm)
+    built_in = replace(run, algorithm=AlgorithmChoice("ssgd", "ssgd"))
+    folder.begin(built_in, environment(None, built_in.algorithm))
     assert not (folder.path / "algorithm.py").exists()
     root = Path(__file__).parents[3]
-    assert made_by(folder) == hashlib.sha256((root / "algorithms" / "ssgd.py").read_bytes()).hexdigest()
-    assert environment(None, own.algorithm)["kernel"] is None
+    assert read_digest(folder) == hashlib.sha256((root / "algorithms" / "ssgd.py").read_bytes()).hexdigest()
+    assert environment(None, built_in.algorithm)["kernel"] is None
     assert algorithm_digest(AlgorithmChoice("nothing", "nothing")) == ""

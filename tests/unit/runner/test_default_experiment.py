@@ -1,4 +1,4 @@
-"""The default experiment uses the results of its tuning, and says when its containers are ignored."""
+"""Tests for the tuned settings and the container warnings of the default experiment."""
 
 import json
 
@@ -10,7 +10,7 @@ from testbed.runner.loading import read_single
 from testbed.spec.expand import container_warnings
 
 
-def test_every_algorithm_uses_the_best_of_equally_many_trials():
+def test_uses_best_trial_with_equal_tuning_budget():
     experiment, _ = read_single(EXPERIMENTS / "default.yaml")
     trials = pd.read_csv(EXPERIMENTS / "default-tuning.csv")
     names = ["nbsync", "netmax", "fedavg", "adpsgd", "ssgd", "local"]
@@ -21,7 +21,7 @@ def test_every_algorithm_uses_the_best_of_equally_many_trials():
 
 
 @pytest.mark.parametrize(
-    ("file", "engine", "contained"),
+    ("file", "engine", "has_container"),
     [
         ("default.yaml", "virtual", True),
         ("default.yaml", "sim", False),
@@ -30,7 +30,7 @@ def test_every_algorithm_uses_the_best_of_equally_many_trials():
         ("docker.yaml", "virtual", False),
     ],
 )
-def test_workers_have_containers_or_there_is_a_warning(file, engine, contained):
+def test_warns_if_containers_are_ignored(file, engine, has_container):
     experiment, runs = read_single(EXPERIMENTS / file, engine)
-    assert {run.container is not None for run in runs} == {contained}
-    assert len(container_warnings(experiment)) == (0 if contained else 1)
+    assert {run.container is not None for run in runs} == {has_container}
+    assert len(container_warnings(experiment)) == (0 if has_container else 1)

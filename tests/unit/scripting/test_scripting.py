@@ -1,12 +1,14 @@
-"""Experiments written in Python: their own classes and functions become files, and faults read as those of files do."""
+"""Tests for experiments defined in Python, and for the export of their classes and functions."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
+from dataclasses import astuple
 from pathlib import Path
 from textwrap import dedent
 from types import ModuleType
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -26,7 +28,7 @@ SECTIONS = {
     "horizon": {"time": "10 s", "evaluate_every": "1 s", "target": "90 %"},
 }
 SCRIPT = '''
-import math as mathematics
+import math as pymath
 from dataclasses import dataclass
 from itertools import count
 
@@ -44,10 +46,10 @@ class Settings:
 
 
 def scaled(vector):
-    return np.float32(FACTOR * mathematics.sqrt(1)) * vector
+    return np.float32(FACTOR * pymath.sqrt(1)) * vector
 
 
-class HalfAnIdea(tb.Algorithm[Settings]):
+class LocalAverage(tb.Algorithm[Settings]):
     """Averages."""
 
     Hyper = Settings
@@ -71,56 +73,56 @@ class HalfAnIdea(tb.Algorithm[Settings]):
 def net(data):
     from torch import nn
 
-    return nn.Sequential(nn.Flatten(), nn.Linear(math_of(data.shape), data.classes))
+    return nn.Sequential(nn.Flatten(), nn.Linear(count_features(data.shape), data.classes))
 
 
-def math_of(shape):
-    return mathematics.prod(shape)
+def count_features(shape):
+    return pymath.prod(shape)
 '''
 
 
 @pytest.fixture
 def script(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """What a script defines that is being run."""
+    """A fake `__main__` module that has executed `SCRIPT`."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     (tmp_path / "script.py").write_text(SCRIPT)
-    running = ModuleType("__main__")
-    running.__file__ = str(tmp_path / "script.py")
-    monkeypatch.setitem(sys.modules, "__main__", running)
-    exec(compile(SCRIPT, running.__file__, "exec"), vars(running))
-    return running
+    module = ModuleType("__main__")
+    module.__file__ = str(tmp_path / "script.py")
+    monkeypatch.setitem(sys.modules, "__main__", module)
+    exec(compile(SCRIPT, module.__file__, "exec"), vars(module))
+    return module
 
 
-def test_a_class_of_a_script_gets_a_file_with_all_that_it_needs(script: ModuleType) -> None:
-    file = Path(file_of(script.HalfAnIdea))
-    assert file.name == "half_an_idea.py"
+def test_exports_class_with_dependencies(script: ModuleType) -> None:
+    file = Path(file_of(script.LocalAverage))
+    assert file.name == "local_average.py"
     text = file.read_text()
     assert "UNUSED" not in text and "FACTOR = 1.0" in text
-    kind = algorithm_of_file(file)
-    assert (kind.__name__, kind.roles, kind.Hyper().steps) == ("HalfAnIdea", ("server",), 5)
-    assert Path(file_of(script.HalfAnIdea)) == file  # so that finished runs are found again
+    cls = algorithm_of_file(file)
+    assert (cls.__name__, cls.roles, cls.Hyper().steps) == ("LocalAverage", ("server",), 5)
+    assert Path(file_of(script.LocalAverage)) == file  # a stable path keeps finished runs valid
 
 
-def test_a_function_brings_the_functions_that_it_calls(script: ModuleType) -> None:
-    assert function_of(file_of(script.net)).__globals__["math_of"]((1, 8, 8)) == 64
+def test_exports_function_with_callees(script: ModuleType) -> None:
+    assert function_of(file_of(script.net)).__globals__["count_features"]((1, 8, 8)) == 64
 
 
-def test_what_has_no_form_in_a_file_is_named(script: ModuleType) -> None:
+def test_rejects_unexportable_values(script: ModuleType) -> None:
     script.FACTOR = np.ones(2)
-    with pytest.raises(tb.UserError, match="scaled needs FACTOR, a ndarray, which cannot be written to a file"):
-        file_of(script.HalfAnIdea)
+    with pytest.raises(tb.UserError, match="scaled uses the global FACTOR of type ndarray, which cannot be exported"):
+        file_of(script.LocalAverage)
     with pytest.raises(tb.UserError, match="a lambda cannot be used in an experiment"):
         file_of(lambda: None)
     with pytest.raises(tb.UserError, match="Settings is not a subclass of"):
         file_of(script.Settings)
 
 
-def test_a_module_of_its_own_is_named_as_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_references_module_in_place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "idea_in_a_file.py").write_text(SCRIPT)
     monkeypatch.syspath_prepend(str(tmp_path))
     import idea_in_a_file  # type: ignore[import-not-found]
 
-    assert file_of(idea_in_a_file.HalfAnIdea) == str(tmp_path / "idea_in_a_file.py")
+    assert file_of(idea_in_a_file.LocalAverage) == str(tmp_path / "idea_in_a_file.py")
     assert file_of(idea_in_a_file.net) == f"{tmp_path}/idea_in_a_file.py:net"
 
 
@@ -135,65 +137,85 @@ def test_a_module_of_its_own_is_named_as_it_is(tmp_path: Path, monkeypatch: pyte
         ({"algorithms": ["fedavgg"]}, 'x: algorithms[0]: "fedavgg" is not an algorithm; did you mean "fedavg"?'),
     ],
 )
-def test_faults_are_told_as_those_of_files_but_without_lines(change: dict[str, object], message: str) -> None:
-    with pytest.raises(SpecError) as refused:
+def test_errors_omit_line_numbers(change: dict[str, object], message: str) -> None:
+    with pytest.raises(SpecError) as excinfo:
         read({"name": "x", **SECTIONS, **change})
-    assert str(refused.value).startswith(message)
+    assert str(excinfo.value).startswith(message)
 
 
 @pytest.mark.parametrize(
     ("options", "message"),
     [
         ({"engine": "simm"}, '"simm" is not an engine; did you mean "sim"?'),
-        ({"at_once": 0}, "at_once is 0; it must be a number of 1 or more"),
-        ({"limit": -1}, "limit is -1; it must be a number of 1 or more"),
+        ({"at_once": 0}, "invalid jobs: expected a number >= 1, got 0"),
+        ({"limit": -1}, "invalid timeout: expected a number >= 1, got -1"),
+        ({"jobs": 0}, "invalid jobs: expected a number >= 1, got 0"),
+        ({"timeout": 0}, "invalid timeout: expected a number >= 1, got 0"),
+        ({"jobs": 1, "at_once": 2}, "conflicting arguments"),
+        ({"timeout": 10, "limit": 20}, "conflicting arguments"),
         ({"experiment": 3}, "3 is not an experiment; pass a file, a dict, or a testbed.Experiment"),
         ({"experiment": {"name": "x"}}, "x: network: is missing; write it like"),
-        ({"experiment": SECTIONS}, 'an experiment from a dict needs a "name"'),
+        ({"experiment": SECTIONS}, 'an experiment dict requires a "name"'),
     ],
 )
-def test_wrong_calls_are_refused_before_anything_is_written(
+def test_rejects_invalid_arguments_before_writing(
     options: dict[str, object], message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(tb.UserError) as refused:
+    with pytest.raises(tb.UserError) as excinfo:
         tb.run(**{"experiment": {"name": "x", **SECTIONS}, "engine": "sim", **options})
-    assert str(refused.value).startswith(message)
+    assert str(excinfo.value).startswith(message)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_experiment_replaces_only_what_it_has_written(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "options", [{"jobs": 3, "timeout": 90, "rerun_stale": True}, {"at_once": 3, "limit": 90, "again": True}]
+)
+def test_option_aliases(options: dict[str, object]) -> None:
+    with patch("testbed.runner.experiment.run_experiment") as run_experiment:
+        tb.run(tb.Experiment("x", **SECTIONS), engine="sim", progress=False, **options)
+    assert astuple(run_experiment.call_args.args[2])[:4] == (3, 90, False, True)
+
+
+def test_experiment_accepts_key_aliases() -> None:
+    network = {"preset": "star", "workers": 2, "links": {"bandwidth": "7 Mbit/s", "delay": "10 ms"}}
+    workload = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1, "optimizer": "adamw"}
+    (run,) = read(tb.Experiment("x", **SECTIONS | {"network": network, "workload": workload})).runs
+    assert (run.network.links[0].forward.rate, run.workload.batch, run.workload.optimiser) == (7e6, 8, "adamw")
+
+
+def test_write_overwrites_only_generated_files(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text("years of work")
-    with pytest.raises(tb.UserError, match="exists already, and was not written by"):
+    with pytest.raises(tb.UserError, match="already exists and was not written by"):
         tb.Experiment("x", **SECTIONS).write(tmp_path / "mine.yaml")
     assert (tmp_path / "mine.yaml").read_text() == "years of work"
     for name in ("one", "two"):
         assert read(tb.Experiment(name, **SECTIONS).write(tmp_path / "x.yaml")).name == name
 
 
-def test_python_and_yaml_say_the_same(tmp_path: Path) -> None:
+def test_yaml_round_trip(tmp_path: Path) -> None:
     sections = {**SECTIONS, "seeds": range(1, 4), "compute": {"step": "20 ms", "slowdown": (1, np.int64(2))}}
     experiment = tb.Experiment("x", **sections)
     assert read(experiment).runs == read(experiment.write(tmp_path / "x.yaml")).runs
     assert [run.seed for run in read(experiment).runs] == [1, 2, 3]
 
 
-def test_a_script_without_a_guard_runs_its_own_algorithm(tmp_path: Path) -> None:
-    """Processes that run it once more would begin all anew, each in its turn."""
+def test_script_works_without_main_guard(tmp_path: Path) -> None:
+    """Child processes must not re-import the script, which would start the experiment recursively."""
     experiment = f"""
     results = tb.run(tb.Experiment("idea", **{SECTIONS | {"algorithms": ["fedavg"]}!r}), engine="sim", progress=False)
     mine = tb.Experiment("idea", **{SECTIONS!r})
-    mine.sections["algorithms"] = ["fedavg", HalfAnIdea]
+    mine.sections["algorithms"] = ["fedavg", LocalAverage]
     results = tb.run(mine, engine="sim", progress=False)
     print(sorted(results.metrics["algorithm"].unique()), list(results.summary["reached"]), results.answer)
     assert "<img" in results._repr_html_()
     """
     (tmp_path / "mine.py").write_text(SCRIPT + dedent(experiment))
-    done = subprocess.run([sys.executable, "mine.py"], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("['fedavg', 'half_an_idea'] [1, 1] ") and done.stdout.count("first") == 1
+    result = subprocess.run([sys.executable, "mine.py"], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.startswith("['fedavg', 'local_average'] [1, 1] ") and result.stdout.count("first") == 1
     assert (tmp_path / "results" / "idea-sim" / "report.html").is_file()
-    with pytest.raises(tb.UserError, match=r"there is no folder .*/idea-sim; pass"):
+    with pytest.raises(tb.UserError, match=r"no such directory: .*/idea-sim; pass"):
         tb.load(tmp_path / "idea-sim")
     loaded = tb.load(tmp_path / "results" / "idea-sim")
-    assert loaded.answer in done.stdout and set(loaded.runs["state"]) == {"done"}
+    assert loaded.answer in result.stdout and set(loaded.runs["state"]) == {"done"}

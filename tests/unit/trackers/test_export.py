@@ -1,4 +1,4 @@
-"""Runs exported to experiment trackers, read back as these read them."""
+"""Tests that export runs and read them back with each tracker's library."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from tests.unit.commands.test_cli import EXPERIMENT
 FEDAVG_1 = {10.0: (320, 0.5), 22.0: (640, 0.8), 100.0: (960, 0.91)}
 """Samples and accuracy by virtual time."""
 NAMES = [f"{label} seed={seed}" for label in ("fedavg", "ssgd") for seed in (1, 2, 3)]
-BLOCK = 32768
-"""bytes; no record of an offline run crosses the end of one."""
+BLOCK_SIZE = 32768
+"""Block size of a W&B offline log in bytes. Record fragments never cross a block boundary."""
 RESULTS = {"time_to_target": 22.0, "bytes_to_target": 1e6, "rounds_to_target": 2.0, "samples_to_target": 640.0}
 
 
@@ -38,12 +38,12 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def exported(folder: Path, tracker: str) -> Path:
-    """Export twice, which must not double anything."""
+def export_twice(folder: Path, tracker: str) -> Path:
+    """Export twice, to check idempotence, and return the output directory."""
     for _ in range(2):
-        done = command(folder, "export", "results/demo", "--to", tracker)
-        assert (done.returncode, done.stderr) == (0, "")
-        assert f"results/demo/{tracker}: 6 runs" in done.stdout
+        result = command(folder, "export", "results/demo", "--to", tracker)
+        assert (result.returncode, result.stderr) == (0, "")
+        assert f"results/demo/{tracker}: 6 runs" in result.stdout
     return folder / "results/demo" / tracker
 
 
@@ -51,60 +51,60 @@ def test_tensorboard(results: Path) -> None:
     pytest.importorskip("tensorboard")
     from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-    root = exported(results, "tensorboard")
+    root = export_twice(results, "tensorboard")
     runs = sorted(str(path.parent.relative_to(root)) for path in root.rglob("events*"))
     assert runs == [
         "demo/comparison", *(f"demo/{label}/seed={seed}" for label in ("fedavg", "ssgd") for seed in (1, 2, 3)),
     ]  # fmt: skip
-    read = EventAccumulator(str(root / "demo/fedavg/seed=1")).Reload()
-    points = read.Scalars("accuracy")
+    events = EventAccumulator(str(root / "demo/fedavg/seed=1")).Reload()
+    points = events.Scalars("accuracy")
     start = points[0].wall_time - 10.0
-    assert {round(one.wall_time - start, 3): (one.step, pytest.approx(one.value)) for one in points} == FEDAVG_1
-    assert {name: read.Scalars(f"results/{name}")[0].value for name in RESULTS} == RESULTS
-    settings = read.SummaryMetadata("_hparams_/session_start_info").plugin_data.content
+    assert {round(point.wall_time - start, 3): (point.step, pytest.approx(point.value)) for point in points} == FEDAVG_1
+    assert {name: events.Scalars(f"results/{name}")[0].value for name in RESULTS} == RESULTS
+    settings = events.SummaryMetadata("_hparams_/session_start_info").plugin_data.content
     assert b"workload.lr" in settings
     assert EventAccumulator(str(root / "demo/comparison")).Reload().Images("comparison")[0].width > 100
 
 
 def test_wandb(results: Path) -> None:
     pytest.importorskip("wandb")
-    root = exported(results, "wandb")
+    root = export_twice(results, "wandb")
     runs = {}
     for file in root.glob("wandb/offline-run-*/run-*.wandb"):
-        records = [*wandb_records(file)]
+        records = [*read_wandb_records(file)]
         (run,) = (record.run for record in records if record.HasField("run"))
         runs[run.display_name] = run, records, file.parent
     assert sorted(runs) == NAMES
     run, records, folder = runs["fedavg seed=1"]
     assert (run.project, run.run_group) == ("demo", "fedavg")
     assert {item.key: json.loads(item.value_json) for item in run.config.update}["workload.lr"] == 0.1
-    points = [values(record.history.item) for record in records if record.HasField("history")]
+    points = [decode_items(record.history.item) for record in records if record.HasField("history")]
     assert {point["time"]: (point["samples"], point["accuracy"]) for point in points} == FEDAVG_1
     summary = {}
     for record in records:
-        summary |= values(record.summary.update)
+        summary |= decode_items(record.summary.update)
     assert {name: summary[name] for name in RESULTS} == RESULTS
     assert {file.name for file in (folder / "files").iterdir()} >= {"spec.yaml", "time_to_accuracy.png"}
 
 
-def wandb_records(file: Path) -> Iterator[Any]:
-    """The records of an offline run: a log in LevelDB's format with W&B's own messages."""
+def read_wandb_records(file: Path) -> Iterator[Any]:
+    """Yield the records of an offline run, which is a LevelDB log of protobuf messages."""
     from wandb.proto.wandb_internal_pb2 import Record
 
-    data, place, whole = file.read_bytes(), 7, b""
-    while place + 7 <= len(data):
-        if (room := BLOCK - place % BLOCK) < 7:
-            place += room
+    data, offset, payload = file.read_bytes(), 7, b""
+    while offset + 7 <= len(data):
+        if (remaining := BLOCK_SIZE - offset % BLOCK_SIZE) < 7:
+            offset += remaining
             continue
-        length, kind = struct.unpack_from("<HB", data, place + 4)
-        whole += data[place + 7 : place + 7 + length]
-        place += 7 + length
-        if kind in (1, 4):  # whole, or the last part
-            yield Record.FromString(whole)
-            whole = b""
+        length, kind = struct.unpack_from("<HB", data, offset + 4)
+        payload += data[offset + 7 : offset + 7 + length]
+        offset += 7 + length
+        if kind in (1, 4):  # FULL or LAST fragment
+            yield Record.FromString(payload)
+            payload = b""
 
 
-def values(items: Iterable[Any]) -> dict[str, Any]:
+def decode_items(items: Iterable[Any]) -> dict[str, Any]:
     return {item.key or "/".join(item.nested_key): json.loads(item.value_json) for item in items}
 
 
@@ -112,7 +112,7 @@ def test_mlflow(results: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("mlflow")
     pytest.importorskip("sqlalchemy")
     monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
-    root = exported(results, "mlflow")
+    root = export_twice(results, "mlflow")
     from mlflow.tracking import MlflowClient
 
     client = MlflowClient(f"sqlite:///{root}/mlflow.db")
@@ -125,31 +125,30 @@ def test_mlflow(results: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert (run.data.params["workload.lr"], run.data.params["workers"]) == ("0.1", "2")
     points = client.get_metric_history(run.info.run_id, "accuracy")
     start = run.info.start_time
-    assert {(one.timestamp - start) / 1000: (one.step, one.value) for one in points} == FEDAVG_1
+    assert {(point.timestamp - start) / 1000: (point.step, point.value) for point in points} == FEDAVG_1
     assert {file.path for file in client.list_artifacts(run.info.run_id)} == {"spec.yaml", "time_to_accuracy.png"}
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "expected"),
     [
         (["results/demo", "--to", "tensorbord"], 'did you mean "tensorboard"?'),
         (["results/none", "--to", "tensorboard"], "results/none"),
     ],
 )
-def test_wrong_input_is_one_message(results: Path, arguments: list[str], words: str) -> None:
-    done = command(results, "export", *arguments)
-    assert (done.returncode, done.stdout) == (2, "")
-    assert words in done.stderr and "Traceback" not in done.stderr
+def test_rejects_invalid_arguments(results: Path, arguments: list[str], expected: str) -> None:
+    result = command(results, "export", *arguments)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert expected in result.stderr and "Traceback" not in result.stderr
 
 
-def test_a_missing_package_is_named_with_the_command_that_installs_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_package_error_shows_install_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("testbed.trackers.catalogue.find_spec", lambda name: None)
     with pytest.raises(UserError, match=r"^--to wandb needs wandb; install it with: \S+ -m pip install wandb$"):
         TRACKERS["wandb"].require_packages()
 
 
-def test_what_the_file_says_now_is_exported(tmp_path: Path) -> None:
-    """It had two algorithms when it ran."""
+def test_skips_algorithms_removed_from_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     for run in read_experiment(tmp_path / "x.yaml").runs:
         folder = RunFolder.of(tmp_path / "results", run)
@@ -158,5 +157,5 @@ def test_what_the_file_says_now_is_exported(tmp_path: Path) -> None:
         write_rows(folder.table("metrics"), "metrics", [model])
         folder.finish()
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("[ssgd, {fedavg: {local_steps: 5}}]", "[ssgd]"))
-    done = command(tmp_path, "export", "x.yaml", "--to", "tensorboard")
-    assert (done.returncode, done.stdout.partition("\n")[0]) == (0, "results/x/tensorboard: 3 runs")
+    result = command(tmp_path, "export", "x.yaml", "--to", "tensorboard")
+    assert (result.returncode, result.stdout.partition("\n")[0]) == (0, "results/x/tensorboard: 3 runs")

@@ -1,4 +1,4 @@
-"""Exports into tracker stores that hold other runs, or that the user has changed."""
+"""Tests for exports into existing or modified tracker stores."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_mlflow_export_after_the_experiment_was_deleted(tmp_path: Path, monkeypa
     assert [run.info.run_name for run in runs] == ["a seed=1"]
 
 
-def test_damaged_mlflow_store_gives_one_message(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rejects_corrupt_mlflow_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
     pytest.importorskip("mlflow")
     (tmp_path / "mlflow.db").write_text("my notes")

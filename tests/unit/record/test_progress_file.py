@@ -1,4 +1,4 @@
-"""Progress reports below a folder whose runs go on."""
+"""Tests for reading and writing progress files."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from testbed.record.run_dir import RunFolder
 from tests.support.result_factory import run_spec
 
 
-def test_a_folder_that_vanishes_meanwhile_hides_no_other_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tolerates_directory_deleted_during_scan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for label in ("fedavg", "ssgd"):
         spec = run_spec(label, 1)
         folder = RunFolder.of(tmp_path, spec)
@@ -23,16 +23,18 @@ def test_a_folder_that_vanishes_meanwhile_hides_no_other_run(tmp_path: Path, mon
         Reporter([(spec, folder)]).update(Progress(label, 1, "done"))
     scratch = tmp_path / "demo" / "fedavg" / "scratch"
     scratch.mkdir()
-    list_folder = os.scandir
+    real_scandir = os.scandir
 
     def remove_scratch_first(path: Any = ".") -> Any:
         if Path(path) == scratch:
             scratch.rmdir()
-        return list_folder(path)
+        return real_scandir(path)
 
     monkeypatch.setattr(os, "scandir", remove_scratch_first)
-    found = [(path.relative_to(tmp_path).as_posix(), report.progress.label) for path, report in reports_below(tmp_path)]
-    assert found == [("demo/fedavg/seed=1", "fedavg"), ("demo/ssgd/seed=1", "ssgd")]
+    reports = [
+        (path.relative_to(tmp_path).as_posix(), report.progress.label) for path, report in reports_below(tmp_path)
+    ]
+    assert reports == [("demo/fedavg/seed=1", "fedavg"), ("demo/ssgd/seed=1", "ssgd")]
     assert not scratch.exists()
 
 
@@ -42,15 +44,22 @@ def test_a_folder_that_vanishes_meanwhile_hides_no_other_run(tmp_path: Path, mon
      ("progress", {"label": "a", "seed": 1, "state": "dreaming"}),
      ("progress", {"label": "a", "seed": 1, "state": "training", "detail": 5})],
 )  # fmt: skip
-def test_a_report_that_another_version_wrote_is_none(key: str, value: Any, tmp_path: Path) -> None:
+def test_ignores_incompatible_report(key: str, value: Any, tmp_path: Path) -> None:
     spec = run_spec("a", 1)
     folder = RunFolder.of(tmp_path, spec)
     folder.begin(spec, {})
     Reporter([(spec, folder)]).update(Progress("a", 1, "training", time=3.0, score=0.5, scored=2.0))
     file = folder.path / FILE
-    written = json.loads(file.read_text())
+    content = json.loads(file.read_text())
     report = read_report(file)
     assert report is not None
     assert (report.progress.score, report.curve) == (0.5, [(2.0, 0.5)])
-    file.write_text(json.dumps(written | {key: value}))
+    file.write_text(json.dumps(content | {key: value}))
     assert read_report(file) is None
+
+
+def test_final_evaluation_replaces_point_at_same_time(tmp_path: Path) -> None:
+    reporter = Reporter([(run_spec("a", 1), RunFolder(tmp_path))])
+    reporter.update(Progress("a", 1, "training", score=0.5, scored=2.0))
+    reporter.update(Progress("a", 1, "done", score=0.6, scored=2.0))
+    assert json.loads((tmp_path / FILE).read_text())["curve"] == [[2.0, 0.6]]

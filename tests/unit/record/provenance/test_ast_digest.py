@@ -1,4 +1,4 @@
-"""What changes a digest of code, and what does not."""
+"""Tests for syntax tree digests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RATE = 0.1
 
 
 def mean(values, weights=None):
-    """Of all values."""
+    """Return the mean."""
     total = sum(values)  # plain
     return total / len(values)
 
@@ -28,14 +28,14 @@ class Empty:
     [
         ("# plain", "# as in the paper"),
         ('"""Averages."""', "# nothing"),
-        ("Of all values.", "Of some."),
+        ("Return the mean.", "Average the values."),
         ("total = sum(values)", "total = (\n        sum( values )\n    )"),
         ("0.1", "1e-1"),
         ("    pass", '    """Nothing yet."""'),
         ("\n\n\n", "\n"),
     ],
 )
-def test_comments_docstrings_and_formatting_change_nothing(old: str, new: str) -> None:
+def test_ignores_comments_docstrings_and_formatting(old: str, new: str) -> None:
     assert old in CODE
     assert code_digest(CODE.replace(old, new).encode()) == code_digest(CODE.encode())
 
@@ -47,27 +47,27 @@ def test_comments_docstrings_and_formatting_change_nothing(old: str, new: str) -
         ("return total", "return -total"), ("sum(values)", "sum(weights)"), ("    total", "    if values: total"),
     ],
 )  # fmt: skip
-def test_what_code_does_changes_it(old: str, new: str) -> None:
+def test_detects_semantic_changes(old: str, new: str) -> None:
     assert code_digest(CODE.replace(old, new).encode()) != code_digest(CODE.encode())
 
 
-def test_what_stands_in_a_branch_is_told_from_what_follows_it() -> None:
+def test_detects_block_structure() -> None:
     assert code_digest(b"if a:\n    b()\n    c()\n") != code_digest(b"if a:\n    b()\nc()\n")
     assert code_digest(b"if a:\n    b()\nelse:\n    c()\n") != code_digest(b"if a:\n    b()\n    c()\n")
 
 
-def test_what_is_no_python_counts_letter_by_letter() -> None:
+def test_hashes_invalid_python_as_bytes() -> None:
     assert code_digest(b"an idea") != code_digest(b"an  idea")
     assert code_digest(b"x = '\\d'  # an odd escape") == code_digest(b"x = '\\d'")
 
 
-def test_many_files_count_with_their_names(tmp_path: Path) -> None:
-    def written(place: str, **texts: str) -> str:
+def test_combined_digest_includes_file_names(tmp_path: Path) -> None:
+    def write_and_hash(subdir: str, **texts: str) -> str:
         for name, text in texts.items():
-            (tmp_path / place).mkdir(exist_ok=True)
-            (tmp_path / place / f"{name}.py").write_text(text)
-        return combined_digest((tmp_path / place).glob("*.py"))
+            (tmp_path / subdir).mkdir(exist_ok=True)
+            (tmp_path / subdir / f"{name}.py").write_text(text)
+        return combined_digest((tmp_path / subdir).glob("*.py"))
 
-    first = written("first", a="x = 1", b="y = 2")
-    assert written("second", a="x = 1  # one", b="y = 2") == first
-    assert written("third", a="y = 2", b="x = 1") != first
+    first = write_and_hash("first", a="x = 1", b="y = 2")
+    assert write_and_hash("second", a="x = 1  # one", b="y = 2") == first
+    assert write_and_hash("third", a="y = 2", b="x = 1") != first

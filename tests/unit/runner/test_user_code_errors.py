@@ -1,4 +1,4 @@
-"""What is said about an error in a file of the user's, whatever its own text is like."""
+"""Tests for the formatting of exceptions raised by user code."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from testbed.node.tasks import reason
 from testbed.spec.user_code import CannotUse, module_of_file
 
-MUTE = """
+UNPRINTABLE = """
 class Mute(Exception):
     def __str__(self):
         raise RuntimeError
@@ -17,25 +17,25 @@ class Mute(Exception):
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "said"),
+    ("text", "line", "expected"),
     [
         ("raise ValueError", 1, "ValueError"),
         ("raise ValueError('a\\n  b')", 1, "ValueError: a b"),
-        ("raise ValueError('\\ud800')", 1, "ValueError: \\ud800"),  # which no terminal can print
+        ("raise ValueError('\\ud800')", 1, "ValueError: \\ud800"),  # a lone surrogate cannot be encoded
         ("raise ValueError('z' * 100_000)", 1, f"ValueError: {'z' * 500}..."),
-        (f"{MUTE}raise Mute", 5, "Mute"),
+        (f"{UNPRINTABLE}raise Mute", 5, "Mute"),
     ],
 )
-def test_an_error_is_one_short_line_that_can_be_printed(text: str, line: int, said: str, tmp_path: Path) -> None:
+def test_error_is_one_short_printable_line(text: str, line: int, expected: str, tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text(text)
-    with pytest.raises(CannotUse) as fault:
+    with pytest.raises(CannotUse) as excinfo:
         module_of_file(file)
-    assert str(fault.value) == f"{file}:{line}: importing the file fails with {said}; correct it"
+    assert str(excinfo.value) == f"{file}:{line}: importing the file fails with {expected}; correct it"
 
 
 @pytest.mark.parametrize(
-    ("text", "remedy"),
+    ("text", "hint"),
     [
         ("async def f(): ...\nc = f()\nc.close()\nc.shape", 'write "await" before the call'),
         ("class Message: ...\n1 + Message()", 'use its ".vector"'),
@@ -44,20 +44,20 @@ def test_an_error_is_one_short_line_that_can_be_printed(text: str, line: int, sa
         ("async def f(): await None\nf().send(None)", 'leave out the "await"'),
     ],
 )
-def test_a_usual_mistake_has_a_remedy(text: str, remedy: str, tmp_path: Path) -> None:
+def test_common_mistakes_get_hints(text: str, hint: str, tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text(text)
-    with pytest.raises(CannotUse) as fault:
+    with pytest.raises(CannotUse) as excinfo:
         module_of_file(file)
-    assert str(fault.value).endswith(f"; {remedy}")
+    assert str(excinfo.value).endswith(f"; {hint}")
 
 
-def test_a_failed_run_names_the_line_of_the_algorithm(tmp_path: Path) -> None:
-    """The error itself is raised by the project's code, which the algorithm has called."""
+def test_failure_reason_points_to_user_code(tmp_path: Path) -> None:
+    """The exception is raised inside a testbed function that the user's code calls."""
     file = tmp_path / "mine.py"
     file.write_text("from testbed.spec.parsing.units import DURATION, parse\n\ndef f():\n    parse('20', DURATION)\n")
-    with pytest.raises(ValueError, match="no unit") as fault:
+    with pytest.raises(ValueError, match="no unit") as excinfo:
         module_of_file(file).f()
-    assert fault.tb is not None
-    below = fault.value.with_traceback(fault.tb.tb_next)  # without this test's own frame
-    assert reason(below).endswith(" (mine.py:4)")
+    assert excinfo.tb is not None
+    error = excinfo.value.with_traceback(excinfo.tb.tb_next)  # drop this test's frame
+    assert reason(error).endswith(" (mine.py:4)")

@@ -1,4 +1,4 @@
-"""Reading an experiment back: frames of finished runs, and a row for every run that is not."""
+"""Tests for loading an experiment's results."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from testbed.record.run_dir import RunFolder
 from tests.support.result_factory import MadeUp, run_spec
 
 
-def test_frames_carry_algorithm_and_seed_and_specs_come_back(tmp_path: Path) -> None:
+def test_loads_tables_and_specs(tmp_path: Path) -> None:
     MadeUp("ssgd", 2, [(1.0, 0.5)], [(0.5, 100)]).write(tmp_path)
     MadeUp("fedavg", 10, [(2.0, 0.6), (3.0, 0.7)]).write(tmp_path)
     results = load(tmp_path / "demo")
@@ -28,7 +28,7 @@ def test_frames_carry_algorithm_and_seed_and_specs_come_back(tmp_path: Path) -> 
     assert results.specs["ssgd", 2] == run_spec("ssgd", 2)
 
 
-def test_runs_that_are_not_done_are_listed_with_their_reason(tmp_path: Path) -> None:
+def test_lists_incomplete_runs_with_reason(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     RunFolder.of(tmp_path, run_spec("fedavg", 2)).fail("w3 is lost: reset\n\nconsole:\n...")
     RunFolder.of(tmp_path, run_spec("ssgd", 1)).begin(run_spec("ssgd", 1), {})
@@ -43,15 +43,15 @@ def test_runs_that_are_not_done_are_listed_with_their_reason(tmp_path: Path) -> 
     assert results.metrics["seed"].tolist() == [1]
 
 
-def test_only_the_expected_runs_are_compared(tmp_path: Path) -> None:
+def test_loads_only_expected_runs(tmp_path: Path) -> None:
     for label, seed in (("fedavg", 1), ("fedavg", 2), ("removed", 1)):
         MadeUp(label, seed, [(1.0, 0.5)]).write(tmp_path)
-    found = load_results(tmp_path, "demo", expected=[("fedavg", 1)])
-    assert found.runs[["algorithm", "seed", "state"]].values.tolist() == [["fedavg", 1, "done"]]
+    results = load_results(tmp_path, "demo", expected=[("fedavg", 1)])
+    assert results.runs[["algorithm", "seed", "state"]].values.tolist() == [["fedavg", 1, "done"]]
     assert load_results(tmp_path, "demo").algorithms == ["fedavg", "removed"]
 
 
-def test_a_seed_that_only_others_have_is_missing(tmp_path: Path) -> None:
+def test_infers_missing_seeds(tmp_path: Path) -> None:
     for seed in (1, 2):
         MadeUp("fedavg", seed, [(1.0, 0.5)]).write(tmp_path)
     MadeUp("ssgd", 2, [(1.0, 0.5)]).write(tmp_path)
@@ -59,30 +59,30 @@ def test_a_seed_that_only_others_have_is_missing(tmp_path: Path) -> None:
     assert lost[["algorithm", "seed", "state"]].values.tolist() == [["ssgd", 1, "missing"]]
 
 
-def test_what_else_lies_there_is_no_run(tmp_path: Path) -> None:
+def test_ignores_unrelated_directories(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     for name in ("seed=01", "seed=--1", "seed=", "seed=x"):
         (tmp_path / "demo" / "fedavg" / name).mkdir()
     (tmp_path / "demo" / "calibration.json").mkdir()
-    found = load_results(tmp_path, "demo")
-    assert found.runs["seed"].tolist() == [1] and not len(found.lost)
-    assert found.calibration is None and found.calibration_doubt.startswith("calibration.json is damaged")
+    results = load_results(tmp_path, "demo")
+    assert results.runs["seed"].tolist() == [1] and not len(results.lost)
+    assert results.calibration is None and results.calibration_doubt.startswith("calibration.json is corrupt")
 
 
-def test_done_without_metrics_does_not_count(tmp_path: Path) -> None:
+def test_run_without_metrics_is_failed(tmp_path: Path) -> None:
     folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     folder.table("metrics").unlink()
     assert load_results(tmp_path, "demo").lost["state"].tolist() == ["failed"]
 
 
 @pytest.mark.parametrize(
-    ("verdict", "said"),
+    ("degraded", "expected"),
     [([], ""), (["a", "b"], "a; b"), ("late", "late"), (True, "marked as degraded"), (False, "")],
 )
-def test_the_fidelity_record_marks_a_run(tmp_path: Path, verdict: object, said: str) -> None:
+def test_reads_degradation_from_fidelity_file(tmp_path: Path, degraded: object, expected: str) -> None:
     folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
-    (folder.path / "fidelity.json").write_text(json.dumps({"degraded": verdict}))
-    assert load_results(tmp_path, "demo").runs["degraded"].tolist() == [said]
+    (folder.path / "fidelity.json").write_text(json.dumps({"degraded": degraded}))
+    assert load_results(tmp_path, "demo").runs["degraded"].tolist() == [expected]
 
 
 def test_no_such_experiment(tmp_path: Path) -> None:
@@ -91,7 +91,7 @@ def test_no_such_experiment(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["spec.yaml", "metrics.parquet", "by_worker.parquet", "fidelity.json"])
-def test_a_damaged_file_names_itself_and_the_rest_is_shown(tmp_path: Path, name: str) -> None:
+def test_corrupt_file_affects_only_its_run(tmp_path: Path, name: str) -> None:
     folders = [MadeUp("fedavg", seed, [(1.0, 0.5)]).write(tmp_path) for seed in (1, 2)]
     (folders[0].path / name).write_text("experiment: [")
     results = load_results(tmp_path, "demo")
@@ -100,17 +100,17 @@ def test_a_damaged_file_names_itself_and_the_rest_is_shown(tmp_path: Path, name:
     assert results.metrics["seed"].tolist() == [2] and list(results.specs) == [("fedavg", 2)]
 
 
-def test_a_run_without_its_spec_is_no_result(tmp_path: Path) -> None:
+def test_reports_missing_spec(tmp_path: Path) -> None:
     folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     (folder.path / "spec.yaml").unlink()
     assert load_results(tmp_path, "demo").lost["reason"].tolist() == [f"{folder.path}/spec.yaml is missing"]
 
 
-def test_what_is_imported_early_stays_light() -> None:
+def test_startup_modules_avoid_heavy_imports() -> None:
     code = (
         "import sys, testbed.terminal.progress, testbed.record.tables, testbed.record.run_dir;"
         "heavy = ('pandas', 'pyarrow', 'matplotlib', 'torch', 'numpy');"
         "print([name for name in heavy if name in sys.modules])"
     )
-    said = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert said.stdout.strip() == "[]"
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert result.stdout.strip() == "[]"

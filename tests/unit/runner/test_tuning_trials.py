@@ -1,4 +1,4 @@
-"""Trials for finalists, which last no longer than it takes to find them."""
+"""Tests for shortened tuning trials."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from testbed.runner.tuning import tuned
 from testbed.runner.tuning_trials import lasting, missing_trials, trials_so_far, tried
 from tests.support.cli import command
 
-TEXT = """
+EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 100 Mbit/s, rtt: 10 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 50 ms}
@@ -22,32 +22,32 @@ engine: sim
 
 
 def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
-    """Whoever has not arrived when the second one does can be third at best."""
-    (tmp_path / "short.yaml").write_text(TEXT)
-    (tmp_path / "whole.yaml").write_text(TEXT.replace(", finalists: 2", ""))
+    """An algorithm that has not reached the target when the runner-up does ranks third at best."""
+    (tmp_path / "short.yaml").write_text(EXPERIMENT)
+    (tmp_path / "whole.yaml").write_text(EXPERIMENT.replace(", finalists: 2", ""))
     for name in ("short", "whole"):
-        done = command(tmp_path, "run", f"{name}.yaml")
-        assert done.returncode == 0, done.stderr
+        result = command(tmp_path, "run", f"{name}.yaml")
+        assert result.returncode == 0, result.stderr
     results = tmp_path / "results"
-    short, whole = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
-    assert lasting(whole, results) == {"whole": 1.0}
-    share = lasting(short, results)["short"]
-    assert share < 1 and not missing_trials(short, results)
-    every = tried(whole, results, {})["whole"]
-    times = {label: min(one.time for one in rates.values()) for label, rates in every.items()}
+    short, full = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
+    assert lasting(full, results) == {"whole": 1.0}
+    fraction = lasting(short, results)["short"]
+    assert fraction < 1 and not missing_trials(short, results)
+    outcomes = tried(full, results, {})["whole"]
+    times = {label: min(item.time for item in rates.values()) for label, rates in outcomes.items()}
     fastest = sorted(times, key=lambda label: times[label])[:2]
-    assert times[fastest[1]] <= 64 * share
+    assert times[fastest[1]] <= 64 * fraction
     chosen, all_rates = (
-        {one.label: one.lr for one in tuned(sweep, results).first.algorithms} for sweep in (short, whole)
+        {item.label: item.lr for item in tuned(sweep, results).first.algorithms} for sweep in (short, full)
     )
     assert chosen == {label: all_rates[label] for label in all_rates if label in fastest}
     assert all((results / run.experiment).is_dir() for run in trials_so_far(short, results))
 
 
-def test_trials_get_longer_until_enough_algorithms_arrive(tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_text(TEXT.replace("80 %", "99.9 %").replace("64 s", "8 s"))
-    done = command(tmp_path, "run", "x.yaml")
-    assert done.returncode == 0, done.stderr
+def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("80 %", "99.9 %").replace("64 s", "8 s"))
+    result = command(tmp_path, "run", "x.yaml")
+    assert result.returncode == 0, result.stderr
     sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"
     assert lasting(sweep, results) == {"x": 1.0}
     folders = sorted(path.name for path in (results / "x" / "trials").iterdir())

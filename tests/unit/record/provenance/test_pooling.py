@@ -1,0 +1,96 @@
+"""Tests that runs with different code or settings are never pooled."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from testbed.analysis.measures.summary import summarise
+from testbed.record import load, load_results
+from testbed.record.provenance.pooling import may_keep
+from testbed.record.run_dir import RunFolder
+from testbed.spec.horizon import Horizon
+from tests.support.result_factory import MadeUp
+
+MINUTE = 60.0
+
+
+def write_run(
+    results: Path, label: str, seed: int, score: float, end_minute: float, code: str = "", torch: str = "2.13.0"
+) -> RunFolder:
+    """Write a finished run with a single evaluation. `code` is the algorithm's digest."""
+    folder = MadeUp(label, seed, [(10.0, score)]).write(results)
+    provenance = {"the testbed's own code": "a", "torch": torch, f"{label}.py": code}
+    (folder.path / "env.json").write_text(json.dumps({"code": provenance}))
+    (folder.path / "progress.json").write_text(json.dumps({"written": end_minute * MINUTE}))
+    return folder
+
+
+def test_runs_of_earlier_code_are_relabelled(tmp_path: Path) -> None:
+    """The algorithm changed between the seeds, so the mean of 59.6% and 86.4% would be meaningless."""
+    write_run(tmp_path, "mine", 1, 0.596, 1, "old")
+    write_run(tmp_path, "mine", 2, 0.864, 2, "new")
+    results = load(tmp_path / "demo")
+    assert results.runs[["algorithm", "seed", "state"]].values.tolist() == [
+        ["mine (earlier)", 1, "done"], ["mine", 2, "done"],
+    ]  # fmt: skip
+    assert results.unlike == ("mine (earlier): produced by different code: mine.py",)
+    assert results.specs["mine (earlier)", 1].algorithm.label == "mine (earlier)"
+    final = {row.algorithm: row.final.middle for row in summarise(results).algorithms if row.final}
+    assert final == {"mine": 0.864, "mine (earlier)": 0.596}
+
+
+def test_groups_by_code_and_orders_by_end_time(tmp_path: Path) -> None:
+    for seed, (end_minute, code) in enumerate([(5, "a"), (1, "b"), (4, "a"), (2, "c"), (3, "b")], start=1):
+        write_run(tmp_path, "mine", seed, 0.5, end_minute, code)
+    labels = load(tmp_path / "demo").runs.set_index("seed")["algorithm"].to_dict()
+    assert labels == {1: "mine", 2: "mine (earlier)", 3: "mine", 4: "mine (earlier 2)", 5: "mine (earlier)"}
+
+
+def test_warns_about_differences_between_algorithms(tmp_path: Path) -> None:
+    for label, end_minute, torch in (("ssgd", 1, "2.12.0"), ("fedavg", 3, "2.13.0")):
+        for seed in (1, 2):
+            write_run(tmp_path, label, seed, 0.5, end_minute, torch=torch)
+    results = load(tmp_path / "demo")
+    assert results.algorithms == ["fedavg", "ssgd"]
+    assert results.unlike == ("ssgd: code differs from fedavg: torch 2.12.0 -> 2.13.0",)
+
+
+def test_different_settings_are_not_pooled(tmp_path: Path) -> None:
+    folder = write_run(tmp_path, "mine", 1, 0.5, 1)
+    spec = folder.path / "spec.yaml"
+    spec.write_text(spec.read_text().replace("lr: 0.1", "lr: 0.05"))
+    write_run(tmp_path, "mine", 2, 0.5, 2)
+    expected = "mine (earlier): produced with different settings: workload.lr: 0.05 -> 0.1"
+    assert load(tmp_path / "demo").unlike == (expected,)
+
+
+def test_legacy_runs_are_pooled(tmp_path: Path) -> None:
+    """Legacy runs have no recorded code, so they are assumed to match."""
+    for seed in (1, 2):
+        folder = MadeUp("ssgd", seed, [(1.0, 0.5)]).write(tmp_path)
+        (folder.path / "env.json").write_text(json.dumps({"algorithm": "f00", "python": "3.11.2"}))
+    results = load(tmp_path / "demo")
+    assert results.algorithms == ["ssgd"] and results.unlike == ()
+
+
+def test_latest_target_applies_to_all_runs(tmp_path: Path) -> None:
+    first, second = (write_run(tmp_path, "mine", seed, 0.85, seed) for seed in (1, 2))
+    second.spec.update_target(Horizon(120.0, evaluate_every=2.0, target=0.9))
+    assert "target: 0.8\n" in (first.path / "spec.yaml").read_text()
+    assert summarise(load_results(tmp_path, "demo")).goal == "90 %"
+
+
+@pytest.mark.parametrize(
+    ("codes", "incomplete", "expected"),
+    [
+        ("aa", False, True),  # no runs are added, so the current code is irrelevant
+        ("aa", True, False),
+        ("ab", False, False),  # interrupted rerun
+        ("", True, False),
+    ],
+)
+def test_keeps_complete_and_consistent_runs(codes: str, incomplete: bool, expected: bool) -> None:
+    assert may_keep([{"algorithms/mine.py": code} for code in codes], incomplete) == expected

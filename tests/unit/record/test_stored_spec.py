@@ -1,0 +1,71 @@
+"""Tests for the comparison of stored specs with requested runs."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from testbed.network.dynamics import Event
+from testbed.record import load
+from testbed.record.run_dir import RunFolder
+from testbed.spec.run import RunSpec
+from tests.support.result_factory import run_spec
+
+
+def make_trace_run(*steps: tuple[float, float]) -> RunSpec:
+    """Return a run whose first link follows a bandwidth trace."""
+    run = run_spec("ssgd", 1)
+    return replace(run, events=(Event("trace", (("s0", "centre"),), {}, steps),))
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> RunFolder:
+    run = make_trace_run((0.0, 12e3), (1.0, 12e3))
+    run_dir = RunFolder.of(tmp_path, run)
+    run_dir.begin(run, {})
+    return run_dir
+
+
+def test_trace_parsed_by_another_revision_is_not_a_conflict(folder: RunFolder) -> None:
+    """A Mahimahi trace containing "1" means 12 Mbit/s, but an earlier parser read it as 12 kbit/s."""
+    run = make_trace_run((0.0, 12e6), (1.0, 12e6))
+    expected = "network.events.trace: file contents differ"
+    assert folder.spec.differences_from(run) == [expected]  # same parser, so the file must have changed
+    environment = folder.path / "env.json"
+    environment.write_text(json.dumps({**json.loads(environment.read_text()), "reading": "of another version"}))
+    assert folder.spec.differences_from(run) == []
+    assert folder.spec.naming_differences(run) == [expected]
+
+
+def test_renamed_sites_are_not_a_conflict(folder: RunFolder) -> None:
+    run = make_trace_run((0.0, 12e3), (1.0, 12e3))
+    sites = (replace(run.network.sites[0], name="Paris"), *run.network.sites[1:])
+    links = (replace(run.network.links[0], a="Paris"), *run.network.links[1:])
+    event = replace(run.events[0], links=(("Paris", "centre"),))
+    renamed = replace(run, network=replace(run.network, sites=sites, links=links), events=(event,))
+    assert folder.spec.differences_from(renamed) == []
+    assert folder.spec.naming_differences(renamed) == ["site names"]
+    assert folder.spec.naming_differences(run) == []
+    other_link = replace(renamed, events=(replace(event, links=(("s1", "centre"),)),))
+    assert folder.spec.differences_from(other_link) == ["network.events.links: [Paris, centre] -> [s1, centre]"]
+
+
+def test_update_target_skips_until_target_runs(folder: RunFolder) -> None:
+    run = make_trace_run((0.0, 12e3), (1.0, 12e3))
+    horizon = replace(run.horizon, target=0.5, metric="loss")
+    folder.spec.update_target(horizon)
+    text = (folder.path / "spec.yaml").read_text()
+    assert "  target: 0.5\n  metric: loss\n" in text and folder.spec.differences_from(run) == []
+    (folder.path / "spec.yaml").write_text(text.replace("until_target: false", "until_target: true"))
+    folder.spec.update_target(run.horizon)
+    assert "  target: 0.5\n" in (folder.path / "spec.yaml").read_text()
+
+
+def test_unknown_engine_is_reported_as_incompatible(folder: RunFolder) -> None:
+    path = folder.path / "spec.yaml"
+    path.write_text(path.read_text().replace("engine: virtual", "engine: future"))
+    assert folder.spec.differences_from(run_spec("ssgd", 1)) == ["spec.yaml is corrupt or incompatible"]
+    assert load(folder.path.parents[1]).runs["state"].tolist() == ["damaged"]

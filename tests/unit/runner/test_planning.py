@@ -1,0 +1,174 @@
+"""Command-line tests for runs that become stale after an algorithm or a library changes."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from testbed.record import load
+from tests.support.cli import command
+
+SOURCE = '''"""Custom algorithm."""
+
+from itertools import count
+
+from steps import SCALE
+
+from testbed.api import Algorithm, NoHyper, Node, weighted_mean
+
+
+class Mine(Algorithm[NoHyper]):
+    """SSGD with a scaled step size."""
+
+    roles = ("server",)
+
+    async def server(self, node: Node) -> None:
+        model = node.initial_model()
+        for version in count():
+            await node.broadcast(node.workers, "model", model, version=version)
+            pushed = await node.gather("gradient", node.workers, version=version)
+            model -= SCALE * node.lr * weighted_mean([message.vector for message in pushed])
+            node.snapshot(model, version + 1)
+
+    async def worker(self, node: Node) -> None:
+        while True:
+            pulled = await node.recv("model", node.server)
+            gradient = await node.gradient(pulled.vector)
+            await node.send(node.server, "gradient", gradient.vector, version=pulled.version)
+'''
+EXPERIMENT = """\
+network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+compute: {step: 40 ms}
+algorithms: [./mine.py, ssgd]
+seeds: [1]
+horizon: {time: 2 s, evaluate_every: 1 s, target: 60 %}
+engine: sim
+"""
+
+
+@pytest.fixture(scope="module")
+def first_seed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Directory in which both algorithms have run with seed 1."""
+    folder = tmp_path_factory.mktemp("first")
+    (folder / "mine.py").write_text(SOURCE)
+    (folder / "steps.py").write_text("SCALE = 0.1\n")
+    (folder / "x.yaml").write_text(EXPERIMENT)
+    result = command(folder, "run", "x.yaml")
+    assert (result.returncode, result.stderr) == (0, "")
+    return folder
+
+
+@pytest.fixture
+def project(first_seed: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(first_seed, tmp_path / "here")
+
+
+def get_mtime(folder: Path, label: str) -> int:
+    """Return the modification time of an algorithm's results for seed 1."""
+    return (folder / "results" / "x" / label / "seed=1" / "metrics.parquet").stat().st_mtime_ns
+
+
+def edit(file: Path, old: str, new: str) -> None:
+    text = file.read_text()
+    assert old in text
+    file.write_text(text.replace(old, new))
+
+
+def fake_old_numpy(project: Path) -> None:
+    """Record an older NumPy version in the results of both algorithms."""
+    for label in ("mine", "ssgd"):
+        file = project / "results" / "x" / label / "seed=1" / "env.json"
+        metadata = json.loads(file.read_text())
+        metadata["code"]["numpy"] = "1.0"
+        file.write_text(json.dumps(metadata))
+
+
+def test_reruns_only_changed_algorithm(project: Path) -> None:
+    edit(project / "mine.py", "SSGD with", "As SSGD, with")  # docstring-only edit
+    assert command(project, "run", "x.yaml", "--dry-run").stderr == ""
+    edit(project / "steps.py", "0.1", "1.0")
+    warning = "mine: produced by an earlier version of steps.py"
+    assert warning in command(project, "report", "x.yaml").stdout.splitlines()
+    before = [get_mtime(project, label) for label in ("mine", "ssgd")]
+    result = command(project, "run", "x.yaml")
+    line = "results/x/mine/seed=1: repeating 1 run produced by an earlier version of steps.py\n"
+    assert (result.returncode, result.stderr) == (0, line) and warning not in result.stdout
+    assert [get_mtime(project, label) == time for label, time in zip(("mine", "ssgd"), before, strict=True)] == [
+        False,
+        True,
+    ]
+    assert "all runs of x are already done" in command(project, "run", "x.yaml").stdout
+
+
+def test_retunes_changed_algorithm(project: Path) -> None:
+    edit(project / "x.yaml", "seeds: [1]", "seeds: [1]\ntune: {lr: [0.05, 0.1]}\nname: tuned")
+    assert command(project, "run", "x.yaml").returncode == 0
+    edit(project / "steps.py", "0.1", "1.0")
+    for source in ("x.yaml", "results/tuned"):  # reports reuse the stale trials
+        result = command(project, "report", source)
+        assert (result.returncode, result.stderr) == (0, "")
+        assert "mine: produced by an earlier version of steps.py" in result.stdout.splitlines()
+    planned = command(project, "run", "x.yaml", "--dry-run").stdout
+    assert [line.split()[-1] for line in planned.splitlines()[:-1]].count("1001") == 2
+    assert planned.count("mine") == 3 and "ssgd" not in planned
+
+
+def test_diverging_algorithm_is_eliminated_until_fixed(project: Path) -> None:
+    edit(project / "x.yaml", "seeds: [1]", "seeds: [1]\ntune: {lr: [0.05, 0.1], finalists: 2}\nname: tuned")
+    edit(project / "steps.py", "0.1", "float('nan')")
+    result = command(project, "run", "x.yaml")
+    assert (result.returncode, result.stderr) == (0, "")
+    assert load(project / "results" / "tuned").algorithms == ["ssgd"]
+    assert command(project, "run", "x.yaml", "--dry-run").stdout.startswith("0 runs, ")
+    edit(project / "steps.py", "float('nan')", "0.1")
+    assert command(project, "report", "x.yaml").returncode == 0  # reports reuse the stale trials
+    assert command(project, "run", "x.yaml").returncode == 0
+    assert load(project / "results" / "tuned").algorithms == ["mine", "ssgd"]
+
+
+def test_new_seed_reruns_stale_runs(project: Path) -> None:
+    fake_old_numpy(project)
+    dry_run = command(project, "run", "x.yaml", "--dry-run")
+    assert dry_run.stdout.startswith("0 runs, ")
+    warning = "results/x: keeping 2 runs produced by a different version (numpy 1.0 -> "
+    assert dry_run.stderr.startswith(warning) and "); use --rerun-stale" in dry_run.stderr
+    edit(project / "x.yaml", "[1]", "[1, 2]")
+    result = command(project, "run", "x.yaml")
+    assert result.returncode == 0 and result.stderr.startswith(warning.replace("keeping", "repeating"))
+    assert result.stderr.endswith("); different versions cannot be pooled\n")
+    results = load(project / "results" / "x")
+    assert len(results.done) == 4 and results.algorithms == ["mine", "ssgd"] and results.unlike == ()
+
+
+def test_conflict_error_lists_changed_settings(project: Path) -> None:
+    edit(project / "x.yaml", "lr: 0.1", "lr: 0.05")
+    for name in ("run", "report"):
+        result = command(project, name, "x.yaml")
+        assert result.returncode == 2 and "(2 in total); workload.lr: 0.1 -> 0.05; " in result.stderr
+
+
+def test_check_warns_about_conflicting_results(project: Path) -> None:
+    assert command(project, "check", "x.yaml").stderr == ""
+    edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
+    result = command(project, "check", "x.yaml")
+    assert result.returncode == 0 and "2 runs of mine, ssgd over 1 seed" in result.stdout  # the file is valid
+    assert "(2 in total); network.links.rate: 10 Mbit/s -> 20 Mbit/s; " in result.stderr
+
+
+def test_reruns_stale_runs_on_request(project: Path) -> None:
+    fake_old_numpy(project)
+    result = command(project, "run", "x.yaml", "--again", "--dry-run")
+    assert sorted(line.split()[-3] for line in result.stdout.splitlines()[:-1]) == ["mine", "ssgd"]
+    assert result.stderr.startswith("results/x: repeating 2 runs ") and result.stderr.endswith(")\n")
+
+
+def test_changed_target_needs_no_rerun(project: Path) -> None:
+    edit(project / "x.yaml", "60 %", "50 %")
+    result = command(project, "run", "x.yaml")
+    assert result.returncode == 0 and "all runs of x are already done" in result.stdout
+    for output in (result, command(project, "report", "results/x")):
+        assert "x: time to 50 % test accuracy" in output.stdout
