@@ -1,4 +1,5 @@
-"""Analysis of recorded runs: curves, the comparison in numbers and words, figures, and the report page.
+"""Analysis of recorded runs: statistics, text summaries, figures and the HTML report.
 
-Reads records and run specs; no engine may import it. What the live view uses imports neither pandas nor matplotlib.
+This package reads results and run specs, and engines must not import it. Modules used by the progress display must not
+import pandas or Matplotlib.
 """

@@ -1,8 +1,8 @@
-"""Wall-clock durations in words, for progress messages."""
+"""Formatting of durations for progress messages."""
 
 
 def in_words(seconds: float) -> str:
-    """Return a duration like "41 s", "3 min" or "2 h 5 min"."""
+    """Format a duration as "41 s", "3 min" or "2 h 5 min"."""
     minutes = round(seconds / 60)
     if seconds < 100:
         return f"{seconds:.0f} s"

@@ -1,4 +1,4 @@
-"""The comparison as a tidy frame, and as files for a paper or a spreadsheet: CSV, Markdown, LaTeX."""
+"""Export of the algorithm comparison as a tidy frame, CSV, Markdown and LaTeX."""
 
 from __future__ import annotations
 
@@ -7,10 +7,15 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
-import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME, interval, interval_name, median, ratio_interval
+from testbed.analysis.measures.bootstrap import (
+    RATIO_INTERVAL_NAME,
+    interval,
+    interval_name,
+    ratio_interval,
+    sample_median,
+)
 from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
 from testbed.analysis.measures.run_status import degraded_in_words
 from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
@@ -27,183 +32,204 @@ FORMATS: dict[str, tuple[str, Callable[[float], str]]] = {
     "rounds": ("", "{:,.0f}".format), "samples": ("", "{:,.0f}".format),
     "epoch": ("s", three_digits), "energy": ("kJ", kilojoules),
 }  # fmt: skip
-"""Unit and number format of every quantity."""
+"""Unit and formatter of each quantity."""
 _FORMULA = re.compile(r"(?![+-][\d.]+(?:[eE][+-]?\d+)?\Z)'*[=+@-]")
-"""What spreadsheets take for a formula, which numbers with a sign are not."""
+"""Pattern for text that spreadsheets interpret as a formula. Signed numbers do not match."""
 HEADINGS = {"bytes": "MB sent", "epoch": "time per epoch"}
-"""of quantities that tables call by another name."""
+"""Column headings that differ from the name of the quantity."""
 
 
 def comparison_frame(results: Results, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
-    """Return a row for every algorithm, target and quantity, over the finished runs.
+    """Compare the finished runs of an experiment in a tidy frame.
 
-    `median` is over seeds. `low` and `high` are the range of up to five seeds, or else the median's 95 % confidence
-    interval. They are infinite where runs never reached the target; `reached` of `seeds` did. `factor` says how many
-    times less it took than `baseline`, by default the slowest algorithm at the first target. `factor_low` and
-    `factor_high` are its 95 % confidence interval, 0 or infinite where unknown. The factor is infinite where only the
-    baseline never got there. It is missing where neither did, or where one had ended before the other got there.
-    `left_out` names settings of the network that the model behind simulated runs ignores, and `degraded` counts
-    the algorithm's degraded runs.
+    Args:
+        results: Runs of the experiment.
+        baseline: Label of the reference algorithm. Defaults to the slowest algorithm at the first target.
+        targets: Target scores. Defaults to the experiment's target.
+
+    Returns:
+        One row per `algorithm`, `target` and `quantity`, with these additional columns.
+
+        * `seeds`, `reached`: number of finished runs, and of those that reached the target.
+        * `median`, `low`, `high`: median over seeds with the range (up to five seeds) or the 95% confidence interval.
+            Censored values are infinite.
+        * `factor`: median of `baseline` divided by that of this algorithm. Infinite if only the baseline missed the
+            target. NaN if both missed it, or if one stopped before the other reached it.
+        * `factor_low`, `factor_high`: 95% confidence interval of `factor`. Unknown bounds are 0 or infinity.
+        * `left_out`: network settings that the simulator ignored.
+        * `degraded`: number of degraded runs.
+
+    Raises:
+        ValueError: If the runs stopped at an easier target than one in `targets`.
     """
     per_run = milestones(results, targets)
     labels = [label for label in results.algorithms if label in set(per_run["algorithm"])]
     first = per_run[per_run["target"] == per_run["target"].iloc[0]] if labels else per_run
-    times = {label: _median(list(first[first["algorithm"] == label]["time"])) for label in labels}
-    limits = time_limits(results, next(iter(results.specs.values())).horizon.time) if labels else {}
+    times = {label: sample_median(list(first[first["algorithm"] == label]["time"])) for label in labels}
+    limits = time_limits(results, results.horizon.time) if labels else {}
     ranked = {label: time for label, time in times.items() if label not in results.controls}
     base = baseline or slowest(ranked or times, limits)
-    left_out, rows = ", ".join(omissions(results)), []
+    ignored, rows = ", ".join(omissions(results)), []
     for target in per_run["target"].unique():
         runs = {label: per_run[(per_run["algorithm"] == label) & (per_run["target"] == target)] for label in labels}
-        for label, mine in runs.items():
+        for label, group in runs.items():
             for quantity in quantities(results):
-                values, others = (list(frame[quantity]) for frame in (mine, runs[base]))
-                middle, theirs = (_median(each) for each in (values, others))
-                unknown = math.isinf(middle) and math.isinf(theirs)
+                values, base_values = (list(frame[quantity]) for frame in (group, runs[base]))
+                median, base_median = sample_median(values), sample_median(base_values)
+                undefined = math.isinf(median) and math.isinf(base_median)
                 if quantity == "time":
-                    unknown = compare(middle, theirs, (limits[label], limits[base])) is None
-                unknown = unknown or label in results.controls
-                factors = (math.nan, math.nan) if unknown else _factor_interval(results, mine, runs[base], quantity)
-                factor = math.nan if unknown else times_less(middle, theirs)
+                    undefined = compare(median, base_median, (limits[label], limits[base])) is None
+                undefined = undefined or label in results.controls
+                factors = (math.nan, math.nan) if undefined else _compute_ci(results, group, runs[base], quantity)
+                factor = math.nan if undefined else times_less(median, base_median)
                 reached = sum(map(math.isfinite, values))
-                numbers = [middle, *interval(values), factor, *factors]
-                rows.append([label, target, quantity, len(values), reached, *numbers, base, left_out])
+                numbers = [median, *interval(values), factor, *factors]
+                rows.append([label, target, quantity, len(values), reached, *numbers, base, ignored])
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
     frame = pd.DataFrame(rows, columns=["algorithm", "target", *names])
     return frame.assign(degraded=frame["algorithm"].map(count_degraded(results)))
 
 
-def _factor_interval(results: Results, mine: pd.DataFrame, base: pd.DataFrame, quantity: str) -> tuple[float, float]:
-    """Return the confidence interval of the ratio of a quantity, given the `milestones` of two algorithms."""
-    if mine is base:
+def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quantity: str) -> tuple[float, float]:
+    """Return the confidence interval of a quantity's ratio between two algorithms, given their `milestones` rows."""
+    if group is base:
         return 1.0, 1.0
-    horizon = next(iter(results.specs.values())).horizon.time
+    horizon = results.horizon.time
 
-    def censored_at(runs: pd.DataFrame) -> float:
+    def get_limit(runs: pd.DataFrame) -> float:
         return censoring_time(results, runs, horizon) if quantity == "time" else 0.0
 
-    def resolution(runs: pd.DataFrame) -> float:
+    def get_step(runs: pd.DataFrame) -> float:
         step = 0.0 if quantity == EPOCH else time_resolution(results, runs["algorithm"].iloc[0])
         if quantity == "time":
             return step
-        return scale_resolution(step, _median(list(runs["time"])), _median(list(runs[quantity])))
+        return scale_resolution(step, sample_median(list(runs["time"])), sample_median(list(runs[quantity])))
 
     return ratio_interval(
-        list(mine[quantity]),
+        list(group[quantity]),
         list(base[quantity]),
-        paired=list(mine["seed"]) == list(base["seed"]),
-        censored_at=(censored_at(mine), censored_at(base)),
-        resolution=(resolution(mine), resolution(base)),
+        paired=list(group["seed"]) == list(base["seed"]),
+        censored_at=(get_limit(group), get_limit(base)),
+        resolution=(get_step(group), get_step(base)),
     )
 
 
-def _median(values: Sequence[float]) -> float:
-    return float(median(np.array([values], np.float64))[0])
-
-
 def readable(results: Results, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
-    """Return the comparison as text: a row per algorithm, a column per quantity, cells like "22.0 [20.0, 24.0]"."""
+    """Return a text table with a row per algorithm, a column per quantity and cells such as "22.0 [20.0, 24.0]"."""
     tidy = comparison_frame(results, baseline, targets)
     if tidy.empty:
         return pd.DataFrame()
-    horizon = next(iter(results.specs.values())).horizon
+    horizon = results.horizon
     metric = METRICS[horizon.metric]
     columns: dict[str, list[str]] = {}
-    several = tidy["target"].nunique() > 1
+    multi_target = tidy["target"].nunique() > 1
     limits = time_limits(results, horizon.time)
     for target in tidy["target"].unique():
         goal = metric.goal(float(target))
         for quantity in quantities(results):
-            unit, write = FORMATS[quantity]
+            unit, formatter = FORMATS[quantity]
             rows = tidy[(tidy["target"] == target) & (tidy["quantity"] == quantity)]
-            until = quantity == "time" or (several and quantity != "epoch")
-            heading = HEADINGS.get(quantity, quantity) + (f" to {goal}" if until else "")
+            show_target = quantity == "time" or (multi_target and quantity != "epoch")
+            heading = HEADINGS.get(quantity, quantity) + (f" to {goal}" if show_target else "")
+            intervals = rows[["median", "low", "high"]].to_numpy(float)
             columns[heading + (f" ({unit})" if unit else "")] = [
-                format_interval(numbers, write, f"> {limits[label]:g}" if quantity == "time" else NOTHING)
-                for label, numbers in zip(
-                    rows["algorithm"], rows[["median", "low", "high"]].to_numpy(float), strict=True
-                )
+                format_interval(numbers, formatter, f"> {limits[label]:g}" if quantity == "time" else NOTHING)
+                for label, numbers in zip(rows["algorithm"], intervals, strict=True)
             ]
             if quantity == "time":
-                heading = f"speed-up over {rows['baseline'].iloc[0]}" + (f" to {goal}" if several else "")
-                columns[heading] = _factors(rows, limits, results.controls)
+                heading = f"speedup over {rows['baseline'].iloc[0]}" + (f" to {goal}" if multi_target else "")
+                columns[heading] = _format_speedups(rows, limits, results.controls)
     first = tidy[(tidy["target"] == tidy["target"].iloc[0]) & (tidy["quantity"] == "time")]
     return pd.DataFrame({"algorithm": first["algorithm"].to_list(), **columns})
 
 
-def _factors(rows: pd.DataFrame, limits: Mapping[str, float], controls: Sequence[str]) -> list[str]:
-    """Speed-ups with their intervals; bounds where a run never reached the target: "> 2.50", "0.90 [< 1.06]"."""
+def _format_speedups(rows: pd.DataFrame, limits: Mapping[str, float], controls: Sequence[str]) -> list[str]:
+    """Format speedups with their intervals, using bounds such as "> 2.50" or "0.90 [< 1.06]" for censored runs."""
     base = rows["baseline"].iloc[0]
     baseline_time = float(rows.loc[rows["algorithm"] == base, "median"].iloc[0])
     cells = []
     numbers = rows[["median", "factor", "factor_low", "factor_high"]].to_numpy(float).tolist()
-    for label, (median_, factor, low, high) in zip(rows["algorithm"], numbers, strict=True):
+    for label, (median, factor, low, high) in zip(rows["algorithm"], numbers, strict=True):
+        speedup = compare(median, baseline_time, (limits[label], limits[base]))
         if label in controls:
             cells.append("control")
-            continue
-        gap = compare(median_, baseline_time, (limits[label], limits[base]))
-        if gap is None or gap.bound:
-            cells.append(f"{gap.bound} {gap.factor:.2f}" if gap else "-")
-            continue
-        cells.append(f"{factor:.2f}{factor_range(low, high)}")
+        elif speedup is None or speedup.bound:
+            cells.append(f"{speedup.bound} {speedup.factor:.2f}" if speedup else "-")
+        else:
+            cells.append(f"{factor:.2f}{factor_range(low, high)}")
     return cells
 
 
-def format_interval(numbers: Iterable[float], write: Callable[[float], str], limit: str) -> str:
-    """Format a median and its interval; `limit` replaces values that were never reached."""
-    middle, low, high = numbers
+def format_interval(numbers: Iterable[float], formatter: Callable[[float], str], limit: str) -> str:
+    """Format a median and its interval, substituting `limit` for censored values."""
+    median, low, high = numbers
 
-    def text(value: float) -> str:
-        return write(value) if math.isfinite(value) else limit
+    def format_value(value: float) -> str:
+        return formatter(value) if math.isfinite(value) else limit
 
-    alone = low == high or not (math.isfinite(low) or math.isfinite(high))
-    return text(middle) if alone else f"{text(middle)} [{text(low)}, {text(high)}]"
+    omit_interval = low == high or not (math.isfinite(low) or math.isfinite(high))
+    return (
+        format_value(median) if omit_interval else f"{format_value(median)} [{format_value(low)}, {format_value(high)}]"
+    )
 
 
 def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
-    """Write `comparison.csv` (tidy, full precision), `.md` and `.tex` (formatted) into `folder`; return their paths.
+    """Write the comparison as `comparison.csv`, `comparison.md` and `comparison.tex`.
 
-    The formatted ones end with notes on the intervals, the error of simulated times and runs made by other code.
+    The CSV file contains `comparison_frame` at full precision. The other two are formatted tables with footnotes on
+    intervals, simulation error and runs produced by a different code version.
+
+    Args:
+        results: Runs of the experiment.
+        folder: Output directory.
+        baseline: Label of the reference algorithm. Defaults to the slowest algorithm.
+
+    Returns:
+        The paths of the three files.
     """
-    paths = [folder / f"comparison.{kind}" for kind in ("csv", "md", "tex")]
-    shown = readable(results, baseline)
+    paths = [folder / f"comparison.{suffix}" for suffix in ("csv", "md", "tex")]
+    table = readable(results, baseline)
     write_whole(paths[0], comparison_frame(results, baseline).to_csv(index=False))
-    truth = truth_in_words(results)
+    sim_caveat = truth_in_words(results)
     seeds = max(results.done["algorithm"].value_counts(), default=0)
-    brackets = [f"Medians with {interval_name(seeds)}; speed-ups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
+    interval_note = [f"Medians with {interval_name(seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
     caveats = [*results.unlike, *format_caveats(degraded_in_words(results), collect_scale_errors(results))]
-    notes = " ".join(brackets + [f"Simulated times. {truth}."] * bool(truth) + [f"{line}." for line in caveats])
+    notes = " ".join(
+        interval_note + [f"Simulated times. {sim_caveat}."] * bool(sim_caveat) + [f"{line}." for line in caveats]
+    )
     if results.controls and (warning := control_warning(summarise(results))):
         notes = f"{warning} {notes}".strip()
     footer = f"\n{notes}\n" if notes else ""
-    write_whole(paths[1], f"{shown.to_markdown(index=False, disable_numparse=True)}\n{footer}")
-    numbers = "l" + "r" * (len(shown.columns) - 1)
-    latex = shown.to_latex(index=False, escape=True, column_format=numbers)
+    write_whole(paths[1], f"{table.to_markdown(index=False, disable_numparse=True)}\n{footer}")
+    alignment = "l" + "r" * (len(table.columns) - 1)
+    latex = table.to_latex(index=False, escape=True, column_format=alignment)
     if notes:
-        note = f"\\multicolumn{{{len(shown.columns)}}}{{p{{\\linewidth}}}}{{\\footnotesize {in_latex(notes)}}} \\\\\n"
+        note = f"\\multicolumn{{{len(table.columns)}}}{{p{{\\linewidth}}}}{{\\footnotesize {in_latex(notes)}}} \\\\\n"
         latex = latex.replace("\\end{tabular}", f"{note}\\end{{tabular}}")
-    for sign in "<>":  # outside math mode they print as other characters
+    for sign in "<>":  # LaTeX renders these as other glyphs outside math mode
         latex = latex.replace(f"{sign} ", f"${sign}$ ")
     write_whole(paths[2], latex)
     return paths
 
 
 def as_cells(frame: pd.DataFrame) -> pd.DataFrame:
-    """Put an apostrophe before text that spreadsheets would take for a formula, like "=1+1" or "@a", but not "-5"."""
+    """Prefix an apostrophe to text that spreadsheets would evaluate, such as "=1+1" or "@a" but not "-5"."""
 
-    def cell(value: object) -> object:
+    def escape(value: object) -> object:
         return f"'{value}" if isinstance(value, str) and _FORMULA.match(value) else value
 
-    return frame.assign(**{str(name): frame[name].map(cell) for name in frame if frame[name].dtype.kind not in "fiub"})
+    return frame.assign(
+        **{str(name): frame[name].map(escape) for name in frame if frame[name].dtype.kind not in "fiub"}
+    )
 
 
 def from_cell(text: str) -> str:
-    """Return what `as_cells` made this text of."""
+    """Undo `escape_formulas` for a single cell."""
     return text[1:] if text.startswith("'") and _FORMULA.match(text[1:]) else text
 
 
-def in_latex(words: str) -> str:
-    """Escape the characters that are special in LaTeX, or that it prints as others."""
+def in_latex(text: str) -> str:
+    """Escape characters that LaTeX treats specially or renders incorrectly."""
     special = {"\\": r"\textbackslash{}", "~": r"\textasciitilde{}", "^": r"\textasciicircum{}", "<": "$<$", ">": "$>$"}
-    return re.sub(r"[%&_#${}\\~^<>]", lambda sign: special.get(sign[0], f"\\{sign[0]}"), words)
+    return re.sub(r"[%&_#${}\\~^<>]", lambda match: special.get(match[0], f"\\{match[0]}"), text)

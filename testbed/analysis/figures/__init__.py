@@ -1,6 +1,6 @@
-"""Figures for papers: one per file, drawn by a function of the same name that returns a figure or None."""
+"""Matplotlib figures, one per module. Plot functions return None if the required data was not recorded."""
 
 import logging
 
-# Before it is imported: it announces that it builds a cache, and warns of families without a bold face.
+# Silence font cache and missing bold face messages. This must run before Matplotlib is imported.
 logging.getLogger("matplotlib.font_manager").setLevel(logging.ERROR)

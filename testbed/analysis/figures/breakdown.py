@@ -1,4 +1,4 @@
-"""How every worker spends its time, a panel for each algorithm."""
+"""Stacked bar chart of each worker's compute, transfer and wait time, with a panel per algorithm."""
 
 from __future__ import annotations
 
@@ -16,74 +16,73 @@ from testbed.analysis.figures.paper_layout import (
     phase_legend,
     sheet,
 )
-from testbed.analysis.figures.styles import styles_of
+from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.phases import PHASES
 from testbed.analysis.text.explanation import workers_time
 from testbed.record.results import Results
 
 COLUMNS, NARROW_COLUMNS = 4, 2
-"""panels in a row, on a page and in a column."""
+"""Panels per row at page width and at column width."""
 MOST_HEIGHT = 7.5
-"""inches of all panels together."""
+"""Maximum total height of the panels in inches."""
 
 
 def breakdown(results: Results, width: float = PAGE) -> Sheet | None:
-    """Draw shares of computing, transfers and waiting as a bar per worker, means over seeds; None without spans."""
+    """Plot each worker's fraction of time per phase, averaged over seeds. Return None if no spans were recorded."""
     if results.done.empty:
         return None
     spec = next(iter(results.specs.values()))
-    shares = workers_time(results, spec.horizon.time)
-    if shares.empty:
+    fractions = workers_time(results, spec.horizon.time)
+    if fractions.empty:
         return None
     means = {
-        label: shares[shares["algorithm"] == label].set_index("node")[list(PHASES)]
+        label: fractions[fractions["algorithm"] == label].set_index("node")[list(PHASES)]
         for label in results.algorithms
-        if label in set(shares["algorithm"])
+        if label in set(fractions["algorithm"])
     }
-    workers = [worker for worker in spec.network.workers if worker in set(shares["node"])]
-    notes = ["Transfer: not computing, with a message from or to the worker in flight. Wait: the rest."]
+    workers = [worker for worker in spec.network.workers if worker in set(fractions["node"])]
+    notes = ["Transfer: idle with an incoming or outgoing message in flight. Wait: all other idle time."]
     if results.done["seed"].nunique() > 1:
         notes[0] += " Means over seeds."
     columns = COLUMNS if width == PAGE else NARROW_COLUMNS
     rows = -(-len(means) // columns)
-    each = min(0.3 + min(0.13 * len(workers), 2.5), MOST_HEIGHT / rows)
-    ranked = {label: frame for label, frame in means.items() if label not in results.controls}
-    room = sheet(results, _finding(ranked or means), 0.5 + rows * each, width, notes)
-    drawn = panels(room, len(means), columns, sharex=True, sharey=True)
-    for axes, (label, frame) in zip(drawn, means.items(), strict=True):
-        _bars(axes, frame.reindex(workers))
-        share = f"{100 * frame['compute'].mean():.0f} %"
-        heading(
-            axes, label, styles_of(results.algorithms, results.controls)[label].colour, share, PHASE_COLOURS["compute"]
-        )
-    drawn[0].set_ylim(len(workers) - 0.4, -0.6)
-    drawn[0].set_yticks(range(len(workers)), workers)
-    room.supxlabel("share of the run's time", fontsize=LABEL)
-    phase_legend(room)
-    return room
+    row_height = min(0.3 + min(0.13 * len(workers), 2.5), MOST_HEIGHT / rows)
+    styles = get_styles(results)
+    ranked = [label for label in means if label not in results.controls] or list(means)
+    title = _format_title({styles[label].name: means[label] for label in ranked})
+    fig = sheet(results, title, 0.5 + rows * row_height, width, notes)
+    grid = panels(fig, len(means), columns, sharex=True, sharey=True)
+    for axes, (label, frame) in zip(grid, means.items(), strict=True):
+        _draw_bars(axes, frame.reindex(workers))
+        style = styles[label]
+        heading(axes, style.name, style.colour, f"{frame['compute'].mean():.0%}", PHASE_COLOURS["compute"])
+    grid[0].set_ylim(len(workers) - 0.4, -0.6)
+    grid[0].set_yticks(range(len(workers)), workers)
+    fig.supxlabel("fraction of run time", fontsize=LABEL)
+    phase_legend(fig)
+    return fig
 
 
-def _finding(means: dict[str, pd.DataFrame]) -> str:
-    """Compare the algorithms whose workers compute most and least."""
+def _format_title(means: dict[str, pd.DataFrame]) -> str:
+    """Compare the algorithms with the highest and lowest compute utilisation."""
     computing = {label: float(frame["compute"].mean()) for label, frame in means.items()}
-    most, least = max(computing, key=computing.__getitem__), min(computing, key=computing.__getitem__)
-    rest = {phase: float(means[least][phase].mean()) for phase in PHASES}
-    if most == least:
-        parts = ", ".join(f"{100 * share:.0f} % {phase}" for phase, share in rest.items())
-        return f"Where the workers' time goes under {most}: {parts}"
-    why = "transfers" if rest["transfer"] > rest["wait"] else "waiting for others"
-    return (
-        f"Workers compute {100 * computing[most]:.0f} % of the time under {most}, {100 * computing[least]:.0f} % "
-        f"under {least}: the rest is mostly {why}"
-    )
+    best, worst = max(computing, key=computing.__getitem__), min(computing, key=computing.__getitem__)
+    phases = {phase: float(means[worst][phase].mean()) for phase in PHASES}
+    if best == worst:
+        return f"Worker time with {best}: " + ", ".join(f"{value:.0%} {phase}" for phase, value in phases.items())
+    cause = "transfers" if phases["transfer"] > phases["wait"] else "waiting"
+    extremes = " and ".join(f"{computing[name]:.0%} with {name}" for name in (best, worst))
+    return f"Compute utilisation is {extremes}, whose idle time is mostly due to {cause}"
 
 
-def _bars(axes: Axes, shares: pd.DataFrame) -> None:
-    """Draw a bar per worker: computing, transfers and waiting from left to right."""
-    left = pd.Series(0.0, index=shares.index)
+def _draw_bars(axes: Axes, fractions: pd.DataFrame) -> None:
+    """Draw a stacked horizontal bar per worker."""
+    left = pd.Series(0.0, index=fractions.index)
     for phase in PHASES:
-        axes.barh(range(len(shares)), shares[phase], left=left, height=0.8, color=PHASE_COLOURS[phase], label=phase)
-        left = left + shares[phase]
+        axes.barh(
+            range(len(fractions)), fractions[phase], left=left, height=0.8, color=PHASE_COLOURS[phase], label=phase
+        )
+        left = left + fractions[phase]
     axes.set_xlim(0, 1)
     axes.set_xticks([0, 0.5, 1])
-    axes.xaxis.set_major_formatter(PercentFormatter(1.0, decimals=0, symbol=" %"))
+    axes.xaxis.set_major_formatter(PercentFormatter(1.0, decimals=0))

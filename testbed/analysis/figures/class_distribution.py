@@ -1,4 +1,4 @@
-"""The figure of a partition: how many samples of each class every worker holds."""
+"""Bubble chart of the number of samples per class and worker."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from testbed.analysis.text.workload import partition_in_words, shown_name
 from testbed.record.results import Results
 
 MOST_NAMES = 40
-"""workers whose names fit below the axis."""
+"""Maximum number of workers labelled by name."""
 SIZE = (10.0, 5.2)
-"""inches."""
+"""Figure size in inches."""
 WIDTH, HEIGHT = 0.9, 0.56
-"""of the panels, in fractions of the figure."""
+"""Panel size as a fraction of the figure size."""
 
 
 def draw_holdings(results: Results, folder: Path) -> list[Path]:
-    """Write `partition.png` and `.pdf` into `folder`; nothing if no run recorded its partition."""
+    """Write `partition.png` and `partition.pdf` to `folder` if a partition was recorded, and return their paths."""
     figure = holdings_figure(results)
     return save(figure, folder, "partition") if figure else []
 
 
 @escape_text
 def holdings_figure(results: Results) -> Figure | None:
-    """Draw a bubble per worker and class, and above them a bar per worker; only the bars where there are no classes.
+    """Plot per-class sample counts as bubbles and per-worker totals as bars. Unlabelled data has only the bars.
 
-    Runs with the same seed share their partition, so the first finished run stands for its seed.
+    The figure shows the first finished run. All runs with the same seed have the same partition.
     """
     if results.done.empty:
         return None
@@ -46,61 +46,61 @@ def holdings_figure(results: Results) -> Figure | None:
     rows = rows[(rows["algorithm"] == label) & (rows["seed"] == seed)]
     if rows.empty:
         return None
-    held = rows.pivot(index="label", columns="node", values="samples")[list(run.network.workers)]
+    counts = rows.pivot(index="label", columns="node", values="samples")[list(run.network.workers)]
     figure = InlineFigure(figsize=SIZE, facecolor="white")
     FigureCanvasAgg(figure)
-    load = run.workload
-    title = f"What each worker holds: {shown_name(load.data)}, {partition_in_words(load.partition, load.partition_by)}"
+    config = run.workload
+    title = f"Data partition: {shown_name(config.data)}, {partition_in_words(config.partition, config.partition_by)}"
     figure.text(0.015, 0.97, title, fontsize=11.5, fontweight="bold", color=INK, va="top")
-    others = "; other seeds partition differently" if results.done["seed"].nunique() > 1 else ""
-    text = f"{results.experiment}, seed {seed}{others}."
-    if len(held) > 1:
-        text += f" A bubble's area is the number of samples, at most {held.to_numpy().max():,}."
-        text += f"\n{skew_in_words(held, load.partition)}"
-        below = figure.add_axes((0.075, 0.12, WIDTH, HEIGHT))
-        _bubbles(below, held)
-        _totals(figure.add_axes((0.075, 0.71, WIDTH, 0.11), sharex=below), held)
+    suffix = "; the partition varies by seed" if results.done["seed"].nunique() > 1 else ""
+    text = f"{results.experiment}, seed {seed}{suffix}."
+    if len(counts) > 1:
+        text += f" Bubble area is proportional to the sample count (maximum {counts.to_numpy().max():,})."
+        text += f"\n{skew_in_words(counts, config.partition)}"
+        bubble_axes = figure.add_axes((0.075, 0.12, WIDTH, HEIGHT))
+        _draw_bubbles(bubble_axes, counts)
+        _draw_totals(figure.add_axes((0.075, 0.71, WIDTH, 0.11), sharex=bubble_axes), counts)
     else:
-        only = figure.add_axes((0.075, 0.12, WIDTH, 0.7))
-        _totals(only, held)
-        _workers(only, held)
+        bar_axes = figure.add_axes((0.075, 0.12, WIDTH, 0.7))
+        _draw_totals(bar_axes, counts)
+        _label_workers(bar_axes, counts)
     figure.text(0.015, 0.915, text, fontsize=8.5, color=GREY, va="top")
     return figure
 
 
-def _bubbles(axes: Axes, held: pd.DataFrame) -> None:
-    """Draw one per worker and class; the largest just fits its cell."""
-    classes, workers = held.shape
-    cell = 72 * min(SIZE[0] * WIDTH / workers, SIZE[1] * HEIGHT / classes)  # points
-    amounts = held.to_numpy(dtype=float)
-    row, column = np.nonzero(amounts)
-    areas = (0.95 * cell) ** 2 * amounts[row, column] / amounts.max()
+def _draw_bubbles(axes: Axes, counts: pd.DataFrame) -> None:
+    """Draw a bubble per worker and class, scaled so that the largest fills its cell."""
+    num_classes, num_workers = counts.shape
+    cell = 72 * min(SIZE[0] * WIDTH / num_workers, SIZE[1] * HEIGHT / num_classes)  # points
+    values = counts.to_numpy(dtype=float)
+    row, column = np.nonzero(values)
+    areas = (0.95 * cell) ** 2 * values[row, column] / values.max()
     axes.scatter(column, row, s=areas, color=COLOURS[0], linewidth=0, zorder=2)
-    axes.set_xlim(-0.5, workers - 0.5)
-    axes.set_ylim(-0.5, classes - 0.5)
-    axes.set_yticks(range(classes), [str(label) for label in held.index])
-    _workers(axes, held)
+    axes.set_xlim(-0.5, num_workers - 0.5)
+    axes.set_ylim(-0.5, num_classes - 0.5)
+    axes.set_yticks(range(num_classes), [str(label) for label in counts.index])
+    _label_workers(axes, counts)
     axes.set_ylabel("class", fontsize=9.5)
     axes.grid(color="#ececec", linewidth=0.7)
     plain(axes)
 
 
-def _workers(axes: Axes, held: pd.DataFrame) -> None:
-    """Label the axis with workers' names, if they fit."""
-    workers = held.shape[1]
-    if workers <= MOST_NAMES:
-        longest = max(len(str(name)) for name in held.columns)
-        rotation = 90 if workers * longest > 90 else 0
-        axes.set_xticks(range(workers), list(held.columns), rotation=rotation)
+def _label_workers(axes: Axes, counts: pd.DataFrame) -> None:
+    """Label the x-axis with worker names, or with ranks if there are too many workers."""
+    num_workers = counts.shape[1]
+    if num_workers <= MOST_NAMES:
+        longest = max(len(str(name)) for name in counts.columns)
+        rotation = 90 if num_workers * longest > 90 else 0
+        axes.set_xticks(range(num_workers), list(counts.columns), rotation=rotation)
         axes.tick_params(axis="x", labelbottom=True)
     else:
         axes.xaxis.set_major_locator(MaxNLocator(10, integer=True))
-        axes.set_xlabel("worker's rank", fontsize=9.5)
+        axes.set_xlabel("worker rank", fontsize=9.5)
 
 
-def _totals(axes: Axes, held: pd.DataFrame) -> None:
+def _draw_totals(axes: Axes, counts: pd.DataFrame) -> None:
     """Draw a bar per worker."""
-    totals = held.sum().to_numpy(dtype=float)
+    totals = counts.sum().to_numpy(dtype=float)
     axes.bar(range(len(totals)), totals, width=0.6, color=GREY)
     axes.set_yticks([0, totals.max()], ["0", f"{totals.max():,.0f}"])
     axes.tick_params(axis="x", bottom=False, labelbottom=False)

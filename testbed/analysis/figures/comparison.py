@@ -1,7 +1,7 @@
-"""The main figure of a comparison: accuracy over time and over bytes sent.
+"""Main comparison figure: the target metric against time and against bytes sent.
 
-Drawn with matplotlib's objects, never through pyplot, so that no global state is left behind in a notebook. The same
-results give the same bytes: files contain neither dates nor versions.
+Figures avoid pyplot, so they leave no global state in notebooks. Output files omit dates and version numbers and are
+reproducible byte for byte.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from testbed.analysis.figures.fonts import make_legible, take_wider_fonts
 from testbed.analysis.figures.line_labels import write_along
 from testbed.analysis.figures.metric_axis import score_axis
 from testbed.analysis.figures.screen_layout import titled_sheet
-from testbed.analysis.figures.styles import GREY, INK, LOG_FROM, Style, plain, styles_of
+from testbed.analysis.figures.styles import GREY, INK, LOG_FROM, Style, get_styles, plain
 from testbed.analysis.measures.curves import EXACT, deciding_steps, mean_curve, with_payload
 from testbed.analysis.measures.network_bytes import crossing
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
@@ -30,130 +30,133 @@ from testbed.analysis.text.caption import replicas_in_words
 from testbed.analysis.text.headline import answer, seconds, unit_of_bytes
 from testbed.atomic_write import write_whole
 from testbed.record.results import Results
+from testbed.spec.engines import ENGINES
 
 WIDTH = 10.0
-"""inches."""
+"""Figure width in inches."""
 PANELS = 3.3
-"""inches of height; more where many lines need room for their names."""
+"""Minimum panel height in inches. Panels grow to fit the line labels."""
 HEADINGS, NUMBERS = 0.47, 0.6
-"""inches above and below the panels."""
+"""Margins above and below the panels in inches."""
 LETTERS = 1.12
-"""size of the letters around the panels, times that of narrower figures."""
+"""Font size of the title and caption relative to narrower figures."""
 ROOM = 1.0
-"""inches beside a line's end for its name and time; longer ones are set smaller."""
+"""Width of a line label in inches. Longer labels are scaled down."""
 NAME_HEIGHT = 0.29
-"""inches that a line's name takes, with its time below."""
+"""Height of a two-line label in inches."""
 
 
 def draw(results: Results, folder: Path, summary: Summary | None = None) -> list[Path]:
-    """Write `time_to_accuracy.png` and `.pdf` into `folder`, which is created if missing; return both.
+    """Write `time_to_accuracy.png` and `time_to_accuracy.pdf` to `folder` and return their paths.
 
-    `summary` is that of `results`, if already computed. ValueError as in `summarise`, and if there is no evaluated
-    model to draw.
+    Pass `summary` to avoid recomputing it.
+
+    Raises:
+        ValueError: If no model was evaluated or the runs cannot be summarised.
     """
     return save(time_to_accuracy(results, summary), folder, "time_to_accuracy")
 
 
-take_wider_fonts()  # before any text is created
+take_wider_fonts()  # must run before any text is created
 
 UNDATED = {"pdf": {"CreationDate": None, "Creator": None, "Producer": None}, "svg": {"Date": None, "Creator": None}}
-"""leaves out metadata that would make equal figures differ as files."""
+"""Metadata overrides that make output files reproducible."""
 
 
 def save(figure: Figure, folder: Path, name: str, vector: str = "pdf") -> list[Path]:
-    """Write a figure as PNG and as PDF or SVG into `folder`, which is created if missing; return both."""
+    """Save a figure as PNG and as PDF or SVG, creating `folder` if necessary. Return both paths."""
     make_legible(figure)
-    png, drawing = BytesIO(), BytesIO()
+    png, vector_data = BytesIO(), BytesIO()
     figure.savefig(png, format="png", dpi=200, metadata={"Software": None})
-    # Type 42 fonts keep the text selectable, and most venues ask for them.
+    # Type 42 fonts keep the text selectable, and most venues require them.
     with matplotlib.rc_context({"pdf.fonttype": 42, "svg.hashsalt": name}):
-        figure.savefig(drawing, format=vector, metadata=UNDATED[vector])
-    return [
-        write_whole(folder / f"{name}.{kind}", drawn.getvalue()) for kind, drawn in (("png", png), (vector, drawing))
-    ]
+        figure.savefig(vector_data, format=vector, metadata=UNDATED[vector])
+    buffers = {"png": png, vector: vector_data}
+    return [write_whole(folder / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]
 
 
 def time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure:
-    """Return the figure, for notebooks: accuracy over time (left) and over megabytes sent (right)."""
+    """Plot the target metric against time (left) and against bytes sent (right)."""
     summary = summary or summarise(results)
     steps = deciding_steps(results)
     if steps.empty:
-        raise ValueError(f"{results.experiment} has no evaluated snapshot to draw")
+        raise ValueError(f"cannot plot {results.experiment}: no evaluated snapshot")
     steps = with_payload(steps, crossing(results))
-    panels = max(PANELS, NAME_HEIGHT * len(summary.algorithms))
-    whole = HEADINGS + panels + NUMBERS
-    # The warnings at the foot already name lost runs and undelivered models.
-    title = answer(replace(summary, lost=(), undelivered=""))
-    room = titled_sheet(results, title, whole, list(filter(None, [replicas_in_words(results)])), WIDTH, LETTERS)
-    room.figure.set_layout_engine("none")  # names beside lines are placed for the panels as they are
-    styles = styles_of(results.algorithms, results.controls)
-    bottom, height = NUMBERS / whole, panels / whole
+    panel_height = max(PANELS, NAME_HEIGHT * len(summary.algorithms))
+    total_height = HEADINGS + panel_height + NUMBERS
+    # The footer already warns about excluded runs and undelivered models.
+    title = answer(replace(summary.with_display_names(), lost=(), undelivered=""))
+    fig = titled_sheet(results, title, total_height, list(filter(None, [replicas_in_words(results)])), WIDTH, LETTERS)
+    fig.figure.set_layout_engine("none")  # line labels depend on fixed panel positions
+    styles = get_styles(results)
+    bottom, height = NUMBERS / total_height, panel_height / total_height
     if results.messages.empty:
-        _over_time(room.add_axes((0.075, bottom, 0.77, height)), steps, summary, styles, results)
+        _draw_time_panel(fig.add_axes((0.075, bottom, 0.77, height)), steps, summary, styles, results)
     else:
-        left = room.add_axes((0.075, bottom, 0.4, height))
-        right = room.add_axes((0.645, bottom, 0.335, height), sharey=left)
-        _over_time(left, steps, summary, styles, results)
-        _over_bytes(right, steps, summary, styles)
-    return room.figure
+        left = fig.add_axes((0.075, bottom, 0.4, height))
+        right = fig.add_axes((0.645, bottom, 0.335, height), sharey=left)
+        _draw_time_panel(left, steps, summary, styles, results)
+        _draw_bytes_panel(right, steps, summary, styles)
+    return fig.figure
 
 
 def clock(results: Results) -> str:
-    """Label an axis of time."""
-    live = any(run.engine == "live" for run in results.specs.values())
-    return "wall-clock time (s)" if live else "virtual time (s)"
+    """Return the label of the time axis."""
+    real_time = any(ENGINES[run.engine].real_time for run in results.specs.values())
+    return "wall-clock time (s)" if real_time else "virtual time (s)"
 
 
-def _curve(axes: Axes, curve: pd.DataFrame, over: str, style: Style) -> None:
+def _draw_curve(axes: Axes, curve: pd.DataFrame, x_column: str, style: Style) -> None:
     """Draw one algorithm's mean line and min-max band as step functions."""
-    at = curve[over].to_numpy(dtype=float)
-    low, high = curve["low"].to_numpy(dtype=float), curve["high"].to_numpy(dtype=float)
-    mean = curve["mean"].to_numpy(dtype=float)
-    axes.fill_between(at, low, high, step="post", color=style.colour, alpha=0.18, linewidth=0)
-    axes.step(at, mean, where="post", color=style.colour, linestyle=style.dash, linewidth=1.5)
+    x, low, high, mean = (curve[column].to_numpy(float) for column in (x_column, "low", "high", "mean"))
+    axes.fill_between(x, low, high, step="post", color=style.colour, alpha=0.18, linewidth=0)
+    axes.step(x, mean, where="post", color=style.colour, linestyle=style.dash, linewidth=1.5)
 
 
-def _over_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style], results: Results) -> None:
-    """Draw the left panel: accuracy over time, the target, when it was reached, and every line's name."""
+def _draw_time_panel(
+    axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style], results: Results
+) -> None:
+    """Draw the left panel: the score against time, with the target, time-to-target markers and line labels."""
     horizon = summary.horizon
     ends, curves = {}, []
     for label, runs in steps.groupby("algorithm", sort=False):
         grid = np.unique(np.append(runs["time"].to_numpy(dtype=float), summary.ends.get(str(label), horizon)))
         curve = mean_curve(runs, grid)
-        _curve(axes, curve, "time", styles[str(label)])
+        _draw_curve(axes, curve, "time", styles[str(label)])
         if len(curve):
             ends[str(label)] = float(curve["mean"].iloc[-1])
             curves.append((curve["time"].to_numpy(float), curve["mean"].to_numpy(float)))
-    _frame(axes, summary)
+    _style_panel(axes, summary)
     score_axis(axes, steps, summary.metric, summary.target)
-    axes.set_xlim(0, max(summary.ends.get(one.algorithm, horizon) for one in summary.algorithms))
+    axes.set_xlim(0, max(summary.ends.get(result.algorithm, horizon) for result in summary.algorithms))
     axes.set_xlabel(clock(results))
     times = {result.algorithm: result.time.middle for result in summary.ranked if np.isfinite(result.time.middle)}
     if results.horizon.until_target and times:
-        # These curves all end at the target, so their names are listed by rank and not by final score.
+        # All curves end at the target, so order their labels by rank instead of final score.
         ends |= {label: summary.target * (1 - 1e-6 * rank) for rank, label in enumerate(times)}
         if max(times.values()) > LOG_FROM * min(times.values()) > 0:
             axes.set_xlim(left=min(times.values()) / LOG_FROM)
             axes.set_xscale("log")
             axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
-            axes.set_xlabel(f"{clock(results)}, logarithmic")
+            axes.set_xlabel(f"{clock(results)}, log scale")
     axes.set_ylabel(summary.metric.words)
-    _heading(axes, "over time" + (": mean and range over seeds" if _seeds(summary) > 1 else ""))
-    for one in summary.ranked:
-        _marker(axes, one, summary.target, styles[one.algorithm])
-    _changes(axes, results.changes)
-    behind = {"facecolor": "white", "alpha": 0.7, "pad": 0.5, "linewidth": 0}
+    multi_seed = any(result.seeds > 1 for result in summary.algorithms)
+    _set_title(axes, "Convergence" + (" (mean and range over seeds)" if multi_seed else ""))
+    for result in summary.ranked:
+        _mark_time_to_target(axes, result, summary.target, styles[result.algorithm])
+    _mark_link_changes(axes, results.changes)
+    background = {"facecolor": "white", "alpha": 0.7, "pad": 0.5, "linewidth": 0}
     write_along(
-        axes, f"target {summary.goal}", summary.target, curves, [one.time.middle for one in summary.algorithms],
-        above=summary.metric.rises, fontsize=8, color=INK, zorder=5, bbox=behind,
+        axes, f"target {summary.goal}", summary.target, curves, [result.time.middle for result in summary.algorithms],
+        above=summary.metric.rises, fontsize=8, color=INK, zorder=5, bbox=background,
     )  # fmt: skip
-    _names(axes, ends, summary, styles)
+    _label_lines(axes, ends, summary, styles)
 
 
-def _over_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
-    """Draw the right panel: accuracy over bytes sent by all nodes. A line ends where its first seed ends."""
+def _draw_bytes_panel(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
+    """Draw the right panel: the score against total bytes sent. Each line ends with its shortest run."""
     bottom, top = sorted(axes.get_ylim())
-    entered, furthest = [], []
+    x_starts, x_ends = [], []
     size, unit = unit_of_bytes(steps["sent"].max())
     for label, runs in steps.assign(sent=steps["sent"] / size).groupby("algorithm", sort=False):
         last = float(runs.groupby("seed")["sent"].max().min())
@@ -162,31 +165,27 @@ def _over_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[
         if curve.empty:
             continue
         style = styles[str(label)]
-        _curve(axes, curve, "sent", style)
+        _draw_curve(axes, curve, "sent", style)
         axes.plot(last, float(curve["mean"].iloc[-1]), "o", color=style.colour, markersize=4)
-        furthest.append(last)
-        entered += curve.loc[(curve["high"] >= bottom) & (curve["low"] <= top), "sent"].head(1).tolist()
-    _frame(axes, summary)
-    if furthest and max(furthest) > LOG_FROM * min(furthest):
+        x_ends.append(last)
+        x_starts += curve.loc[(curve["high"] >= bottom) & (curve["low"] <= top), "sent"].head(1).tolist()
+    _style_panel(axes, summary)
+    if x_ends and max(x_ends) > LOG_FROM * min(x_ends):
         axes.set_xscale("log")
         axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
-        axes.set_xlim(left=min(entered, default=min(furthest)) / 1.5)
+        axes.set_xlim(left=min(x_starts, default=min(x_ends)) / 1.5)
     else:
         axes.set_xlim(left=0)
-    axes.set_xlabel(f"messages of all nodes ({unit})")
-    _heading(axes, "over what was sent, in the same colours")
+    axes.set_xlabel(f"total data sent ({unit})")
+    _set_title(axes, "Communication cost")
 
 
-def _seeds(summary: Summary) -> int:
-    return max(one.seeds for one in summary.algorithms)
+def _set_title(axes: Axes, title: str) -> None:
+    axes.set_title(title, loc="left", fontsize=9.5, color=INK, pad=8)
 
 
-def _heading(axes: Axes, words: str) -> None:
-    axes.set_title(words, loc="left", fontsize=9.5, color=INK, pad=8)
-
-
-def _frame(axes: Axes, summary: Summary) -> None:
-    """Draw axes, grid and the target line, the same in both panels."""
+def _style_panel(axes: Axes, summary: Summary) -> None:
+    """Style a panel and draw its grid and target line."""
     axes.axhline(summary.target, color=INK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=1.5)
     axes.grid(axis="y", color="#e6e6e6", linewidth=0.7)
     plain(axes)
@@ -194,80 +193,74 @@ def _frame(axes: Axes, summary: Summary) -> None:
     axes.yaxis.label.set_fontsize(9.5)
 
 
-def _marker(axes: Axes, one: AlgorithmSummary, target: float, style: Style) -> None:
+def _mark_time_to_target(axes: Axes, result: AlgorithmSummary, target: float, style: Style) -> None:
     """Draw a ring on the target line at the median time, with whiskers for the interval over seeds."""
-    if np.isinf(one.time.middle):
+    if np.isinf(result.time.middle):
         return
-    colour, middle, limit = style.colour, one.time.middle, axes.get_xlim()[1]
-    reach = [one.time.low, min(one.time.high, one.limit, limit)]
-    axes.plot(reach, [target, target], color=colour, linewidth=3, solid_capstyle="butt", zorder=3)
-    ring: dict[str, Any] = {
-        "markersize": 7,
-        "markerfacecolor": "white",
-        "markeredgecolor": colour,
-        "markeredgewidth": 1.8,
-    }
-    axes.plot(middle, target, "o", zorder=4, clip_on=False, **ring)
+    colour, median, limit = style.colour, result.time.middle, axes.get_xlim()[1]
+    whisker = [result.time.low, min(result.time.high, result.limit, limit)]
+    axes.plot(whisker, [target, target], color=colour, linewidth=3, solid_capstyle="butt", zorder=3)
+    axes.plot(median, target, "o", ms=7, mfc="white", mec=colour, mew=1.8, zorder=4, clip_on=False)
     bottom = axes.get_ylim()[0]
-    axes.vlines(middle, bottom, target, color=colour, linewidth=0.8, linestyle=(0, (1, 2)), zorder=1.4)
+    axes.vlines(median, bottom, target, color=colour, linewidth=0.8, linestyle=(0, (1, 2)), zorder=1.4)
     axes.set_ylim(bottom=bottom)
 
 
-def _changes(axes: Axes, changes: pd.DataFrame) -> None:
-    """Draw a tick at the top for every moment after the start at which a link changed in any run."""
+def _mark_link_changes(axes: Axes, changes: pd.DataFrame) -> None:
+    """Mark the times of link changes in any run along the top edge."""
     times = np.unique(changes["time"].round(1))
     times = times[times > 0]
     if len(times):
-        above = axes.get_xaxis_transform()
-        axes.vlines(times, 0.97, 1.0, transform=above, color=GREY, linewidth=1.0)
-        place: dict[str, Any] = {"textcoords": "offset points", "xycoords": "axes fraction", "ha": "right"}
-        axes.annotate("| links change", (1.0, 1.0), (0, 3), fontsize=7.5, color=GREY, **place)
+        transform = axes.get_xaxis_transform()
+        axes.vlines(times, 0.97, 1.0, transform=transform, color=GREY, linewidth=1.0)
+        kwargs: dict[str, Any] = {"textcoords": "offset points", "xycoords": "axes fraction", "ha": "right"}
+        axes.annotate("| link change", (1.0, 1.0), (0, 3), fontsize=7.5, color=GREY, **kwargs)
 
 
-def _names(axes: Axes, ends: dict[str, float], summary: Summary, styles: dict[str, Style]) -> None:
-    """Write every line's name and time beside its end, spread out where lines end close together."""
-    axes.set_ylim(axes.get_ylim())  # fixes the limits, which the positions below depend on
+def _label_lines(axes: Axes, ends: dict[str, float], summary: Summary, styles: dict[str, Style]) -> None:
+    """Label the end of each line with its name and time to target, avoiding overlaps."""
+    axes.set_ylim(axes.get_ylim())  # disable autoscaling; the positions below depend on the limits
     to_axes = axes.transScale + axes.transLimits
     scores, low, high = ends, *axes.get_ylim()
     ends = {label: float(to_axes.transform((0, min(max(end, low), high)))[1]) for label, end in ends.items()}
-    lines = {one.algorithm: seconds(one.time.middle, one.limit) for one in summary.algorithms}
+    times = {result.algorithm: seconds(result.time.middle, result.limit) for result in summary.algorithms}
     panel, dpi = axes.get_window_extent(), axes.figure.dpi
     heights = spaced(ends, max(0.115, NAME_HEIGHT * dpi / panel.height))
-    # Where colours are used twice, a piece of each line stands before its name.
-    piece = 0.05 if len({styles[label].dash for label in heights}) > 1 else 0.0
-    room = ROOM - piece * panel.width / dpi
+    # If colours repeat, show a sample of the line style before each label.
+    handle = 0.05 if len({styles[label].dash for label in heights}) > 1 else 0.0
+    max_width = ROOM - handle * panel.width / dpi
     texts = []
     for label, height in heights.items():
-        when = f"{summary.short_goal}: {lines[label]}"
+        detail = f"{summary.short_goal}: {times[label]}"
         if label not in (result.algorithm for result in summary.ranked):
-            when = "control, not ranked"
+            detail = "control, not ranked"
         if not low <= scores[label] <= high:
-            when = f"outside, ends at {summary.metric.shown(scores[label], 0)}"
-        place: dict[str, Any] = {"transform": axes.transAxes, "color": styles[label].colour, "clip_on": False}
-        axes.plot([1.005, 1.03], [ends[label], height], linewidth=0.8, **place)
-        if piece:
-            axes.plot([1.03, 1.03 + piece], [height, height], styles[label].dash, linewidth=1.5, **place)
-        beside = 1.04 + piece
-        texts.append(axes.text(beside, height + 0.004, label, va="bottom", fontsize=9.5, fontweight="bold", **place))
-        texts.append(axes.text(beside, height - 0.004, when, va="top", fontsize=8, **place))
+            detail = f"off scale, final {summary.metric.shown(scores[label], 0)}"
+        kwargs: dict[str, Any] = {"transform": axes.transAxes, "color": styles[label].colour, "clip_on": False}
+        axes.plot([1.005, 1.03], [ends[label], height], linewidth=0.8, **kwargs)
+        if handle:
+            axes.plot([1.03, 1.03 + handle], [height, height], styles[label].dash, linewidth=1.5, **kwargs)
+        x, name = 1.04 + handle, styles[label].name
+        texts.append(axes.text(x, height + 0.004, name, va="bottom", fontsize=9.5, fontweight="bold", **kwargs))
+        texts.append(axes.text(x, height - 0.004, detail, va="top", fontsize=8, **kwargs))
     for text in texts:
         width = text.get_window_extent().width / dpi
-        text.set_fontsize(float(text.get_fontsize()) * room / max(width, room))
+        text.set_fontsize(float(text.get_fontsize()) * max_width / max(width, max_width))
 
 
-def spaced(wanted: dict[str, float], gap: float) -> dict[str, float]:
-    """Return heights within 0 to 1, at least `gap` apart, in the order of `wanted` and close to it.
+def spaced(positions: dict[str, float], gap: float) -> dict[str, float]:
+    """Spread label positions within [0, 1] to be at least `gap` apart, preserving their order.
 
-    Labels that would collide form a block, centred on the mean of their wanted heights.
+    Colliding labels form a block that is centred on the mean of their preferred positions.
     """
     blocks: list[list[str]] = []
-    gap = min(gap, 1 / max(1, len(wanted) - 1))
+    gap = min(gap, 1 / max(1, len(positions) - 1))
 
     def centre(block: list[str]) -> float:
         half = gap * (len(block) - 1) / 2
-        return min(max(sum(wanted[label] for label in block) / len(block), half), 1 - half)
+        return min(max(sum(positions[label] for label in block) / len(block), half), 1 - half)
 
-    for label in sorted(wanted, key=lambda name: (wanted[name], name)):
+    for label in sorted(positions, key=lambda name: (positions[name], name)):
         blocks.append([label])
         while len(blocks) > 1:
             below, above = blocks[-2:]
@@ -275,7 +268,7 @@ def spaced(wanted: dict[str, float], gap: float) -> dict[str, float]:
                 break
             blocks[-2:] = [below + above]
     return {
-        label: centre(block) + gap * (place - (len(block) - 1) / 2)
+        label: centre(block) + gap * (index - (len(block) - 1) / 2)
         for block in blocks
-        for place, label in enumerate(block)
+        for index, label in enumerate(block)
     }

@@ -1,18 +1,16 @@
-"""Score over the energy that the devices have used."""
+"""Plot of the target metric against energy consumption."""
 
 from __future__ import annotations
 
 import math
 from pathlib import Path
 
-from matplotlib.axes import Axes
-
 from testbed.analysis.figures.comparison import save
 from testbed.analysis.figures.metric_axis import score_axis
 from testbed.analysis.figures.metric_vs_time import curves, mark_curves, score_lines, score_marks, target_mark
 from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet, legend, panels, sheet
 from testbed.analysis.figures.screen_layout import titled_sheet
-from testbed.analysis.figures.styles import Style, styles_of
+from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.curves import deciding_steps
 from testbed.analysis.measures.energy import with_energy
 from testbed.analysis.measures.summary import Summary, summarise
@@ -24,60 +22,52 @@ NAME = "energy_to_accuracy"
 
 
 def draw_energy(results: Results, folder: Path, summary: Summary | None = None) -> list[Path]:
-    """Write the figure for a screen as PNG and PDF into `folder` and return both.
+    """Write the screen figure to `folder` as PNG and PDF and return their paths.
 
-    Where it is not known what devices use there is none, and an earlier one is removed.
+    Without a power model, remove any stale files instead.
     """
     if not results.power or results.metrics.empty:
-        for kind in ("png", "pdf"):
-            (folder / f"{NAME}.{kind}").unlink(missing_ok=True)
+        for suffix in ("png", "pdf"):
+            (folder / f"{NAME}.{suffix}").unlink(missing_ok=True)
         return []
     summary = summary or summarise(results)
-    room = titled_sheet(results, _finding(summary), 2.7, [power_in_words(results)])
-    _score_over_energy(room, results, summary)
-    return save(room.figure, folder, NAME)
+    fig = titled_sheet(results, _format_title(summary), 2.7, [power_in_words(results)])
+    _draw_panel(fig, results, summary)
+    return save(fig.figure, folder, NAME)
 
 
 def energy_to_accuracy(results: Results, width: float = PAGE) -> Sheet | None:
-    """Draw the score over joules, mean and range over seeds, with a ring where the median run reaches the target.
+    """Plot the mean and range of the score against energy, marking the median energy to target.
 
-    None where it is not known what devices use. A line ends where the first of its seeds does.
+    Each line ends with its shortest run. Return None without a power model.
     """
     if not results.power or results.metrics.empty:
         return None
     summary = summarise(results)
-    room = sheet(results, _finding(summary), 2.5, width, [power_in_words(results)])
-    _score_over_energy(room, results, summary)
-    return room
+    fig = sheet(results, _format_title(summary), 2.5, width, [power_in_words(results)])
+    _draw_panel(fig, results, summary)
+    return fig
 
 
-def _finding(summary: Summary) -> str:
-    return least_energy(summary).removesuffix(".") or f"Energy: no algorithm reaches {summary.goal}"
+def _format_title(summary: Summary) -> str:
+    return least_energy(summary.with_display_names()).removesuffix(".") or f"No algorithm reaches {summary.goal}"
 
 
-def _score_over_energy(room: Room, results: Results, summary: Summary) -> None:
+def _draw_panel(fig: Room, results: Results, summary: Summary) -> None:
     steps = with_energy(deciding_steps(results), results)
     size, unit = energy_unit(float(steps["energy"].max()))
-    styles = styles_of(results.algorithms, results.controls)
-    (axes,) = panels(room, 1, 1)
+    styles = get_styles(results)
+    (axes,) = panels(fig, 1, 1)
     curves(axes, steps.assign(energy=steps["energy"] / size), "energy", styles)
     score_lines(axes, summary.target)
     score_axis(axes, steps, summary.metric, summary.target)
     mark_curves(axes, styles)
-    axes.set_xlabel(f"energy that the devices have used ({unit})", fontsize=LABEL)
+    axes.set_xlabel(f"total device energy ({unit})", fontsize=LABEL)
     axes.set_ylabel(summary.metric.words, fontsize=LABEL)
-    amounts = {one.algorithm: one.energy.to_target.middle for one in summary.algorithms if one.energy}
-    reached = {label: amount for label, amount in amounts.items() if math.isfinite(amount)}
-    _rings(axes, {label: amount / size for label, amount in reached.items()}, summary.target, styles)
-    names = {label: f"{label}: {joules(reached[label])}" if label in reached else label for label in styles}
-    marks = score_marks({names[label]: style for label, style in styles.items()})
-    legend(room, [*marks, target_mark(summary.short_goal)])
-
-
-def _rings(axes: Axes, amounts: dict[str, float], target: float, styles: dict[str, Style]) -> None:
-    """Draw a ring on the target line at each median energy."""
-    for label, amount in amounts.items():
-        axes.plot(
-            amount, target, "o", zorder=4, markersize=5,
-            markerfacecolor="white", markeredgecolor=styles[label].colour, markeredgewidth=1.4,
-        )  # fmt: skip
+    medians = {result.algorithm: result.energy.to_target.middle for result in summary.algorithms if result.energy}
+    handles = score_marks(styles)
+    for handle, (label, style) in zip(handles, styles.items(), strict=True):
+        if math.isfinite(energy := medians.get(label, math.inf)):
+            axes.plot(energy / size, summary.target, "o", ms=5, mfc="white", mec=style.colour, mew=1.4, zorder=4)
+            handle.set_label(f"{style.name}: {joules(energy)}")
+    legend(fig, [*handles, target_mark(summary.short_goal)])

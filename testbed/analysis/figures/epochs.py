@@ -1,4 +1,4 @@
-"""Time per epoch, and epochs to the target: the two factors of the time to the target."""
+"""Plot of the two factors of time to target: time per epoch and epochs to target."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from matplotlib.axes import Axes
 
 from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
-from testbed.analysis.figures.styles import INK, styles_of
+from testbed.analysis.figures.styles import INK, get_styles
 from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.measures.curves import RUN
 from testbed.analysis.measures.epochs import epoch_sizes
@@ -21,62 +21,66 @@ from testbed.record.results import Results
 
 
 def epochs(results: Results, width: float = PAGE) -> Sheet | None:
-    """Draw both for each algorithm, in the order in which they reach the target; None where the size of the data is not
-    recorded.
-    """
+    """Plot time per epoch and epochs to target, fastest algorithm first. Return None without a dataset size."""
     if results.done.empty:
         return None
     summary = summarise(results)
-    shown = [one for one in summary.ranked if one.epoch]
-    if not shown:
+    ranked = [row for row in summary.ranked if row.epoch]
+    if not ranked:
         return None
-    seeds = max(one.seeds for one in shown)
-    notes = ["Their product is the time to the target, as far as the pace is even"]
-    notes += [f"A dot is a seed, the bar their median, the line {interval_name(seeds)}"] if seeds > 1 else []
-    across = 2 if width == PAGE else 1
-    height = 0.5 + 0.18 * len(shown)
+    seeds = max(row.seeds for row in ranked)
+    notes = ["At constant throughput, their product is the time to target"]
+    notes += [f"Dots show seeds, bars the median and lines {interval_name(seeds)}"] if seeds > 1 else []
+    columns = 2 if width == PAGE else 1
+    height = 0.5 + 0.18 * len(ranked)
     samples = milestones(without_messages(results)).set_index(RUN)["samples"]
     by_run = (samples / epoch_sizes(results)).to_dict()
-    needed = [{seed: float(by_run[one.algorithm, seed]) for seed in one.epochs} for one in shown]
-    room = sheet(results, _finding(summary, shown, needed), height if across == 2 else 2 * height, width, notes)
-    both = panels(room, 2, across)
-    _rows(both[0], shown, [one.epochs for one in shown], results)
-    _rows(both[1], shown, needed, results)
-    both[0].set_xlabel("seconds per epoch", fontsize=LABEL)
-    both[1].set_xlabel(f"epochs to {summary.goal}", fontsize=LABEL)
-    for axes in both:
+    num_epochs = [{seed: float(by_run[row.algorithm, seed]) for seed in row.epochs} for row in ranked]
+    fig = sheet(
+        results, _format_title(summary, ranked, num_epochs), height if columns == 2 else 2 * height, width, notes
+    )
+    grid = panels(fig, 2, columns)
+    _draw_rows(grid[0], ranked, [row.epochs for row in ranked], results)
+    _draw_rows(grid[1], ranked, num_epochs, results)
+    grid[0].set_xlabel("time per epoch (s)", fontsize=LABEL)
+    grid[1].set_xlabel(f"epochs to {summary.goal}", fontsize=LABEL)
+    for axes in grid:
         axes.tick_params(labelbottom=True)
-    return room
+    return fig
 
 
-def _finding(summary: Summary, shown: Sequence[AlgorithmSummary], needed: Sequence[Mapping[int, float]]) -> str:
-    """Name the algorithm with the quickest epochs, and the one that needs the fewest; medians over seeds."""
-    paces = {one.algorithm: spread([*one.epochs.values()]).middle for one in shown}
-    counts = {one.algorithm: spread([*own.values()]).middle for one, own in zip(shown, needed, strict=True)}
-    quickest, fewest = min(paces, key=paces.__getitem__), min(counts, key=counts.__getitem__)
-    first = f"{quickest} has the quickest epochs ({three_digits(paces[quickest])} s)"
+def _format_title(
+    summary: Summary, ranked: Sequence[AlgorithmSummary], num_epochs: Sequence[Mapping[int, float]]
+) -> str:
+    """Name the algorithms with the lowest median time per epoch and the fewest epochs to target."""
+    times = {row.algorithm: spread([*row.epochs.values()]).middle for row in ranked}
+    counts = {row.algorithm: spread([*runs.values()]).middle for row, runs in zip(ranked, num_epochs, strict=True)}
+    fastest, fewest = min(times, key=times.__getitem__), min(counts, key=counts.__getitem__)
+    prefix = f"{summary.display_names[fastest]} has the shortest epochs ({three_digits(times[fastest])} s)"
     if math.isinf(counts[fewest]):
-        return f"{first}, and no algorithm reaches {summary.goal}"
-    who = "it" if fewest == quickest else fewest
-    return f"{first}, and {who} needs the fewest for {summary.goal} ({three_digits(counts[fewest])})"
+        return f"{prefix}, and no algorithm reaches {summary.goal}"
+    subject = "it" if fewest == fastest else summary.display_names[fewest]
+    return f"{prefix}, and {subject} needs the fewest to reach {summary.goal} ({three_digits(counts[fewest])})"
 
 
-def _rows(axes: Axes, shown: list[AlgorithmSummary], values: Sequence[Mapping[int, float]], results: Results) -> None:
-    """Draw a row for each algorithm, with its median in numbers; those that never get there have a dash."""
-    styles, most = styles_of(results.algorithms, results.controls), 0.0
-    for row, (one, by_seed) in enumerate(zip(shown, values, strict=True)):
-        look: dict[str, Any] = {"color": styles[one.algorithm].colour, "clip_on": False}
+def _draw_rows(
+    axes: Axes, ranked: list[AlgorithmSummary], values: Sequence[Mapping[int, float]], results: Results
+) -> None:
+    """Draw a row per algorithm, annotated with its median or with a dash if that is censored."""
+    styles, x_max = get_styles(results), 0.0
+    for row, (result, by_seed) in enumerate(zip(ranked, values, strict=True)):
+        kwargs: dict[str, Any] = {"color": styles[result.algorithm].colour, "clip_on": False}
         finite = [value for value in by_seed.values() if math.isfinite(value)]
-        found = spread([*by_seed.values()])
-        if finite:  # a line without points would take room at the figure's corner
-            axes.plot(finite, [row] * len(finite), "o", markersize=3.5, markeredgewidth=0, alpha=0.7, **look)
-        most = max([most, *finite])
-        if math.isfinite(found.middle) and len(by_seed) > 1:
-            axes.plot([found.low, min(found.high, max(finite))], [row, row], linewidth=1.2, **look)
-            axes.plot([found.middle] * 2, [row - 0.3, row + 0.3], color=INK, linewidth=1.4)
-        words = three_digits(found.middle) if math.isfinite(found.middle) else "-"
-        axes.text(1.02, row, words, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL)
-    axes.set_xlim(0, 1.06 * most or 1)
-    axes.set_ylim(len(shown) - 0.5, -0.5)
-    axes.set_yticks(range(len(shown)), [one.algorithm for one in shown])
+        estimate = spread([*by_seed.values()])
+        if finite:  # an empty unclipped line would distort the layout
+            axes.plot(finite, [row] * len(finite), "o", markersize=3.5, markeredgewidth=0, alpha=0.7, **kwargs)
+        x_max = max([x_max, *finite])
+        if math.isfinite(estimate.middle) and len(by_seed) > 1:
+            axes.plot([estimate.low, min(estimate.high, max(finite))], [row, row], linewidth=1.2, **kwargs)
+            axes.plot([estimate.middle] * 2, [row - 0.3, row + 0.3], color=INK, linewidth=1.4)
+        text = three_digits(estimate.middle) if math.isfinite(estimate.middle) else "-"
+        axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL)
+    axes.set_xlim(0, 1.06 * x_max or 1)
+    axes.set_ylim(len(ranked) - 0.5, -0.5)
+    axes.set_yticks(range(len(ranked)), [styles[result.algorithm].name for result in ranked])
     axes.grid(axis="x", color="#e6e6e6", linewidth=0.6)

@@ -1,10 +1,9 @@
-"""Figure of how much of their time workers compute, over the speed of links, beside what the usual formula says."""
+"""Plot of compute utilisation against bandwidth, compared with an ideal link."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import numpy as np
 from matplotlib.axes import Axes
@@ -18,94 +17,94 @@ from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet, head
 from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import GREY, Style, styles_of
 from testbed.analysis.measures.link_speed import SpeedCurve
+from testbed.analysis.measures.sweep import Swept
 from testbed.analysis.text.link_speed import place, speeds_in_words
 from testbed.record.results import Results
 
-if TYPE_CHECKING:
-    from testbed.analysis.measures.sweep import Swept
-
-NOTES = ["Dashed: by the formula, which knows steps and bytes / speed, but neither delay nor loss"]
+NOTES = ["Dashed: ideal link (transfer time = size / bandwidth, without latency or packet loss)"]
 FORMULA = (0, (3, 2))
-"""how its lines are dashed."""
+"""Dash pattern of the ideal-link curves."""
 
 
 @escape_text
-def over_speeds(swept: Swept, example: Results) -> Figure:
-    """Draw a panel for each combination of the matrix's other axes, for a screen."""
-    across, down = _rows(swept.speeds)
-    room = titled_sheet(_common(swept, example), speeds_in_words(swept.speeds), 0.4 + 1.9 * down, NOTES)
-    _fill(room, swept.speeds, across)
-    return room.figure
+def over_speeds(sweep: Swept, example: Results) -> Figure:
+    """Plot the screen figure, with a panel for each combination of the other matrix axes."""
+    columns, rows = _get_grid_shape(sweep.speeds)
+    fig = titled_sheet(*_describe_sweep(sweep, example), 0.4 + 1.9 * rows, NOTES)
+    _draw_panels(fig, sweep, columns)
+    return fig.figure
 
 
 @escape_text
-def link_speed(swept: Swept, example: Results, width: float = PAGE) -> Sheet:
-    """Draw the same for a paper."""
-    across, down = _rows(swept.speeds) if width == PAGE else (1, len(_places(swept.speeds)))
-    room = sheet(_common(swept, example), speeds_in_words(swept.speeds), 0.4 + 1.6 * down, width, NOTES)
-    _fill(room, swept.speeds, across)
-    return room
+def link_speed(sweep: Swept, example: Results, width: float = PAGE) -> Sheet:
+    """Plot the publication figure, with a panel for each combination of the other matrix axes."""
+    columns, rows = _get_grid_shape(sweep.speeds) if width == PAGE else (1, len(_list_panels(sweep.speeds)))
+    fig = sheet(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
+    _draw_panels(fig, sweep, columns)
+    return fig
 
 
-def _common(swept: Swept, example: Results) -> Results:
-    """Return the results that stand for all."""
-    return replace(example, experiment=f"{swept.name}, its first combination")
+def _describe_sweep(sweep: Swept, example: Results) -> tuple[Results, str]:
+    """Return the results that the caption describes, and the title."""
+    title = speeds_in_words(sweep.with_display_names().speeds)
+    return replace(example, experiment=f"{sweep.name}, first combination"), title
 
 
-def _places(curves: Sequence[SpeedCurve]) -> list[str]:
-    """Return the names of panels."""
+def _list_panels(curves: Sequence[SpeedCurve]) -> list[str]:
+    """Return the panel titles."""
     return list(dict.fromkeys(map(place, curves)))
 
 
-def _rows(curves: Sequence[SpeedCurve]) -> tuple[int, int]:
-    """Return how many panels a page has side by side, and how many rows of them."""
-    count = len(_places(curves))
-    across = 2 if count in (2, 4) else min(3, count)
-    return across, -(-count // across)
+def _get_grid_shape(curves: Sequence[SpeedCurve]) -> tuple[int, int]:
+    """Return the number of panel columns and rows at page width."""
+    count = len(_list_panels(curves))
+    columns = 2 if count in (2, 4) else min(3, count)
+    return columns, -(-count // columns)
 
 
-def _fill(room: Room, curves: Sequence[SpeedCurve], across: int) -> None:
-    """Draw the panels, and a legend above them."""
-    styles = styles_of(list(dict.fromkeys(curve.algorithm for curve in curves)))
-    names = _places(curves)
-    marks = [*score_marks(styles), Line2D([], [], color=GREY, linestyle=FORMULA, linewidth=1, label="by formula")]
-    free = len(names) % across and across > 1
-    drawn = panels(room, len(names) + bool(free), across, sharex=True, sharey=True)
-    if free:  # there the legend has more room than above
-        drawn[len(names) - across].tick_params(labelbottom=True)
-        beside = drawn.pop()
-        beside.axis("off")
-        beside.legend(handles=marks, loc="center", frameon=False, fontsize=LABEL, labelspacing=0.7)
+def _draw_panels(fig: Room, sweep: Swept, columns: int) -> None:
+    """Draw the panels and the legend."""
+    curves = sweep.speeds
+    styles = styles_of([curve.algorithm for curve in curves], names=sweep.display_names)
+    names = _list_panels(curves)
+    handles = [*score_marks(styles), Line2D([], [], color=GREY, linestyle=FORMULA, linewidth=1, label="ideal link")]
+    has_spare = len(names) % columns and columns > 1
+    grid = panels(fig, len(names) + bool(has_spare), columns, sharex=True, sharey=True)
+    if has_spare:  # put the legend in the unused grid cell
+        grid[len(names) - columns].tick_params(labelbottom=True)
+        legend_axes = grid.pop()
+        legend_axes.axis("off")
+        legend_axes.legend(handles=handles, loc="center", frameon=False, fontsize=LABEL, labelspacing=0.7)
     else:
-        legend(room, marks)
-    for panel, name in zip(drawn, names, strict=True):
+        legend(fig, handles)
+    for panel, name in zip(grid, names, strict=True):
         heading(panel, name)
         for curve in curves:
             if place(curve) == name:
-                _line(panel, curve, styles[curve.algorithm])
+                _draw_curve(panel, curve, styles[curve.algorithm])
         panel.set_xscale("log")
         panel.xaxis.set_major_locator(LogLocator(10))
         panel.xaxis.set_minor_locator(NullLocator())
-        panel.xaxis.set_major_formatter(FuncFormatter(_short_speed))
+        panel.xaxis.set_major_formatter(FuncFormatter(_format_tick))
         panel.set_ylim(-3, 103)
-        panel.set_yticks([0, 50, 90], ["0", "50", "90 %"])
+        panel.set_yticks([0, 50, 90], ["0%", "50%", "90%"])
         panel.grid(color=GREY, alpha=0.25, linewidth=0.5)
-    room.supxlabel("speed of the links (bit/s)", fontsize=LABEL)
-    room.supylabel("share of time computing", fontsize=LABEL)
+    fig.supxlabel("link bandwidth (bit/s)", fontsize=LABEL)
+    fig.supylabel("compute utilisation", fontsize=LABEL)
 
 
-def _line(axes: Axes, curve: SpeedCurve, style: Style) -> None:
+def _draw_curve(axes: Axes, curve: SpeedCurve, style: Style) -> None:
     rates = [point.rate for point in curve.points]
-    between = np.geomspace(rates[0], rates[-1], 200).tolist()
-    by_formula = [100 * curve.share_by_formula(rate) for rate in between]
-    axes.plot(between, by_formula, color=style.colour, linestyle=FORMULA, linewidth=0.9)
-    axes.plot(between, [100 * curve.share_at(rate) for rate in between], color=style.colour, linewidth=1.3, zorder=3)
-    shares = [100 * point.pace.share for point in curve.points]
-    axes.plot(rates, shares, **{**style.line, "linestyle": ""}, zorder=3)
+    x = np.geomspace(rates[0], rates[-1], 200).tolist()
+    ideal = [100 * curve.share_by_formula(rate) for rate in x]
+    axes.plot(x, ideal, color=style.colour, linestyle=FORMULA, linewidth=0.9)
+    axes.plot(x, [100 * curve.share_at(rate) for rate in x], color=style.colour, linewidth=1.3, zorder=3)
+    measured = [100 * point.pace.share for point in curve.points]
+    axes.plot(rates, measured, **{**style.line, "linestyle": ""}, zorder=3)
     low, high = (100 * np.array(ends) for ends in zip(*(point.shares for point in curve.points), strict=True))
     axes.vlines(rates, low, high, color=style.colour, linewidth=1.3)
 
 
-def _short_speed(rate: float, _: int) -> str:
-    """Format a speed as 100M or 10G."""
+def _format_tick(rate: float, _: int) -> str:
+    """Format a bandwidth as "100M" or "10G"."""
     return f"{rate / 1e9:g}G" if rate >= 1e9 else f"{rate / 1e6:g}M"

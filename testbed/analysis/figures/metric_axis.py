@@ -1,8 +1,8 @@
-"""The axis of scores: the last part of the way to the target, where algorithms differ, rather than 0 to 100 %."""
+"""Limits and ticks of the score axis, which zooms in on the region near the target where algorithms differ."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import numpy as np
 import pandas as pd
@@ -12,26 +12,26 @@ from matplotlib.ticker import FuncFormatter, MaxNLocator, NullFormatter
 from testbed.spec.metric import Metric
 
 MARGIN = 0.05
-"""of the axis's length, beyond the best score."""
+"""Margin beyond the best score, as a fraction of the axis length."""
 WHOLE_DESCENT = 100.0
-"""Ratio of the first loss to the target from which the whole descent is shown, on a logarithmic axis."""
+"""Ratio of initial to target loss above which the full range is shown on a logarithmic axis."""
 
 
 def score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tuple[float, float]:
-    """Return the ends of an axis for `steps`, as `score_steps` returns them; see `limits`."""
+    """Return the axis limits for a frame of score curves. See `compute_limits`."""
     scores = steps["score"]
-    controls = _finals(steps[steps["is_control"]]).to_list() if "is_control" in steps else []
+    controls = _get_final_scores(steps[steps["is_control"]]).to_list() if "is_control" in steps else []
     best = float(scores.max() if metric.rises else scores.min())
-    return limits(_finals(steps), best, _first(steps), metric, target, controls)
+    return limits(_get_final_scores(steps), best, _get_initial_loss(steps), metric, target, controls)
 
 
 def limits(
     finals: Iterable[float], best: float, worst: float, metric: Metric, target: float, controls: Iterable[float] = ()
 ) -> tuple[float, float]:
-    """Return the ends of an axis for algorithms that end with the scores `finals`.
+    """Return the axis limits for algorithms with the final scores `finals`.
 
-    It begins at twice the target's error (60 % for a target of 80 %), or lower where an algorithm ends lower. One that
-    does not even get half the way to the target stays outside, unless its score is one of `controls`.
+    The axis starts at twice the target error (60% for a target of 80%) and extends to include lower final scores.
+    Scores below half the target are off scale unless they are in `controls`.
     """
     if metric.rises:
         best = max(best, target)
@@ -46,11 +46,11 @@ def limits(
 
 
 def score_axis(axes: Axes, steps: pd.DataFrame, metric: Metric, target: float) -> None:
-    """Give the vertical axis its limits and numbers."""
+    """Set the limits and tick format of the y-axis."""
     if metric.rises:
         axes.yaxis.set_major_locator(MaxNLocator(8, steps=[1, 2, 5, 10]))
-        axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{round(100 * value, 2):g} %"))
-    elif _first(steps) > WHOLE_DESCENT * target:
+        axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{round(100 * value, 2):g}%"))
+    elif _get_initial_loss(steps) > WHOLE_DESCENT * target:
         axes.set_yscale("log")
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
         axes.yaxis.set_minor_formatter(NullFormatter())
@@ -58,22 +58,24 @@ def score_axis(axes: Axes, steps: pd.DataFrame, metric: Metric, target: float) -
     axes.set_ylim(score_limits(steps, metric, target))
 
 
-def outside_in_words(steps: pd.DataFrame, axis: tuple[float, float], metric: Metric) -> str:
-    """Name the algorithms that never come onto an axis from one end to the other, with their last scores; or ""."""
-    low, high = axis
+def outside_in_words(
+    steps: pd.DataFrame, ylim: tuple[float, float], metric: Metric, names: Mapping[str, str] = {}
+) -> str:
+    """List the algorithms whose curves are entirely off scale, with their final scores; "" if there are none."""
+    low, high = ylim
     best = steps.groupby("algorithm", sort=False)["score"].agg("max" if metric.rises else "min")
-    finals = _finals(steps)
-    away = best.index[best < low if metric.rises else best > high]
-    ends = ", ".join(f"{label} ({metric.shown(finals[label], 1)})" for label in away)
-    return f"Outside the axis, with the last score: {ends}" if ends else ""
+    finals = _get_final_scores(steps)
+    hidden = best.index[best < low if metric.rises else best > high]
+    text = ", ".join(f"{names.get(label, label)} ({metric.shown(finals[label], 1)})" for label in hidden)
+    return f"Off scale (final score): {text}" if text else ""
 
 
-def _finals(steps: pd.DataFrame) -> pd.Series[float]:
-    """Return each algorithm's last score, the mean over its seeds."""
+def _get_final_scores(steps: pd.DataFrame) -> pd.Series[float]:
+    """Return each algorithm's final score, averaged over seeds."""
     return steps.groupby(["algorithm", "seed"], sort=False)["score"].last().groupby("algorithm", sort=False).mean()
 
 
-def _first(steps: pd.DataFrame) -> float:
-    """Return the highest loss with which a run begins; later ones may be endlessly higher for a moment."""
+def _get_initial_loss(steps: pd.DataFrame) -> float:
+    """Return the highest finite initial loss. Later values are ignored because they can spike arbitrarily."""
     scores = steps.groupby(["algorithm", "seed"], sort=False)["score"].first().to_numpy(float)
     return float(scores[np.isfinite(scores)].max(initial=0.0))

@@ -1,4 +1,4 @@
-"""Score over time, and over what was sent: the last part of the way to the target."""
+"""Plot of the target metric against time and bytes sent, and helpers for drawing learning curves."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from matplotlib.ticker import FuncFormatter, NullFormatter
 from testbed.analysis.figures.comparison import clock
 from testbed.analysis.figures.metric_axis import outside_in_words, score_axis
 from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet, legend, panels, sheet
-from testbed.analysis.figures.styles import INK, LOG_FROM, Style, styles_of
+from testbed.analysis.figures.styles import INK, LOG_FROM, Style, get_styles
 from testbed.analysis.measures.curves import deciding_steps, mean_curve, with_payload
 from testbed.analysis.measures.network_bytes import crossing
 from testbed.analysis.measures.summary import Summary, summarise
@@ -22,63 +22,60 @@ from testbed.analysis.text.headline import answer, unit_of_bytes
 from testbed.record.results import Results
 
 BETWEEN_MARKS = 0.12
-"""of the axes' width: the least distance between a curve's marks."""
+"""Minimum distance between the markers of a curve, as a fraction of the axes width."""
 EDGE = 0.03
-"""of the axes' height: half a mark, and a little more."""
+"""Minimum distance of a marker from the frame, as a fraction of the axes height."""
 
 
 def over_time(results: Results, width: float = PAGE) -> Sheet | None:
-    """Draw the score over time, on a page also over megabytes sent; None without evaluated models."""
-    if results.metrics.empty:
+    """Plot the score against time and, at page width, against bytes sent. Return None if no model was evaluated."""
+    if results.metrics.empty or (steps := deciding_steps(results)).empty:
         return None
     summary = summarise(results)
-    steps = deciding_steps(results)
-    if steps.empty:
-        return None
     steps = with_payload(steps, crossing(results))
     size, unit = unit_of_bytes(steps["sent"].max())
     steps = steps.assign(sent=steps["sent"] / size)
-    notes = ["Lines are means over seeds, bands their range"] if results.done["seed"].nunique() > 1 else []
-    both = width == PAGE and not results.messages.empty
-    # The warnings in the caption already name lost runs and undelivered models.
-    finding = answer(replace(summary, lost=(), undelivered=""))
-    room = sheet(results, finding, 2.5, width, [*notes, replicas_in_words(results)])
-    drawn = panels(room, 1 + both, 2, sharey=True)
-    styles = styles_of(results.algorithms, results.controls)
-    _time(drawn[0], steps, summary, styles)
-    drawn[0].set_xlabel(clock(results), fontsize=LABEL)
-    if both:
-        curves(drawn[1], steps, "sent", styles)
-        drawn[1].set_xlabel(f"messages of all nodes ({unit})", fontsize=LABEL)
-    for axes in drawn:
+    notes = ["Lines show the mean over seeds and bands the range"] if results.done["seed"].nunique() > 1 else []
+    show_bytes = width == PAGE and not results.messages.empty
+    # The caption already warns about excluded runs and undelivered models.
+    title = answer(replace(summary.with_display_names(), lost=(), undelivered=""))
+    fig = sheet(results, title, 2.5, width, [*notes, replicas_in_words(results)])
+    grid = panels(fig, 1 + show_bytes, 2, sharey=True)
+    styles = get_styles(results)
+    _draw_time_panel(grid[0], steps, summary, styles)
+    grid[0].set_xlabel(clock(results), fontsize=LABEL)
+    if show_bytes:
+        curves(grid[1], steps, "sent", styles)
+        grid[1].set_xlabel(f"total data sent ({unit})", fontsize=LABEL)
+    for axes in grid:
         score_lines(axes, summary.target)
-    score_axis(drawn[0], steps, summary.metric, summary.target)
-    for axes in drawn:
+    score_axis(grid[0], steps, summary.metric, summary.target)
+    for axes in grid:
         mark_curves(axes, styles)
-    drawn[0].set_ylabel(summary.metric.words, fontsize=LABEL)
-    if outside := outside_in_words(steps, drawn[0].get_ylim(), summary.metric):
-        room.caption += f" {outside}."
-    labels = [one.algorithm for one in summary.algorithms if one.algorithm in set(steps["algorithm"])]
-    legend(room, [*score_marks({label: styles[label] for label in labels}), target_mark(summary.short_goal)])
-    return room
+    grid[0].set_ylabel(summary.metric.words, fontsize=LABEL)
+    if off_scale := outside_in_words(steps, grid[0].get_ylim(), summary.metric, summary.display_names):
+        fig.caption += f" {off_scale}."
+    labels = [result.algorithm for result in summary.algorithms if result.algorithm in set(steps["algorithm"])]
+    legend(fig, [*score_marks({label: styles[label] for label in labels}), target_mark(summary.short_goal)])
+    return fig
 
 
-def curves(axes: Axes, steps: pd.DataFrame, over: str, styles: dict[str, Style]) -> None:
-    """Draw a band and a line for each algorithm; on a logarithmic axis where some go much further than others.
+def curves(axes: Axes, steps: pd.DataFrame, column: str, styles: dict[str, Style]) -> None:
+    """Draw each algorithm's mean and range, on a logarithmic x-axis if their extents differ widely.
 
-    Each begins where all its seeds have published a trained model.
+    A curve starts once every seed has published a trained model.
     """
-    furthest = []
-    steps = steps[steps[over] > 0]
+    x_ends = []
+    steps = steps[steps[column] > 0]
     for label, runs in steps.groupby("algorithm", sort=False):
-        last = float(runs.groupby("seed")[over].max().min())
-        curve = mean_curve(runs, over=over)
-        curve = curve[curve[over] <= last]
+        last = float(runs.groupby("seed")[column].max().min())
+        curve = mean_curve(runs, over=column)
+        curve = curve[curve[column] <= last]
         if curve.empty:
             continue
-        score_curve(axes, str(label), curve, over, styles[str(label)])
-        furthest.append(last)
-    if furthest and max(furthest) > LOG_FROM * min(furthest):
+        score_curve(axes, str(label), curve, column, styles[str(label)])
+        x_ends.append(last)
+    if x_ends and max(x_ends) > LOG_FROM * min(x_ends):
         axes.set_xscale("log")
         axes.xaxis.set_minor_formatter(NullFormatter())
     else:
@@ -86,31 +83,29 @@ def curves(axes: Axes, steps: pd.DataFrame, over: str, styles: dict[str, Style])
     axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,.10g}"))
 
 
-def score_curve(axes: Axes, label: str, curve: pd.DataFrame, over: str, style: Style) -> None:
-    """Draw one algorithm's mean as steps and its range as a band; `mark_curves` says where the marks are."""
-    at = curve[over].to_numpy(float)
-    low, high, mean = (curve[name].to_numpy(float) for name in ("low", "high", "mean"))
-    axes.fill_between(at, low, high, step="post", color=style.colour, alpha=0.15, linewidth=0)
-    axes.step(at, mean, where="post", label=label, **style.line)
+def score_curve(axes: Axes, label: str, curve: pd.DataFrame, column: str, style: Style) -> None:
+    """Draw an algorithm's mean as a step function and its range as a band. `place_markers` thins the markers."""
+    x, low, high, mean = (curve[name].to_numpy(float) for name in (column, "low", "high", "mean"))
+    axes.fill_between(x, low, high, step="post", color=style.colour, alpha=0.15, linewidth=0)
+    axes.step(x, mean, where="post", label=label, **style.line)
 
 
 def mark_curves(axes: Axes, styles: dict[str, Style]) -> None:
-    """Keep some of the marks that tell curves apart in greyscale, none of them cut by the frame.
+    """Space out the markers of each curve and omit those that the frame would clip.
 
-    The limits of the axes have to be final. Every curve begins its marks elsewhere, so that those of curves close
-    together do not hide each other.
+    Markers are staggered so that nearby curves do not hide each other's. The axis limits must be final.
     """
     for line in axes.get_lines():
         if style := styles.get(str(line.get_label())):
-            across, up = (axes.transScale + axes.transLimits).transform(np.asarray(line.get_xydata())).T
-            inside = np.flatnonzero((up > EDGE) & (up < 1 - EDGE) & (across <= 1))
-            due = across[inside[0]] + BETWEEN_MARKS * (0.3 * style.place % 1) if len(inside) else 0.0
-            marks = list(inside[-1:]) if len(inside) and across[inside[-1]] < due else []
-            for place in inside:
-                if across[place] >= due:
-                    marks.append(place)
-                    due = across[place] + BETWEEN_MARKS
-            line.set_markevery([int(place) for place in marks])
+            x, y = (axes.transScale + axes.transLimits).transform(np.asarray(line.get_xydata())).T
+            inside = np.flatnonzero((y > EDGE) & (y < 1 - EDGE) & (x <= 1))
+            next_x = x[inside[0]] + BETWEEN_MARKS * (0.3 * style.place % 1) if len(inside) else 0.0
+            indices = list(inside[-1:]) if len(inside) and x[inside[-1]] < next_x else []
+            for index in inside:
+                if x[index] >= next_x:
+                    indices.append(index)
+                    next_x = x[index] + BETWEEN_MARKS
+            line.set_markevery([int(index) for index in indices])
 
 
 def score_lines(axes: Axes, target: float) -> None:
@@ -120,19 +115,19 @@ def score_lines(axes: Axes, target: float) -> None:
 
 
 def score_marks(styles: dict[str, Style]) -> list[Line2D]:
-    """Return a legend's mark for every algorithm."""
-    return [Line2D([], [], label=label, **style.line) for label, style in styles.items()]
+    """Return a legend handle for each algorithm."""
+    return [Line2D([], [], label=style.name, **style.line) for style in styles.values()]
 
 
 def target_mark(goal: str) -> Line2D:
-    """Return the legend's mark for the target."""
+    """Return the legend handle for the target line."""
     return Line2D([], [], color=INK, linestyle=(0, (4, 3)), linewidth=0.8, label=f"target {goal}")
 
 
-def _time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
-    """Draw each algorithm until its last run ends."""
+def _draw_time_panel(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
+    """Draw each algorithm's curve up to the end of its last run."""
     for label, runs in steps.groupby("algorithm", sort=False):
         end = summary.ends.get(str(label), summary.horizon)
         curve = mean_curve(runs, np.unique(np.append(runs["time"].to_numpy(float), end)))
         score_curve(axes, str(label), curve, "time", styles[str(label)])
-    axes.set_xlim(0, max(summary.ends.get(one.algorithm, summary.horizon) for one in summary.algorithms))
+    axes.set_xlim(0, max(summary.ends.get(result.algorithm, summary.horizon) for result in summary.algorithms))

@@ -1,6 +1,6 @@
-"""Common layout of figures for papers: no title, as the caption is text beside the figure, and no text below 7 points.
+"""Common layout of publication figures: a separate caption instead of a title, and no text below 7 pt.
 
-Figures are as wide as a page's text or as one of its two columns, and are included at that size.
+Figures have page or column width and are meant to be included without scaling.
 """
 
 from __future__ import annotations
@@ -26,90 +26,90 @@ from testbed.analysis.text.caption import paper_caption
 from testbed.record.results import Results
 
 PAGE, COLUMN = 7.0, 3.3
-"""inches."""
+"""Figure widths in inches."""
 LABEL, SMALL = 8, 7
-"""points."""
+"""Font sizes in points."""
 LETTER = 0.6
-"""mean width of a character, as a share of the font size."""
+"""Mean character width as a fraction of the font size."""
 NAME, MORE = "name", "more"
-"""mark both parts of a panel's heading."""
+"""Artist IDs of the left and right parts of a panel title."""
 Room: TypeAlias = Figure | SubFigure
-"""What holds panels."""
+"""Container of panels."""
 PHASE_COLOURS = dict(zip(PHASES, ("#004488", "#DDAA33", "#E3E3E3"), strict=True))
-"""Blue and yellow of Paul Tol's high-contrast scheme, distinct in greyscale too; waiting is pale."""
+"""Blue and yellow from Paul Tol's greyscale-safe high-contrast scheme, and light grey for waiting."""
 
 PALE_TO_DARK: Colormap = LinearSegmentedColormap.from_list("amounts", colormaps["Blues"](np.linspace(0.07, 1, 256)))
-"""colour map for amounts, in the same order for every kind of colour vision and in greyscale. White means none."""
+"""Sequential colour map that is colour-blind-safe and greyscale-safe. White is reserved for missing values."""
 
 
 class Sheet(InlineFigure):
-    """A figure whose caption is text beside it."""
+    """Figure with a caption that is stored separately from the image."""
 
     caption: str = ""
 
 
-def sheet(results: Results, finding: str, height: float, width: float = PAGE, notes: Sequence[str] = ()) -> Sheet:
-    """Return a figure of that size in inches, which lays out its panels without overlapping text.
+def sheet(results: Results, title: str, height: float, width: float = PAGE, notes: Sequence[str] = ()) -> Sheet:
+    """Create a figure with constrained layout. `height` and `width` are in inches.
 
-    Its caption is the `finding`, the `notes`, what was run, and warnings.
+    The caption consists of `title`, `notes`, the experimental setup and any warnings.
     """
     figure = Sheet(figsize=(width, height), facecolor="white", layout="constrained")
     FigureCanvasAgg(figure)
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.04, h_pad=0.04)
-    figure.caption = paper_caption(results, finding, notes)
+    figure.caption = paper_caption(results, title, notes)
     return figure
 
 
-def panels(room: Room, count: int, columns: int, **shared: Any) -> list[Axes]:
-    """`count` axes in rows, with tick labels only on the left and at the bottom; `shared` as in `Figure.subplots`."""
+def panels(fig: Room, count: int, columns: int, **kwargs: Any) -> list[Axes]:
+    """Add a grid of `count` axes with outer tick labels only. `kwargs` are passed to `Figure.subplots`."""
     columns = min(count, columns)
     rows = -(-count // columns)
-    created: list[Axes] = list(room.subplots(rows, columns, squeeze=False, **shared).flat)
-    for place, axes in enumerate(created):
-        if place >= count:
+    grid: list[Axes] = list(fig.subplots(rows, columns, squeeze=False, **kwargs).flat)
+    for index, axes in enumerate(grid):
+        if index >= count:
             axes.remove()
             continue
         plain(axes)
-        axes.tick_params(labelsize=SMALL, labelleft=place % columns == 0, labelbottom=place + columns >= count)
-    return created[:count]
+        axes.tick_params(labelsize=SMALL, labelleft=index % columns == 0, labelbottom=index + columns >= count)
+    return grid[:count]
 
 
-def heading(axes: Axes, name: str, colour: str = INK, more: str = "", of: str = GREY) -> None:
-    """Write a panel's name, and on its right `more` in smaller type, in the colour `of` what it describes."""
+def heading(axes: Axes, name: str, colour: str = INK, more: str = "", note_colour: str = GREY) -> None:
+    """Set a panel's title, with an optional smaller `note` on the right."""
     axes.set_title(name, loc="left", fontsize=LABEL, color=colour, pad=4, gid=NAME)
     if more:
-        axes.set_title(more, loc="right", fontsize=SMALL, color=of, pad=4, gid=MORE)
+        axes.set_title(more, loc="right", fontsize=SMALL, color=note_colour, pad=4, gid=MORE)
 
 
 def short_names(nodes: Sequence[str]) -> list[str]:
-    """Return names without hosts where one says enough: "monitor@w1" is the monitor, if there is only one."""
+    """Strip the host from node names with a unique role, so that "monitor@w1" becomes "monitor"."""
     roles = [node.partition("@")[0] for node in nodes]
     return [role if roles.count(role) == 1 else node for role, node in zip(roles, nodes, strict=True)]
 
 
-def phase_legend(room: Room, *more: Any) -> None:
-    """Add a legend for the colours of phases, above all panels."""
-    legend(room, [*(Patch(color=colour, label=phase) for phase, colour in PHASE_COLOURS.items()), *more])
+def phase_legend(fig: Room, *extra: Any) -> None:
+    """Add a legend of the phase colours above the panels."""
+    legend(fig, [*(Patch(color=colour, label=phase) for phase, colour in PHASE_COLOURS.items()), *extra])
 
 
-def legend(room: Room, marks: Sequence[Any]) -> None:
-    """Add a legend above all panels, in as few rows as the width allows; a sheet grows by all rows but the first."""
-    longest = max(len(str(mark.get_label())) for mark in marks)
-    columns = int(72 * room.figure.get_figwidth() // (SMALL * (LETTER * longest + 3.6)))
-    rows = -(-len(marks) // max(1, columns))
-    if isinstance(room, Sheet):
-        room.set_figheight(room.get_figheight() + (rows - 1) * 1.5 * SMALL / 72)
-    room.legend(
-        handles=marks, loc="outside upper center", ncols=-(-len(marks) // rows), frameon=False, fontsize=SMALL,
+def legend(fig: Room, handles: Sequence[Any]) -> None:
+    """Add a legend above the panels in as few rows as possible. A `PaperFigure` grows to fit additional rows."""
+    longest = max(len(str(handle.get_label())) for handle in handles)
+    columns = int(72 * fig.figure.get_figwidth() // (SMALL * (LETTER * longest + 3.6)))
+    rows = -(-len(handles) // max(1, columns))
+    if isinstance(fig, Sheet):
+        fig.set_figheight(fig.get_figheight() + (rows - 1) * 1.5 * SMALL / 72)
+    fig.legend(
+        handles=handles, loc="outside upper center", ncols=-(-len(handles) // rows), frameon=False, fontsize=SMALL,
         handlelength=2, handletextpad=0.5, columnspacing=1, labelspacing=0.3, borderpad=0,
     )  # fmt: skip
 
 
-def colour_bar(room: Room, beside: Sequence[Axes], scale: Normalize, numbers: Formatter) -> Colorbar:
-    """Add a colour bar for `PALE_TO_DARK` on the right of these panels."""
-    shades = ScalarMappable(scale, PALE_TO_DARK)
-    bar = room.colorbar(shades, ax=list(beside), fraction=0.03, pad=0.02, format=numbers)
+def colour_bar(fig: Room, grid: Sequence[Axes], norm: Normalize, formatter: Formatter) -> Colorbar:
+    """Add a colour bar for `CMAP` to the right of the given panels."""
+    mappable = ScalarMappable(norm, PALE_TO_DARK)
+    bar = fig.colorbar(mappable, ax=list(grid), fraction=0.03, pad=0.02, format=formatter)
     bar.outline.set_visible(False)
     bar.ax.tick_params(labelsize=SMALL, colors=GREY, labelcolor=INK)
     return bar

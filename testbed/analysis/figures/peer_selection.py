@@ -1,4 +1,4 @@
-"""Which peers workers pull models from over time, as links change."""
+"""Heat maps of peer selection over time, showing how workers adapt to link changes."""
 
 from __future__ import annotations
 
@@ -21,123 +21,119 @@ from testbed.record.results import Results
 Matrix = npt.NDArray[np.float64]
 
 PULLED, PLANNED = "weight", "chance"
-"""names of NetMax's notes for every pull and every plan; the note's peer is the worker pulled from."""
+"""Names of the notes that NetMax records for each pull and policy update. The note's peer is the pull source."""
 COLUMNS, PAIRS, MOST_PANELS = 5, 3, 15
-"""COLUMNS and PAIRS are periods in a row of a page, without and with a plan beside each."""
+"""Page-width layout: periods per row without and with policy panels, and the maximum number of periods."""
 NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS = 3, 1, 6
-"""The same in a column."""
+"""Corresponding limits for the column-width layout."""
 
 
 def policy(
     results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
 ) -> Sheet | None:
-    """Draw how often each worker pulled from each other one, a panel for every period between changes of links.
+    """Plot the pull frequency between each pair of workers, with a panel per period between link changes.
 
-    Where plans were recorded, the planned probabilities are beside it. Shows the first finished run that noted pulls
-    between workers, of that algorithm and seed if given; None if there is none.
+    The policy's probabilities are shown alongside if they were recorded. The figure uses the first finished run that
+    recorded pulls and matches `algorithm` and `seed`. Return None if no run recorded pulls.
     """
-    noted = results.done.merge(_pulls(results.notes)[RUN].drop_duplicates(), on=RUN)
-    run = one_run(replace(results, runs=noted), algorithm, seed)
+    candidates = results.done.merge(_select_pulls(results.notes)[RUN].drop_duplicates(), on=RUN)
+    run = one_run(replace(results, runs=candidates), algorithm, seed)
     if run is None:
         return None
     spec = spec_of(run)
-    workers, offered = list(spec.network.workers), port_rates(run, spec)
-    planned = (run.notes["name"] == PLANNED).any()
-    columns, pairs, most = COLUMNS, PAIRS, MOST_PANELS
+    workers, rates = list(spec.network.workers), port_rates(run, spec)
+    has_policy = (run.notes["name"] == PLANNED).any()
+    columns, pairs, max_periods = COLUMNS, PAIRS, MOST_PANELS
     if width < PAGE:
-        columns, pairs, most = NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS
-    spans = steady_periods(run, spec.horizon.time, most, 2 * pairs if planned else columns)
-    parts = [shares(run, workers, *span) for span in spans]
-    slow = [_over_slow_links(run, workers, set(slow_ports(offered, *span))) for span in spans]
+        columns, pairs, max_periods = NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS
+    spans = steady_periods(run, spec.horizon.time, max_periods, 2 * pairs if has_policy else columns)
+    matrices = [shares(run, workers, *span) for span in spans]
+    slow = [_mask_slow_paths(run, workers, set(slow_ports(rates, *span))) for span in spans]
     cells = []
-    for span, part, framed in zip(spans, parts, slow, strict=True):
-        when = "{:.0f}\N{EN DASH}{:.0f} s".format(*span)
-        cells += [(when, chances(run, workers, *span), framed)] if planned else []
-        cells += [("pulled" if planned else when, part, framed)]
-    notes = "Each row shows how a worker's pulls in that period were split among its peers."
-    if planned:
-        notes = "A panel named by a period shows the plan, with steps without a pull on the diagonal, and the one "
-        notes += "after it how each worker's pulls were split."
-    notes += " Framed in red: the path from that peer crossed a slowed link." if any(map(np.any, slow)) else ""
-    rows = -(-len(spans) // (pairs if planned else columns))
-    room = sheet(run, _finding(run, parts, slow), 0.4 + 1.4 * rows, width, [notes])
-    drawn = panels(room, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True)
-    scale = Normalize(0, max(float(np.nanmax(part, initial=0.01)) for _, part, _ in cells))
-    for axes, (title, part, framed) in zip(drawn, cells, strict=True):
-        axes.imshow(part, cmap=PALE_TO_DARK, norm=scale)
-        axes.add_collection(LineCollection(outline(framed), colors=ALARM, linewidths=1, label="slowed"))
+    for span, matrix, mask in zip(spans, matrices, slow, strict=True):
+        period = "{:.0f}\N{EN DASH}{:.0f} s".format(*span)
+        cells += [(period, chances(run, workers, *span), mask)] if has_policy else []
+        cells += [("observed" if has_policy else period, matrix, mask)]
+    notes = "Each row shows the distribution of a worker's pulls over its peers in that period."
+    if has_policy:
+        notes = "For each period, the first panel shows the policy (diagonal: steps without a pull) "
+        notes += "and the second the observed distribution of pulls."
+    notes += " Red outline: the path from that peer crosses a slow link." if any(map(np.any, slow)) else ""
+    rows = -(-len(spans) // (pairs if has_policy else columns))
+    fig = sheet(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
+    grid = panels(fig, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True)
+    norm = Normalize(0, max(float(np.nanmax(matrix, initial=0.01)) for _, matrix, _ in cells))
+    for axes, (title, matrix, mask) in zip(grid, cells, strict=True):
+        axes.imshow(matrix, cmap=PALE_TO_DARK, norm=norm)
+        axes.add_collection(LineCollection(outline(mask), colors=ALARM, linewidths=1, label="slowed"))
         heading(axes, title)
         axes.set_xticks(range(len(workers)), workers, rotation=90)
         axes.set_yticks(range(len(workers)), workers)
-    room.supxlabel("pulled from", fontsize=LABEL)
-    room.supylabel("worker", fontsize=LABEL)
-    colour_bar(room, drawn, scale, PercentFormatter(1.0, 0, symbol=" %"))
-    return room
+    fig.supxlabel("source peer", fontsize=LABEL)
+    fig.supylabel("worker", fontsize=LABEL)
+    colour_bar(fig, grid, norm, PercentFormatter(1.0, 0))
+    return fig
 
 
-def _pulls(notes: pd.DataFrame) -> pd.DataFrame:
-    """Select pulls between workers: servers that weight updates use the same name for another note."""
+def _select_pulls(notes: pd.DataFrame) -> pd.DataFrame:
+    """Select the notes for pulls between workers, excluding server notes of the same name for update weights."""
     pulls = notes[(notes["name"] == PULLED) & (notes["peer"] != "")]
     return pulls[pulls["node"].isin(pulls["peer"].unique())]
 
 
 def shares(run: Results, workers: list[str], start: float, end: float) -> Matrix:
-    """Return how each worker's pulls between two moments were split among its peers; NaN for one without any."""
-    pulls = _pulls(run.notes)
-    now = pulls[(pulls["time"] >= start) & (pulls["time"] < end)]
-    counts = pd.crosstab(now["node"], now["peer"]).reindex(index=workers, columns=workers, fill_value=0)
+    """Return each worker's distribution of pulls over peers in an interval. Rows without pulls are NaN."""
+    pulls = _select_pulls(run.notes)
+    window = pulls[(pulls["time"] >= start) & (pulls["time"] < end)]
+    counts = pd.crosstab(window["node"], window["peer"]).reindex(index=workers, columns=workers, fill_value=0)
     totals = counts.sum(axis=1).replace(0, np.nan)
-    split: Matrix = counts.div(totals, axis=0).to_numpy(float)
-    return split
+    fractions: Matrix = counts.div(totals, axis=0).to_numpy(float)
+    return fractions
 
 
 def chances(run: Results, workers: list[str], start: float, end: float) -> Matrix:
-    """Return the planned probability of each worker pulling from each peer, as means between two moments.
+    """Return the policy's pull probabilities, time-averaged over an interval.
 
-    On the diagonal are steps without a pull. Until its first plan a worker pulls from all others alike.
+    The diagonal is the probability of not pulling. Workers choose uniformly until their first policy update.
     """
     size, plans = len(workers), run.notes[run.notes["name"] == PLANNED]
     planned = np.empty((size, size))
-    for row, (own, worker) in enumerate(zip(1 - np.eye(size), workers, strict=True)):
-        # The order of plans that came at the same moment is unknown, so take their mean.
-        mine = plans[plans["node"] == worker].pivot_table(index="time", columns="peer", values="value")
-        rows = np.vstack([own / max(1, size - 1), mine.reindex(columns=workers).to_numpy(float)])
-        times = np.clip([0.0, *mine.index, np.inf], start, end)
+    for row, (peers, worker) in enumerate(zip(1 - np.eye(size), workers, strict=True)):
+        # Simultaneous policy updates have no defined order, so average them.
+        updates = plans[plans["node"] == worker].pivot_table(index="time", columns="peer", values="value")
+        rows = np.vstack([peers / max(1, size - 1), updates.reindex(columns=workers).to_numpy(float)])
+        times = np.clip([0.0, *updates.index, np.inf], start, end)
         planned[row] = np.diff(times) @ rows / (end - start)
     return planned
 
 
-def _over_slow_links(run: Results, workers: list[str], slow: set[str]) -> npt.NDArray[np.bool_]:
-    """Whether a model that the row's worker pulls from the column's crosses one of these ports."""
+def _mask_slow_paths(run: Results, workers: list[str], slow: set[str]) -> npt.NDArray[np.bool_]:
+    """Return a mask of the (worker, peer) pairs whose pull path crosses a port in `slow`."""
     network = spec_of(run).network
-    return np.array([
-        [a != b and not slow.isdisjoint(ports_between(network, b, a)) for b in workers] for a in workers
-    ])  # fmt: skip
+    mask = [[a != b and not slow.isdisjoint(ports_between(network, b, a)) for b in workers] for a in workers]
+    return np.array(mask)
 
 
 def outline(cells: npt.NDArray[np.bool_]) -> list[Matrix]:
-    """Return lines around each area of true cells, in image coordinates."""
+    """Return the boundary segments of the True regions of a mask, in image coordinates."""
     padded = np.pad(cells, 1)
-    across, down = np.nonzero(padded[1:] != padded[:-1]), np.nonzero(padded[:, 1:] != padded[:, :-1])
-    lines = [np.array([[x - 1.5, y - 0.5], [x - 0.5, y - 0.5]]) for y, x in zip(*across, strict=True)]
-    return lines + [np.array([[x - 0.5, y - 1.5], [x - 0.5, y - 0.5]]) for y, x in zip(*down, strict=True)]
+    horizontal, vertical = np.nonzero(padded[1:] != padded[:-1]), np.nonzero(padded[:, 1:] != padded[:, :-1])
+    lines = [np.array([[x - 1.5, y - 0.5], [x - 0.5, y - 0.5]]) for y, x in zip(*horizontal, strict=True)]
+    return lines + [np.array([[x - 0.5, y - 1.5], [x - 0.5, y - 0.5]]) for y, x in zip(*vertical, strict=True)]
 
 
-def _finding(run: Results, parts: list[Matrix], slow: list[npt.NDArray[np.bool_]]) -> str:
-    """Compare how often workers pull over slowed links with a uniform choice of peers.
+def _format_title(run: Results, matrices: list[Matrix], slow: list[npt.NDArray[np.bool_]]) -> str:
+    """Compare the fraction of pulls over slow links with that of uniform peer selection.
 
-    Only workers with a choice count, whose paths to some peers are slowed and to others not.
+    Only workers with both slow and normal paths are counted.
     """
     rows = [
-        (share[framed].sum(), framed.sum() / (len(share) - 1))
-        for part, frames in zip(parts, slow, strict=True)
-        for share, framed in zip(part, frames, strict=True)
-        if 0 < framed.sum() < len(share) - 1 and not np.isnan(share).any()
+        (row[mask].sum(), mask.sum() / (len(row) - 1))
+        for matrix, masks in zip(matrices, slow, strict=True)
+        for row, mask in zip(matrix, masks, strict=True)
+        if 0 < mask.sum() < len(row) - 1 and not np.isnan(row).any()
     ]
     if not rows:
-        return f"Whom do workers pull from? {run_name(run)}"
-    actual, uniform = (100 * float(np.mean(column)) for column in zip(*rows, strict=True))
-    return (
-        f"{run_name(run)}: where there is a choice, {actual:.0f} % of pulls cross a slowed link; "
-        f"with uniform choice it would be {uniform:.0f} %"
-    )
+        return f"Peer selection of {run_name(run)}"
+    actual, uniform = (float(np.mean(column)) for column in zip(*rows, strict=True))
+    return f"{run_name(run)}: {actual:.0%} of pulls cross an avoidable slow link (uniform selection: {uniform:.0%})"

@@ -1,4 +1,4 @@
-"""Placement of names beside points, avoiding overlaps where there is room."""
+"""Greedy placement of point labels with overlap avoidance."""
 
 from __future__ import annotations
 
@@ -20,33 +20,34 @@ Points: TypeAlias = Mapping[str, tuple[float, float]]
 Pixels: TypeAlias = NDArray[np.float64]
 
 DIRECTIONS = [math.radians(degrees) for degrees in (0, 180, 90, 270, 45, 315, 135, 225)]
-"""from a point to its name, in order of preference."""
+"""Candidate directions from a point to its label, in order of preference."""
 DISTANCES = (9, 22, 38, 56)
-"""points of 1/72 inch from the point to the name's nearest edge."""
+"""Candidate distances to the nearest edge of the label, in typographic points."""
 DOT = 7
-"""points of 1/72 inch that a dot keeps free around its middle."""
+"""Radius kept clear around each marker, in typographic points."""
 
 
 HALO: list[AbstractPathEffect] = [withStroke(linewidth=2.5, foreground="white")]
-"""keeps letters readable on top of lines."""
+"""White outline that keeps text readable on top of lines."""
 
 
 def place_labels(axes: Axes, names: Mapping[str, str], points: Points, lines: Iterable[tuple[str, str]]) -> None:
-    """Write each name beside its point, with a thin line to names that are further away.
+    """Label each point, adding a leader line to distant labels.
 
-    The most crowded points choose first, because they have the least choice. `lines` join points; names avoid them
-    where possible.
+    Points in dense regions are labelled first because they have the fewest options. Labels avoid the `lines` between
+    points where possible.
     """
-    figure = axes.figure.figure  # the outermost one
+    figure = axes.figure.figure  # root figure
     assert isinstance(figure.canvas, FigureCanvasAgg)
-    unit = figure.dpi / 72
-    at = {site: axes.transData.transform(points[site]) for site in names}
-    taken = [Bbox.from_bounds(x - DOT * unit, y - DOT * unit, 2 * DOT * unit, 2 * DOT * unit) for x, y in at.values()]
+    scale = figure.dpi / 72
+    pixels = {site: axes.transData.transform(points[site]) for site in names}
+    radius = DOT * scale
+    boxes = [Bbox.from_bounds(x - radius, y - radius, 2 * radius, 2 * radius) for x, y in pixels.values()]
     frame = axes.get_window_extent()
     steps = np.linspace(0, 1, 60)[:, None]
-    drawn = np.vstack([at[a] + steps * (at[b] - at[a]) for a, b in lines] or [np.empty((0, 2))])
-    crowd = {site: sum(1 / (1 + np.hypot(*(at[site] - other))) for other in at.values()) for site in names}
-    for site in sorted(names, key=lambda site: -crowd[site]):
+    samples = np.vstack([pixels[a] + steps * (pixels[b] - pixels[a]) for a, b in lines] or [np.empty((0, 2))])
+    density = {site: sum(1 / (1 + np.hypot(*(pixels[site] - other))) for other in pixels.values()) for site in names}
+    for site in sorted(names, key=lambda site: -density[site]):
         text = axes.annotate(
             legible(names[site]), points[site], (0, 0), textcoords="offset points",
             fontsize=8.5, color=INK, ha="center", va="center", linespacing=1.15, zorder=4, path_effects=HALO,
@@ -55,33 +56,35 @@ def place_labels(axes: Axes, names: Mapping[str, str], points: Points, lines: It
         size = np.array([box.width, box.height])
         best = min(
             ((distance, angle) for distance in DISTANCES for angle in DIRECTIONS),
-            key=lambda way: _cost(_box(at[site], size, way, unit), way, taken, drawn, frame),
+            key=lambda offset: _compute_cost(
+                _get_bbox(pixels[site], size, offset, scale), offset, boxes, samples, frame
+            ),
         )
-        chosen = _box(at[site], size, best, unit)
-        taken.append(chosen)
-        middle = np.array([chosen.x0 + chosen.x1, chosen.y0 + chosen.y1]) / 2
-        text.set_position(tuple((middle - at[site]) / unit))
+        bbox = _get_bbox(pixels[site], size, best, scale)
+        boxes.append(bbox)
+        centre = np.array([bbox.x0 + bbox.x1, bbox.y0 + bbox.y1]) / 2
+        text.set_position(tuple((centre - pixels[site]) / scale))
         if best[0] > DISTANCES[0]:
-            nearest = np.clip(at[site], [chosen.x0, chosen.y0], [chosen.x1, chosen.y1])
-            ends = axes.transData.inverted().transform([at[site], nearest])
+            nearest = np.clip(pixels[site], [bbox.x0, bbox.y0], [bbox.x1, bbox.y1])
+            ends = axes.transData.inverted().transform([pixels[site], nearest])
             axes.plot(ends[:, 0], ends[:, 1], color=GREY, linewidth=0.6, zorder=2)
 
 
-def _box(point: Pixels, size: Pixels, way: tuple[float, float], unit: float) -> Bbox:
-    """Return the name's box in pixels at that distance and direction (`way`) from its point."""
-    distance, angle = way
-    towards = np.array([math.cos(angle), math.sin(angle)])
-    low = point + distance * unit * towards + size / 2 * np.sign(np.round(towards, 6)) - size / 2
+def _get_bbox(point: Pixels, size: Pixels, offset: tuple[float, float], scale: float) -> Bbox:
+    """Return a label's bounding box in pixels for an `offset` of (distance, angle) from its point."""
+    distance, angle = offset
+    direction = np.array([math.cos(angle), math.sin(angle)])
+    low = point + distance * scale * direction + size / 2 * np.sign(np.round(direction, 6)) - size / 2
     return Bbox.from_bounds(low[0], low[1], size[0], size[1])
 
 
-def _cost(box: Bbox, way: tuple[float, float], taken: list[Bbox], drawn: Pixels, frame: Bbox) -> float:
-    """Cost of a box: pixels that overlap others or lie outside, lines crossed, and a little for distance and side."""
+def _compute_cost(box: Bbox, offset: tuple[float, float], boxes: list[Bbox], samples: Pixels, frame: Bbox) -> float:
+    """Score a placement by overlap, overflow and line crossings, with small penalties for distance and direction."""
     covered = 0.0
-    for other in taken:
-        common = Bbox.intersection(box, other)
-        covered += common.width * common.height if common is not None else 0.0
+    for other in boxes:
+        overlap = Bbox.intersection(box, other)
+        covered += overlap.width * overlap.height if overlap is not None else 0.0
     inside = Bbox.intersection(box, frame)
     outside = box.width * box.height - (inside.width * inside.height if inside is not None else 0.0)
-    crossed = np.all((drawn > (box.x0, box.y0)) & (drawn < (box.x1, box.y1)), axis=1).sum()
-    return float(20 * (covered + outside) + 8 * min(crossed, 10) + 3 * way[0] + DIRECTIONS.index(way[1]))
+    crossed = np.all((samples > (box.x0, box.y0)) & (samples < (box.x1, box.y1)), axis=1).sum()
+    return float(20 * (covered + outside) + 8 * min(crossed, 10) + 3 * offset[0] + DIRECTIONS.index(offset[1]))

@@ -1,4 +1,4 @@
-"""All figures for a paper, written as files, with their captions beside them."""
+"""Rendering of all publication figures and their captions to files."""
 
 from __future__ import annotations
 
@@ -27,51 +27,62 @@ from testbed.analysis.figures.utilisation_map import load_map
 from testbed.atomic_write import write_whole
 from testbed.record.results import Results
 
+Drawing: TypeAlias = Callable[..., Sheet | None]
+"""Plot function that accepts a `width` keyword argument."""
+
 COMPARISONS = (
     time_to_target, epochs, over_time, speedups, over_rounds, energy_to_accuracy, breakdown, policy, local_steps,
     staleness,
 )  # fmt: skip
-"""Each takes the results and a `width`, and returns a `Sheet` or None."""
+"""Figures that are plotted once per experiment."""
 OF_ONE_RUN = (timeline, traffic, load_map)
-"""drawn once per algorithm, from its first finished run."""
+"""Figures that are plotted for the first finished run of each algorithm."""
 WIDTHS = {"": PAGE, "column": COLUMN}
-"""Where figures for a whole page's width lie, and those for one of two columns."""
+"""Figure width for each output subdirectory."""
+_STEMS: dict[Drawing, str] = {
+    over_time: "over_time",
+    over_rounds: "over_rounds",
+    policy: "policy",
+    load_map: "load_map",
+}
+"""File names that do not follow from the name of the plot function."""
 
-Drawing: TypeAlias = Callable[..., Sheet | None]
-"""Draws a figure for a `width`."""
+
+def _get_stem(plot: Drawing) -> str:
+    return _STEMS.get(plot, plot.__name__.removeprefix("plot_"))
 
 
 def draw_figures(results: Results, folder: Path) -> list[Path]:
-    """Write every figure that the records allow; return the files."""
+    """Write every figure for which data was recorded, and return the paths."""
     labels = list(dict.fromkeys(results.done["algorithm"]))
-    drawings: dict[str, Drawing] = {each.__name__: partial(each, results) for each in COMPARISONS}
-    drawings |= {f"{each.__name__}-{label}": partial(each, results, label) for each in OF_ONE_RUN for label in labels}
-    return write_figures(drawings, folder)
+    plots: dict[str, Drawing] = {_get_stem(plot): partial(plot, results) for plot in COMPARISONS}
+    plots |= {f"{_get_stem(plot)}-{label}": partial(plot, results, label) for plot in OF_ONE_RUN for label in labels}
+    return write_figures(plots, folder)
 
 
-def write_figures(drawings: Mapping[str, Drawing], folder: Path) -> list[Path]:
-    """Write each figure as PNG and PDF with its caption as text, and `figures.tex` with all of them for LaTeX.
+def write_figures(plots: Mapping[str, Drawing], folder: Path) -> list[Path]:
+    """Write each figure as PNG and PDF with a caption file, plus a `figures.tex` that includes them all.
 
-    Those for a whole page's width lie in `folder`, those for a column in a folder inside.
+    Page-width figures go to `folder`, and column-width figures to its `column` subdirectory.
     """
     paths = []
-    for inside, width in WIDTHS.items():
-        place, environments = folder / inside, []
-        for name, draw in drawings.items():
-            figure = draw(width=width)
+    for subdir, width in WIDTHS.items():
+        directory, environments = folder / subdir, []
+        for name, plot in plots.items():
+            figure = plot(width=width)
             if figure is None:
                 continue
             lay_out(figure)
-            paths += [*save(figure, place, name), place / f"{name}.txt"]
+            paths += [*save(figure, directory, name), directory / f"{name}.txt"]
             write_whole(paths[-1], f"{figure.caption}\n")
-            environments.append(_environment(name, figure.caption, "figure*" if width == PAGE else "figure"))
+            environments.append(_format_latex(name, figure.caption, "figure*" if width == PAGE else "figure"))
         if environments:
-            paths.append(write_whole(place / "figures.tex", "\n".join(environments)))
+            paths.append(write_whole(directory / "figures.tex", "\n".join(environments)))
     return paths
 
 
-def _environment(name: str, caption: str, kind: str) -> str:
-    r"""Return a figure as LaTeX includes it; the file has to be found through \graphicspath."""
+def _format_latex(name: str, caption: str, kind: str) -> str:
+    r"""Return a LaTeX figure environment. The image must be on the \graphicspath."""
     return (
         f"\\begin{{{kind}}}\n  \\centering\n  \\includegraphics{{{name}}}\n"
         f"  \\caption{{{in_latex(caption)}}}\n  \\label{{fig:{name}}}\n\\end{{{kind}}}\n"

@@ -1,4 +1,4 @@
-"""Layout of figures for a quick look on a screen: a title and what was run above the panels, warnings below."""
+"""Layout of screen figures, with the title and experimental setup above the panels and warnings below."""
 
 from __future__ import annotations
 
@@ -17,46 +17,53 @@ from testbed.analysis.text.caption import subtitle, warnings
 from testbed.record.results import Results
 
 WIDTH = 7.0
-"""inches."""
+"""Default figure width in inches."""
 TITLE, SMALL = 10.5, 7.5
-"""points."""
+"""Font sizes in points."""
 BOLD, PLAIN = 120, 138
-"""average characters per inch, times their size in points."""
+"""Average characters per inch at a font size of 1 pt, for bold and regular text."""
 
 
 def titled_sheet(
-    results: Results, title: str, height: float, notes: Sequence[str] = (), width: float = WIDTH, letters: float = 1.0
+    results: Results,
+    title: str,
+    height: float,
+    notes: Sequence[str] = (),
+    width: float = WIDTH,
+    font_scale: float = 1.0,
 ) -> SubFigure:
-    """Return an area for panels, below a title, `notes` and what was run, and above warnings.
+    """Create a figure with a header and a footer, and return the subfigure for the panels.
 
-    The area is `height` inches high and lays out its panels without overlapping text. Its `figure` is the whole sheet.
-    Its `letters` are so many times the usual size.
+    The header contains `title`, `notes` and the experimental setup, and the footer any warnings. `height` is the height
+    of the subfigure in inches. `font_scale` applies to the header and the footer.
     """
-    without_models = replace(results, metrics=results.metrics.iloc[:0])  # leaves out how replicas are evaluated
-    large, small = letters * TITLE, letters * SMALL
-    heading = _wrapped([title], width, BOLD / large)
-    caption = _wrapped([*notes, *subtitle(without_models)], width, PLAIN / small)
-    wrong = _wrapped(warnings(results), width, PLAIN / small)
-    above = 0.14 + _inches(heading, large) + _inches(caption, small)
-    below = 0.06 + _inches(wrong, small)
-    figure = InlineFigure(figsize=(width, above + height + below), facecolor="white", layout="constrained")
+    without_models = replace(results, metrics=results.metrics.iloc[:0])  # omits the note on replica scoring
+    large, small = font_scale * TITLE, font_scale * SMALL
+    heading = _wrap([title], width, BOLD / large)
+    caption = _wrap([*notes, *subtitle(without_models)], width, PLAIN / small)
+    alerts = _wrap(warnings(results), width, PLAIN / small)
+    top_height = 0.14 + _get_height(heading, large) + _get_height(caption, small)
+    bottom_height = 0.06 + _get_height(alerts, small)
+    figure = InlineFigure(figsize=(width, top_height + height + bottom_height), facecolor="white", layout="constrained")
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.08)
     FigureCanvasAgg(figure)
-    parts: list[SubFigure] = list(figure.subfigures(3, 1, squeeze=False, height_ratios=[above, height, below]).flat)
-    top, room, foot = parts
-    place: dict[str, Any] = {"x": 0.1 / width, "linespacing": 1.3}
-    line = 1 - 0.07 / above
-    top.text(y=line, s="\n".join(heading), fontsize=large, fontweight="bold", color=INK, va="top", **place)
-    line -= _inches(heading, large) / above
-    top.text(y=line, s="\n".join(caption), fontsize=small, color=GREY, va="top", **place)
-    foot.text(y=0.05 / below, s="\n".join(wrong), fontsize=small, color=ALARM, va="bottom", **place)
-    return room
+    parts: list[SubFigure] = list(
+        figure.subfigures(3, 1, squeeze=False, height_ratios=[top_height, height, bottom_height]).flat
+    )
+    top, body, footer = parts
+    kwargs: dict[str, Any] = {"x": 0.1 / width, "linespacing": 1.3}
+    y = 1 - 0.07 / top_height
+    top.text(y=y, s="\n".join(heading), fontsize=large, fontweight="bold", color=INK, va="top", **kwargs)
+    y -= _get_height(heading, large) / top_height
+    top.text(y=y, s="\n".join(caption), fontsize=small, color=GREY, va="top", **kwargs)
+    footer.text(y=0.05 / bottom_height, s="\n".join(alerts), fontsize=small, color=ALARM, va="bottom", **kwargs)
+    return body
 
 
-def _wrapped(lines: Sequence[str], width: float, per_inch: float) -> list[str]:
+def _wrap(lines: Sequence[str], width: float, per_inch: float) -> list[str]:
     return [legible(row) for line in lines for row in textwrap.wrap(line, int((width - 0.2) * per_inch))]
 
 
-def _inches(lines: Sequence[str], size: float) -> float:
+def _get_height(lines: Sequence[str], size: float) -> float:
     return len(lines) * 1.5 * size / 72

@@ -1,4 +1,4 @@
-"""Staleness of gradients and models when the server applies them."""
+"""Histogram of the staleness of updates at the time the server applies them."""
 
 from __future__ import annotations
 
@@ -6,53 +6,47 @@ import numpy as np
 from matplotlib.ticker import MaxNLocator, PercentFormatter
 
 from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet, heading, panels, sheet
-from testbed.analysis.figures.styles import INK, styles_of
+from testbed.analysis.figures.styles import INK, get_styles
 from testbed.record.results import Results
 
 NOTE = "staleness"
-"""name of the algorithms' note: versions of the model published since a worker received its own."""
+"""Name of the note that counts the model versions published since the worker fetched its copy."""
 MOST_BINS = 40
 TAIL = 0.99
-"""share of updates within the axis; the last bar holds the rest."""
+"""Quantile at which the axis ends. Larger values are counted in the last bin."""
 
 
 def staleness(results: Results, width: float = PAGE) -> Sheet | None:
-    """Draw a histogram of staleness, a panel for each algorithm that notes it; None where none does."""
-    noted = results.notes[results.notes["name"] == NOTE]
-    values_of = {
-        label: noted["value"][noted["algorithm"] == label].to_numpy(float)
+    """Plot a staleness histogram for each algorithm that records staleness, or return None if none does."""
+    records = results.notes[results.notes["name"] == NOTE]
+    samples = {
+        label: records["value"][records["algorithm"] == label].to_numpy(float)
         for label in results.algorithms
-        if label in set(noted["algorithm"])
+        if label in set(records["algorithm"])
     }
-    if not values_of:
+    if not samples:
         return None
-    end = max(float(np.quantile(values, TAIL)) for values in values_of.values())
+    end = max(float(np.quantile(values, TAIL)) for values in samples.values())
     bin_width = max(1, -(-int(end + 1) // MOST_BINS))
-    edges = np.arange(0, end + 1 + bin_width, bin_width) - 0.5  # whole numbers lie in the middle
-    last = max(values.max() for values in values_of.values())
-    notes = "Staleness: versions of the global model between the one a worker started from and the one it updates."
-    notes += f" The last bar holds everything older, up to {last:g}." if last > edges[-1] else ""
-    medians = {label: float(np.median(values)) for label, values in values_of.items()}
-    title = "Median staleness of updates, in versions: " + ", ".join(
-        f"{label} {age:g}" for label, age in medians.items()
-    )
-    room = sheet(results, title, 0.45 + 0.95 * len(values_of), width, [notes])
-    drawn = panels(room, len(values_of), 1, sharex=True)
-    for axes, (label, values) in zip(drawn, values_of.items(), strict=True):
-        inside = np.minimum(values, edges[-1] - bin_width / 2)
-        shares = np.histogram(inside, edges)[0] / len(values)
-        axes.bar(
-            edges[:-1] + bin_width / 2,
-            shares,
-            width=0.9 * bin_width,
-            color=styles_of(results.algorithms, results.controls)[label].colour,
-        )
+    edges = np.arange(0, end + 1 + bin_width, bin_width) - 0.5  # centre the bins on integers
+    maximum = max(values.max() for values in samples.values())
+    notes = "Staleness: number of global model updates between a worker's pull and the application of its update."
+    notes += f" The last bin includes all larger values, up to {maximum:g}." if maximum > edges[-1] else ""
+    medians = {label: float(np.median(values)) for label, values in samples.items()}
+    styles = get_styles(results)
+    title = "Median staleness: " + ", ".join(f"{styles[label].name} {value:g}" for label, value in medians.items())
+    fig = sheet(results, title, 0.45 + 0.95 * len(samples), width, [notes])
+    grid = panels(fig, len(samples), 1, sharex=True)
+    for axes, (label, values) in zip(grid, samples.items(), strict=True):
+        clipped = np.minimum(values, edges[-1] - bin_width / 2)
+        fractions = np.histogram(clipped, edges)[0] / len(values)
+        axes.bar(edges[:-1] + bin_width / 2, fractions, width=0.9 * bin_width, color=styles[label].colour)
         axes.axvline(medians[label], color=INK, linewidth=1, linestyle=(0, (3, 2)))
-        heading(axes, label, styles_of(results.algorithms, results.controls)[label].colour, f"at most {values.max():g}")
-        axes.yaxis.set_major_formatter(PercentFormatter(1.0, decimals=0, symbol=" %"))
+        heading(axes, styles[label].name, styles[label].colour, f"max {values.max():g}")
+        axes.yaxis.set_major_formatter(PercentFormatter(1.0, decimals=0))
         axes.yaxis.set_major_locator(MaxNLocator(3))
-    drawn[-1].xaxis.set_major_locator(MaxNLocator(8, integer=True))
-    drawn[-1].set_xlim(edges[0], edges[-1])
-    drawn[-1].set_xlabel("versions", fontsize=LABEL)
-    room.supylabel("share of updates", fontsize=LABEL)
-    return room
+    grid[-1].xaxis.set_major_locator(MaxNLocator(8, integer=True))
+    grid[-1].set_xlim(edges[0], edges[-1])
+    grid[-1].set_xlabel("staleness (model versions)", fontsize=LABEL)
+    fig.supylabel("fraction of updates", fontsize=LABEL)
+    return fig

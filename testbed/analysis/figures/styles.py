@@ -1,65 +1,69 @@
-"""Colours, dashes and marks of lines, the same for an algorithm in every figure, and the look of axes."""
+"""Colours, line styles and markers, consistent for each algorithm across figures."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from matplotlib.axes import Axes
 
+from testbed.analysis.algorithm_names import get_display_names
+from testbed.record.results import Results
+
 COLOURS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#000000")
-"""Okabe and Ito's palette, distinct for every kind of colour vision; without its yellow, which is too pale for a
-line on white."""
+"""Okabe-Ito colour-blind-safe palette, without yellow, which is too pale for lines on white."""
 DASHES = ("-", "--", "-.", ":")
-"""distinguish lines once the colours are used up."""
+"""Line styles, cycled when the colours are exhausted."""
 INK, GREY, ALARM = "#222222", "#666666", "#B22222"
 CONTROL_GREY = "#8C8C8C"
 LOG_FROM = 8.0
-"""Ratio between the largest and the smallest value from which an axis is logarithmic."""
+"""Ratio of the largest to the smallest value above which an axis is logarithmic."""
 MARKERS = "os^DvPX<>*p"
-"""tell lines apart in greyscale."""
+"""Markers that distinguish lines in greyscale."""
 
 
 @dataclass(frozen=True)
 class Style:
-    """How one algorithm is drawn, in every panel."""
+    """Plot style of an algorithm."""
 
     colour: str
     dash: str
     marker: str
     place: int
-    """among all algorithms, by name."""
+    """Position of the algorithm when sorted by label."""
+    name: str = ""
+    """Display name for legends, ticks and titles."""
 
     @property
     def line(self) -> dict[str, Any]:
-        """A line with marks, as `Axes.plot` takes it."""
-        look = {"color": self.colour, "linestyle": self.dash, "marker": self.marker}
-        return {**look, "linewidth": 1.1, "markersize": 3.5}
+        """Keyword arguments for `Axes.plot`."""
+        kwargs = {"color": self.colour, "linestyle": self.dash, "marker": self.marker}
+        return {**kwargs, "linewidth": 1.1, "markersize": 3.5}
 
 
-def styles_of(labels: list[str], controls: Collection[str] = ()) -> dict[str, Style]:
-    """Return a style per label, which depends neither on the ranking nor on the order in a file.
+def styles_of(labels: list[str], controls: Collection[str] = (), names: Mapping[str, str] = {}) -> dict[str, Style]:
+    """Assign a style to each label, independently of the order of `labels`.
 
-    `controls` are grey and do not affect the styles of the others.
+    `controls` are grey and do not affect the other styles. `names` maps labels to display names.
     """
-    styles = {
-        label: Style(
-            COLOURS[place % len(COLOURS)], DASHES[place // len(COLOURS) % len(DASHES)],
-            MARKERS[place % len(MARKERS)], place,
-        )
-        for place, label in enumerate(sorted(set(labels) - set(controls)))
-    }  # fmt: skip
+    styles = {}
+    for index, label in enumerate(sorted(set(labels) - set(controls))):
+        colour, dash = COLOURS[index % len(COLOURS)], DASHES[index // len(COLOURS) % len(DASHES)]
+        styles[label] = Style(colour, dash, MARKERS[index % len(MARKERS)], index, names.get(label, label))
     for index, label in enumerate(sorted(controls)):
-        styles[label] = Style(CONTROL_GREY, DASHES[index % len(DASHES)], "x", len(styles))
+        styles[label] = Style(CONTROL_GREY, DASHES[index % len(DASHES)], "x", len(styles), names.get(label, label))
     return {label: styles[label] for label in labels}
 
 
+def get_styles(results: Results) -> dict[str, Style]:
+    """Return the style of each algorithm in `results`, keyed by label."""
+    return styles_of(results.algorithms, results.controls, get_display_names(results))
+
+
 def plain(axes: Axes) -> None:
-    """Style axes without a box: two grey lines with small tick labels, and the grid behind the data."""
+    """Apply the common axes style: grey left and bottom spines, small tick labels and the grid behind the data."""
     axes.set_axisbelow(True)
-    for side in ("top", "right"):
-        axes.spines[side].set_visible(False)
-    for side in ("left", "bottom"):
-        axes.spines[side].set_color(GREY)
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.spines[["left", "bottom"]].set_color(GREY)
     axes.tick_params(colors=GREY, labelsize=8.5, labelcolor=INK)

@@ -1,4 +1,4 @@
-"""Figure of a sweep: time to target over one axis of its matrix, a panel for each combination of the others."""
+"""Plot of time to target against one matrix axis, with a panel for each combination of the other axes."""
 
 from __future__ import annotations
 
@@ -26,109 +26,111 @@ from testbed.analysis.text.sweep import verdict
 from testbed.record.results import Results
 
 ACROSS = 3
-"""panels in a row of a page."""
+"""Panels per row at page width."""
 HIGHEST = 8.5
-"""inches of a figure for a paper."""
+"""Maximum height of the publication figure in inches."""
 
 
 @escape_text
-def over_matrix(swept: Swept, example: Results) -> Figure:
-    """Draw lines over the axis with the most values, for a screen.
+def over_matrix(summary: Swept, example: Results) -> Figure:
+    """Plot the screen figure of a sweep. The matrix axis with the most values becomes the x-axis.
 
-    `example` is one part's results, for what all have in common.
+    `example` holds the results of one combination and supplies the setup for the caption.
     """
-    if swept.speeds:
-        return over_speeds(swept, example)
-    common, notes = _common(swept, example)
-    if swept.crowded:
-        room = titled_sheet(common, verdict(swept), height(swept), notes)
-        winners(room, swept)
-        return room.figure
-    room = titled_sheet(common, verdict(swept), 0.3 + 2.1 * -(-_count(swept) // ACROSS), notes)
-    _fill(room, swept, ACROSS)
-    return room.figure
+    if summary.speeds:
+        return over_speeds(summary, example)
+    setup, title, notes = _describe_sweep(summary, example)
+    inches = height(summary) if summary.crowded else 0.3 + 2.1 * -(-_count_panels(summary) // ACROSS)
+    fig = titled_sheet(setup, title, inches, notes)
+    _draw_panels(fig, summary, ACROSS)
+    return fig.figure
 
 
 @escape_text
-def sweep(swept: Swept, example: Results, width: float = PAGE) -> Sheet:
-    """Draw the same for a paper."""
-    if swept.speeds:
-        return link_speed(swept, example, width)
-    common, notes = _common(swept, example)
-    if swept.crowded:
-        room = sheet(common, verdict(swept), height(swept), width, notes)
-        winners(room, swept)
-        return room
-    across = ACROSS if width == PAGE else 1
-    room = sheet(common, verdict(swept), min(0.3 + 1.8 * -(-_count(swept) // across), HIGHEST), width, notes)
-    _fill(room, swept, across)
-    return room
+def sweep(summary: Swept, example: Results, width: float = PAGE) -> Sheet:
+    """Plot the publication figure of a sweep. See `plot_sweep_screen`."""
+    if summary.speeds:
+        return link_speed(summary, example, width)
+    setup, title, notes = _describe_sweep(summary, example)
+    columns = ACROSS if width == PAGE else 1
+    inches = height(summary) if summary.crowded else min(0.3 + 1.8 * -(-_count_panels(summary) // columns), HIGHEST)
+    fig = sheet(setup, title, inches, width, notes)
+    _draw_panels(fig, summary, columns)
+    return fig
 
 
-def _count(swept: Swept) -> int:
+def _count_panels(summary: Swept) -> int:
     """Return the number of panels."""
-    sizes = sorted(map(len, swept.axes.values()))
+    sizes = sorted(map(len, summary.axes.values()))
     return math.prod(sizes[:-1])
 
 
-def _common(swept: Swept, example: Results) -> tuple[Results, list[str]]:
-    """Return the results that stand for all, and notes on what differs."""
-    seeds = max(one.seeds for _, summary in swept.parts for one in summary.algorithms)
-    notes = [f"Whiskers show {interval_name(seeds)}. A hollow mark at the top: not there when its runs ended."]
-    if any(len(summary.algorithms) < len(swept.algorithms) for _, summary in swept.parts):
-        notes.append("An algorithm without a mark has no finished run there.")
-    if swept.crowded:
-        notes = ["The fastest algorithm at the target; white where there is no clear winner."]
-    if any(rates != swept.rates[0] for rates in swept.rates):
-        notes.append("Learning rates are those of the first combination; sweep.csv has the others.")
-    if any(summary.left_out != swept.parts[0][1].left_out for _, summary in swept.parts):
-        notes.append(f"{swept.truth}, though not in every combination.")
-    return replace(example, experiment=f"{swept.name}, its first combination"), notes
+def _describe_sweep(summary: Swept, example: Results) -> tuple[Results, str, list[str]]:
+    """Return the results that the caption describes, the title and the caption notes."""
+    seeds = max(result.seeds for _, part in summary.parts for result in part.algorithms)
+    notes = [f"Whiskers show {interval_name(seeds)}. Hollow markers at the top: target not reached."]
+    if any(len(part.algorithms) < len(summary.algorithms) for _, part in summary.parts):
+        notes.append("Missing markers: no finished run.")
+    if summary.crowded:
+        notes = ["Cells show the algorithm with the shortest time to target; white cells have no clear winner."]
+    if any(rates != summary.rates[0] for rates in summary.rates):
+        notes.append("Learning rates are those of the first combination; see sweep.csv for the others.")
+    if any(part.left_out != summary.parts[0][1].left_out for _, part in summary.parts):
+        notes.append(f"{summary.truth}, though not in every combination.")
+    return (
+        replace(example, experiment=f"{summary.name}, first combination"),
+        verdict(summary.with_display_names()),
+        notes,
+    )
 
 
-def _fill(room: Room, swept: Swept, across: int) -> None:
-    """Draw the panels, and a legend above them."""
-    axes_of = swept.axes
-    along = max(axes_of, key=lambda axis: len(axes_of[axis]))
-    others = [axis for axis in axes_of if axis != along]
-    rest = list(product(*(axes_of[axis] for axis in others)))
-    styles = styles_of(sorted(swept.algorithms), swept.controls)
-    frame, low, high = swept.frame(), *_limits(swept.frame())
-    for panel, fixed in zip(panels(room, len(rest), across, sharex=True, sharey=True), rest, strict=True):
-        here = frame
+def _draw_panels(fig: Room, summary: Swept, columns: int) -> None:
+    """Draw the panels and the legend, or a grid of winners if there are too many algorithms."""
+    if summary.crowded:
+        winners(fig, summary.with_display_names())
+        return
+    matrix = summary.axes
+    x_axis = max(matrix, key=lambda axis: len(matrix[axis]))
+    others = [axis for axis in matrix if axis != x_axis]
+    cells = list(product(*(matrix[axis] for axis in others)))
+    styles = styles_of(sorted(summary.algorithms), summary.controls, summary.display_names)
+    frame, low, high = summary.frame(), *_compute_limits(summary.frame())
+    for panel, fixed in zip(panels(fig, len(cells), columns, sharex=True, sharey=True), cells, strict=True):
+        rows = frame
         for axis, value in zip(others, fixed, strict=True):
-            here = here[here[axis_column(axis)] == value]
+            rows = rows[rows[axis_column(axis)] == value]
         heading(panel, ", ".join(f"{axis} {value}" for axis, value in zip(others, fixed, strict=True)))
-        _lines(panel, here, axes_of[along], along, styles, high)
+        _draw_lines(panel, rows, matrix[x_axis], x_axis, styles, high)
         panel.set_yscale("log")
         panel.set_ylim(low, high)
         panel.yaxis.set_major_locator(LogLocator(10, subs=(1, 2, 5)))
         panel.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g} s"))
         panel.yaxis.set_minor_formatter(NullFormatter())
-        panel.set_xlabel(along, fontsize=LABEL)
-    legend(room, score_marks(styles))
+        panel.set_xlabel(x_axis, fontsize=LABEL)
+    fig.supylabel("time to target", fontsize=LABEL)
+    legend(fig, score_marks(styles))
 
 
-def _limits(frame: pd.DataFrame) -> tuple[float, float]:
-    """Return limits of the time axis, from below the fastest time to above the horizon, where marks for "never" go."""
+def _compute_limits(frame: pd.DataFrame) -> tuple[float, float]:
+    """Return the limits of the time axis, with space above the horizon for censored markers."""
     finite = frame["time"][np.isfinite(frame["time"]) & (frame["time"] > 0)]
     horizon = float(frame["horizon"].max())
     return 0.7 * float(finite.min() if len(finite) else horizon / 10), 1.4 * horizon
 
 
-def _lines(
-    axes: Axes, frame: pd.DataFrame, values: list[str], along: str, styles: dict[str, Style], top: float
+def _draw_lines(
+    axes: Axes, frame: pd.DataFrame, values: list[str], x_axis: str, styles: dict[str, Style], top: float
 ) -> None:
-    """Draw a line for each algorithm; values are in the order of the file."""
-    for number, (label, style) in enumerate(styles.items()):
-        mine = frame[frame["algorithm"] == label].set_index(axis_column(along)).reindex(values)
-        at = np.arange(len(values)) + 0.06 * (number - (len(styles) - 1) / 2)  # side by side, as times may be equal
-        time = mine["time"].to_numpy(dtype=float)
-        reached, never = np.isfinite(time), np.isinf(time)
-        look: dict[str, Any] = {"color": style.colour, "zorder": 3}
-        axes.plot(at, np.where(reached, time, np.nan), zorder=3, **style.line)
-        ends = np.minimum(mine[["low", "high"]].to_numpy(dtype=float), top)
-        axes.vlines(at[reached], ends[reached, 0], ends[reached, 1], linewidth=1.3, **look)
-        axes.plot(at[never], [top / 1.15] * int(never.sum()), "^", markersize=5, markerfacecolor="white", **look)
+    """Draw a line per algorithm, with the x values in matrix order."""
+    for index, (label, style) in enumerate(styles.items()):
+        rows = frame[frame["algorithm"] == label].set_index(axis_column(x_axis)).reindex(values)
+        x = np.arange(len(values)) + 0.06 * (index - (len(styles) - 1) / 2)  # offset to separate equal times
+        time = rows["time"].to_numpy(dtype=float)
+        reached, censored = np.isfinite(time), np.isinf(time)
+        kwargs: dict[str, Any] = {"color": style.colour, "zorder": 3}
+        axes.plot(x, np.where(reached, time, np.nan), zorder=3, **style.line)
+        ends = np.minimum(rows[["low", "high"]].to_numpy(dtype=float), top)
+        axes.vlines(x[reached], ends[reached, 0], ends[reached, 1], linewidth=1.3, **kwargs)
+        axes.plot(x[censored], [top / 1.15] * int(censored.sum()), "^", markersize=5, markerfacecolor="white", **kwargs)
     axes.set_xticks(range(len(values)), values, fontsize=SMALL)
     axes.axhline(top / 1.4, color=GREY, linewidth=0.7, linestyle=":")

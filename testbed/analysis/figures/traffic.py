@@ -1,4 +1,4 @@
-"""Traffic between nodes, and the utilisation of links over time."""
+"""Heat maps of the traffic matrix and of link utilisation over time."""
 
 from __future__ import annotations
 
@@ -25,145 +25,146 @@ from testbed.analysis.figures.paper_layout import (
     sheet,
     short_names,
 )
-from testbed.analysis.figures.run_selection import one_run, ordered_nodes, run_name, spec_of
+from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM, INK
+from testbed.analysis.measures.activity import ordered_nodes
 from testbed.analysis.measures.network_bytes import crossing
 from testbed.record.results import Results
 
 MOST_PORTS = 24
-"""rows up to which names are legible."""
+"""Maximum number of ports shown, which keeps their labels legible."""
 NUMBERS = 0.75
-"""share of a panel's width that its cells have."""
+"""Fraction of the panel width occupied by the matrix cells."""
 MOST_COLUMNS = 400
-"""of the heat map; an hour's run has more samples than the figure has pixels."""
+"""Maximum number of heat map columns. Long runs have more samples than the figure has pixels."""
 
 
 @escape_text
 def traffic(
     results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
 ) -> Sheet | None:
-    """Draw megabytes between nodes, and each port's utilisation over time; None without messages.
+    """Plot the traffic matrix and port utilisation of the first matching run. Return None without messages.
 
-    Shows the first finished run, of that algorithm and seed if given; ValueError if there is none.
+    Raises:
+        ValueError: If no finished run matches `algorithm` and `seed`.
     """
     run = one_run(results, algorithm, seed)
     if run is None or crossing(run).empty:
         return None
     sent = megabytes(run)
-    used = utilisation(run)
-    busiest = used.mean(axis=1).nlargest(MOST_PORTS).index
-    shown = used.loc[[port for port in used.index if port in busiest]]
-    notes = ["Messages: from each node to each other one in the whole run."]
-    if len(shown):
-        busiest_of = f", the {MOST_PORTS} busiest of {len(used)}" if len(used) > len(shown) else ""
-        notes.append(f"Utilisation: of each direction of a link over time{busiest_of}.")
-    if len(changed := _changed(run, shown)) > 0:
-        notes.append("Red: the link changed.")
-    rows, across = max(len(sent), len(shown), 6), 2 if width == PAGE else 1
-    height = 0.75 + 0.16 * rows if across == 2 or shown.empty else 1.4 + 0.16 * (max(len(sent), 6) + len(shown))
-    room = sheet(run, _finding(run, sent, shown), height, width, notes)
-    if shown.empty:
-        _matrix(panels(room, 1, 1)[0], sent, width)
-        return room
-    ratios = {"width_ratios": [1, 1.15]} if across == 2 else {"height_ratios": [max(len(sent), 6), len(shown)]}
-    first, second = panels(room, 2, across, **ratios)
-    _matrix(first, sent, width / across)
-    scale = Normalize(0, float(np.nanmax(shown.to_numpy(float))) or 1.0)
-    _over_time(second, shown, changed, scale)
-    colour_bar(room, [second], scale, PercentFormatter(1.0, 0, symbol=" %"))
-    return room
+    usage = utilisation(run)
+    busiest = usage.mean(axis=1).nlargest(MOST_PORTS).index
+    visible = usage.loc[[port for port in usage.index if port in busiest]]
+    notes = ["Traffic: total data sent between each pair of nodes."]
+    if len(visible):
+        suffix = f", the {MOST_PORTS} busiest of {len(usage)}" if len(usage) > len(visible) else ""
+        notes.append(f"Utilisation: per link direction over time{suffix}.")
+    if len(changes := _select_changes(run, visible)) > 0:
+        notes.append("Red ticks mark link changes.")
+    rows, columns = max(len(sent), len(visible), 6), 2 if width == PAGE else 1
+    height = 0.75 + 0.16 * rows if columns == 2 or visible.empty else 1.4 + 0.16 * (max(len(sent), 6) + len(visible))
+    fig = sheet(run, _format_title(run, sent, visible), height, width, notes)
+    if visible.empty:
+        _draw_matrix(panels(fig, 1, 1)[0], sent, width)
+        return fig
+    ratios = {"width_ratios": [1, 1.15]} if columns == 2 else {"height_ratios": [max(len(sent), 6), len(visible)]}
+    matrix_axes, usage_axes = panels(fig, 2, columns, **ratios)
+    _draw_matrix(matrix_axes, sent, width / columns)
+    norm = Normalize(0, float(np.nanmax(visible.to_numpy(float))) or 1.0)
+    _draw_utilisation(usage_axes, visible, changes, norm)
+    colour_bar(fig, [usage_axes], norm, PercentFormatter(1.0, 0))
+    return fig
 
 
 def megabytes(run: Results) -> pd.DataFrame:
-    """Return megabytes that one run sent over the network from each row to each column; workers last, in rank order."""
+    """Return a run's inter-host traffic in MB, with sources as rows and destinations as columns."""
     totals = crossing(run).groupby(["source", "target"])["bytes"].sum().unstack(fill_value=0) / 1e6
     nodes = ordered_nodes(run, set(totals.index) | set(totals.columns))
     return totals.reindex(index=nodes, columns=nodes, fill_value=0.0)
 
 
 def utilisation(run: Results) -> pd.DataFrame:
-    """Return utilisation of each port of one run, with a column per interval, named by its end in seconds.
+    """Return a run's port utilisation, with a column per sampling interval labelled by its end time in seconds.
 
-    Where the engine recorded none, it is computed from the bytes and the link's rate during the interval.
+    If the engine did not record utilisation, it is derived from the byte counters and the link bandwidth.
     """
-    links = run.links[~run.links["port"].str.endswith(" (openflow)")]  # the switches' own counters
+    links = run.links[~run.links["port"].str.endswith(" (openflow)")]  # exclude switch counters
     if links.empty:
         return pd.DataFrame()
-    offered = port_rates(run, spec_of(run))
+    rates = port_rates(run, spec_of(run))
     if links["utilisation"].notna().any():
-        known = links.pivot(index="port", columns="time", values="utilisation")
-        known = known.iloc[:, 1:].dropna(how="all")  # there is no interval before the first reading
-        between_sites = [port for port in offered if port in known.index]
-        return known.loc[between_sites] if between_sites else known
-    carried = 8 * links.pivot(index="port", columns="time", values="bytes")
-    shares = {}
-    for port, rate in offered.items():
-        if port in carried.index:
-            capacity = np.diff(rate.capacity_until(carried.columns.to_numpy(float)))
-            bits = np.diff(carried.loc[port].to_numpy(float))
-            shares[port] = np.divide(bits, capacity, out=np.zeros_like(bits), where=capacity > 0)
-    return pd.DataFrame.from_dict(shares, orient="index", columns=carried.columns[1:])
+        recorded = links.pivot(index="port", columns="time", values="utilisation")
+        recorded = recorded.iloc[:, 1:].dropna(how="all")  # there is no interval before the first reading
+        wan_ports = [port for port in rates if port in recorded.index]
+        return recorded.loc[wan_ports] if wan_ports else recorded
+    total_bits = 8 * links.pivot(index="port", columns="time", values="bytes")
+    by_port = {}
+    for port, rate in rates.items():
+        if port in total_bits.index:
+            capacity = np.diff(rate.capacity_until(total_bits.columns.to_numpy(float)))
+            bits = np.diff(total_bits.loc[port].to_numpy(float))
+            by_port[port] = np.divide(bits, capacity, out=np.zeros_like(bits), where=capacity > 0)
+    return pd.DataFrame.from_dict(by_port, orient="index", columns=total_bits.columns[1:])
 
 
-def _finding(run: Results, sent: pd.DataFrame, used: pd.DataFrame) -> str:
-    """Total traffic, and the busiest port."""
-    total = f"{run_name(run)}: {_short(float(sent.to_numpy().sum()))} MB sent"
-    if used.empty:
+def _format_title(run: Results, sent: pd.DataFrame, usage: pd.DataFrame) -> str:
+    """Describe the total traffic and the busiest port."""
+    total = f"{run_name(run)}: {_format_value(float(sent.to_numpy().sum()))} MB sent"
+    if usage.empty:
         return total
-    means = used.mean(axis=1)
-    return f"{total}; the busiest port was {means.idxmax()}, {100 * means.max():.0f} % utilised"
+    means = usage.mean(axis=1)
+    return f"{total}; the busiest port was {means.idxmax()} at {means.max():.0%} utilisation"
 
 
-def _matrix(axes: Axes, sent: pd.DataFrame, width: float) -> None:
-    """Draw megabytes as shades, and as numbers where a panel of that `width` in inches has room for them."""
+def _draw_matrix(axes: Axes, sent: pd.DataFrame, width: float) -> None:
+    """Draw the traffic matrix, annotating the cells if the values fit in a panel of `width` inches."""
     values = sent.to_numpy(float)
-    most = values.max() or 1.0
-    axes.imshow(np.where(values > 0, values, np.nan), cmap=PALE_TO_DARK, vmin=0, vmax=most, aspect="auto")
-    longest = max(len(_short(value)) for value in values.ravel())
+    maximum = values.max() or 1.0
+    axes.imshow(np.where(values > 0, values, np.nan), cmap=PALE_TO_DARK, vmin=0, vmax=maximum, aspect="auto")
+    longest = max(len(_format_value(value)) for value in values.ravel())
     if 72 * NUMBERS * width / len(sent) > LETTER * SMALL * (longest + 1):
-        heading(axes, "messages (MB)")
+        heading(axes, "traffic (MB)")
         for (row, column), value in np.ndenumerate(values):
             if value > 0:
-                colour = "white" if value > 0.55 * most else INK
-                written = _short(value) if value > 0.01 * most else "~0"
-                axes.text(column, row, written, ha="center", va="center", fontsize=SMALL, color=colour)
+                colour = "white" if value > 0.55 * maximum else INK
+                text = _format_value(value) if value > 0.01 * maximum else "~0"
+                axes.text(column, row, text, ha="center", va="center", fontsize=SMALL, color=colour)
     else:
-        heading(axes, "messages", more=f"darkest: {_short(most)} MB")
+        heading(axes, "traffic", more=f"max {_format_value(maximum)} MB")
     names = short_names(list(map(str, sent.index)))
     axes.set_xticks(range(len(sent)), names, rotation=90 if len(sent) > 6 else 0)
     axes.tick_params(labelbottom=True, labelleft=True)
     axes.set_yticks(range(len(sent)), names)
-    axes.set_xlabel("to", fontsize=LABEL)
-    axes.set_ylabel("from", fontsize=LABEL)
+    axes.set_xlabel("destination", fontsize=LABEL)
+    axes.set_ylabel("source", fontsize=LABEL)
 
 
-def _short(value: float) -> str:
-    """Format with two significant digits, or as a whole number from 10 on."""
+def _format_value(value: float) -> str:
+    """Format a value with two significant digits, or as an integer if it is at least 10."""
     return f"{value:,.0f}" if value >= 9.95 else f"{value:.2g}"
 
 
-def _changed(run: Results, used: pd.DataFrame) -> pd.DataFrame:
-    """Return the changes of links among `used`; none where there are too many to tell apart."""
-    changed = run.changes[run.changes["port"].isin(used.index) & (run.changes["time"] > 0.01)]
-    return changed if len(changed) <= 20 * len(used) else changed.iloc[:0]
+def _select_changes(run: Results, usage: pd.DataFrame) -> pd.DataFrame:
+    """Return the link changes on the ports in `usage`, or an empty frame if there are too many to draw."""
+    changes = run.changes[run.changes["port"].isin(usage.index) & (run.changes["time"] > 0.01)]
+    return changes if len(changes) <= 20 * len(usage) else changes.iloc[:0]
 
 
-def _over_time(axes: Axes, used: pd.DataFrame, changed: pd.DataFrame, scale: Normalize) -> None:
-    """Draw a row per port, with marks where its link changed."""
+def _draw_utilisation(axes: Axes, usage: pd.DataFrame, changes: pd.DataFrame, norm: Normalize) -> None:
+    """Draw a utilisation row per port, with ticks at link changes."""
     heading(axes, "utilisation")
-    times = used.columns.to_numpy(float)
+    times = usage.columns.to_numpy(float)
     group = np.arange(len(times)) * MOST_COLUMNS // max(MOST_COLUMNS, len(times))
-    coarse = used.T.groupby(group).mean().T
+    coarse = usage.T.groupby(group).mean().T
     edges = np.concatenate([[0.0], times[np.append(np.diff(group) > 0, True)]])
-    style: dict[str, Any] = {"cmap": PALE_TO_DARK, "norm": scale, "rasterized": True}
-    axes.pcolormesh(edges, np.arange(len(used) + 1) - 0.5, coarse.to_numpy(float), **style)
-    rows = {port: row for row, port in enumerate(used.index)}
-    heights = changed["port"].map(rows).to_numpy(float)
-    if len(changed):
-        axes.vlines(changed["time"], heights - 0.5, heights + 0.5, color=ALARM, linewidth=1)
-    axes.set_ylim(len(used) - 0.5, -0.5)
-    axes.set_yticks(
-        range(len(used)), [legible(">".join(map(short_place, str(port).split(">")))) for port in used.index]
-    )
+    style: dict[str, Any] = {"cmap": PALE_TO_DARK, "norm": norm, "rasterized": True}
+    axes.pcolormesh(edges, np.arange(len(usage) + 1) - 0.5, coarse.to_numpy(float), **style)
+    rows = {port: row for row, port in enumerate(usage.index)}
+    heights = changes["port"].map(rows).to_numpy(float)
+    if len(changes):
+        axes.vlines(changes["time"], heights - 0.5, heights + 0.5, color=ALARM, linewidth=1)
+    axes.set_ylim(len(usage) - 0.5, -0.5)
+    labels = [legible(">".join(map(short_place, str(port).split(">")))) for port in usage.index]
+    axes.set_yticks(range(len(usage)), labels)
     axes.tick_params(labelleft=True)
     axes.set_xlabel("time (s)", fontsize=LABEL)

@@ -1,4 +1,4 @@
-"""Link utilisation drawn on the network, a map for each period of a run."""
+"""Network maps of link utilisation, one per period of a run."""
 
 from __future__ import annotations
 
@@ -35,80 +35,80 @@ Place: TypeAlias = npt.NDArray[np.float64]
 COLUMNS, MOST_PANELS, EQUAL_PANELS = 3, 9, 6
 NARROW_COLUMNS = 2
 MOST_NAMES = 16
-"""sites; more names would hide the links of such a small map."""
+"""Maximum number of sites for which names are shown. More labels would hide the links."""
 MANY = 30
-"""links from which on lines are thinner."""
+"""Number of links above which lines are drawn thinner."""
 
 
 @escape_text
 def load_map(
     results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
 ) -> Sheet | None:
-    """Draw the network once for every period between changes of links, or for six equal parts of the run.
+    """Plot link utilisation in the first matching run, per period between link changes or in six equal periods.
 
-    Each half of a link is as dark and thick as its mean utilisation by traffic leaving the site at its end. Shows the
-    first finished run, of that algorithm and seed if given; ValueError if there is none. None where no link has a rate,
-    or its traffic was not recorded.
+    The colour and width of each half of a link encode the mean egress utilisation of the adjacent site. Return None if
+    no link is rate-limited or no link traffic was recorded.
+
+    Raises:
+        ValueError: If no finished run matches `algorithm` and `seed`.
     """
     run = one_run(results, algorithm, seed)
     if run is None:
         return None
     spec = spec_of(run)
-    network, offered = spec.network, port_rates(run, spec)
-    used = utilisation(run)
-    used = used.loc[[port for port in used.index if port in offered]]
-    if used.empty:
+    network, rates = spec.network, port_rates(run, spec)
+    usage = utilisation(run)
+    usage = usage.loc[[port for port in usage.index if port in rates]]
+    if usage.empty:
         return None
-    parts = steady_periods(run, spec.horizon.time, MOST_PANELS, EQUAL_PANELS)
-    means = [mean_between(used, *part) for part in parts]
-    notes = "Each half of a link shows traffic leaving the site at its end. Positions have no meaning."
-    altered = [altered_ports(run, spec, *part) | slow_ports(offered, *part) for part in parts]
+    periods = steady_periods(run, spec.horizon.time, MOST_PANELS, EQUAL_PANELS)
+    means = [mean_between(usage, *period) for period in periods]
+    notes = "Each half of a link shows the egress utilisation of the adjacent site. The layout is schematic."
+    altered = [altered_ports(run, spec, *period) | slow_ports(rates, *period) for period in periods]
     notes += " Red outlines: links changed by events." if any(altered) else ""
-    rows = -(-len(parts) // (COLUMNS if width == PAGE else NARROW_COLUMNS))
-    room = sheet(run, _finding(run, parts, means), 0.2 + 1.7 * rows, width, [notes])
-    drawn = panels(room, len(parts), -(-len(parts) // rows))
-    points = _spread_out(force_layout(network))
-    full = float(np.nanmax(means)) or 1.0
-    times = _in_words(parts)
-    for axes, when, mean, ports in zip(drawn, times, means, altered, strict=True):
+    rows = -(-len(periods) // (COLUMNS if width == PAGE else NARROW_COLUMNS))
+    fig = sheet(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])
+    grid = panels(fig, len(periods), -(-len(periods) // rows))
+    points = _normalise(force_layout(network))
+    maximum = float(np.nanmax(means)) or 1.0
+    titles = _format_periods(periods)
+    for axes, title, mean, ports in zip(grid, titles, means, altered, strict=True):
         axes.set(xlim=(-1.35, 1.35), ylim=(-1.25, 1.25))
         axes.set_axis_off()
-        _links(axes, network, points, dict(mean.dropna() / full), set(ports))
-        _sites(axes, network, points)
-        heading(axes, when)
-        # Below the panel, as a narrow one has no room beside its heading.
-        axes.set_title(_altered_in_words(ports), loc="right", y=-0.08, fontsize=SMALL, color=ALARM)
-    colour_bar(room, drawn, Normalize(0, full), PercentFormatter(1.0, 0, symbol=" %"))
-    return room
+        _draw_links(axes, network, points, dict(mean.dropna() / maximum), set(ports))
+        _draw_sites(axes, network, points)
+        heading(axes, title)
+        # Place the note below the panel, because it may not fit next to the title.
+        axes.set_title(_describe_changes(ports), loc="right", y=-0.08, fontsize=SMALL, color=ALARM)
+    colour_bar(fig, grid, Normalize(0, maximum), PercentFormatter(1.0, 0))
+    return fig
 
 
-def mean_between(used: pd.DataFrame, start: float, end: float) -> pd.Series[float]:
-    """Return each port's mean `utilisation` over the intervals that end between two moments."""
-    ends = used.columns.to_numpy(float)
-    return used.loc[:, (ends > start) & (ends <= end)].mean(axis=1)
+def mean_between(usage: pd.DataFrame, start: float, end: float) -> pd.Series[float]:
+    """Return each port's mean utilisation over the sampling intervals that end in (start, end]."""
+    ends = usage.columns.to_numpy(float)
+    return usage.loc[:, (ends > start) & (ends <= end)].mean(axis=1)
 
 
-def _finding(run: Results, parts: list[tuple[float, float]], means: list[pd.Series[float]]) -> str:
-    """Mean and peak utilisation, with where and when it peaked."""
-    fullest = max(range(len(parts)), key=lambda part: means[part].fillna(0).max())
+def _format_title(run: Results, periods: list[tuple[float, float]], means: list[pd.Series[float]]) -> str:
+    """Describe the mean utilisation, and the location and time of the peak."""
+    busiest = max(range(len(periods)), key=lambda period: means[period].fillna(0).max())
     names = leaf_hosts(spec_of(run).network)
-    a, b = (names.get(site) or short_place(site) for site in str(means[fullest].idxmax()).split(">"))
-    return (
-        f"{run_name(run)}: mean link utilisation {100 * np.nanmean(means):.0f} %, "
-        f"peak {100 * means[fullest].max():.0f} % ({a} to {b}, {_in_words(parts)[fullest]})"
-    )
+    a, b = (names.get(site) or short_place(site) for site in str(means[busiest].idxmax()).split(">"))
+    peak = f"{means[busiest].max():.0%} ({a} to {b}, {_format_periods(periods)[busiest]})"
+    return f"{run_name(run)}: mean link utilisation {np.nanmean(means):.0%}, peak {peak}"
 
 
-def _in_words(parts: list[tuple[float, float]]) -> list[str]:
-    """Format parts like "20-40 s", with enough digits to be exact within a twentieth of the shortest part."""
-    shortest = min(end - start for start, end in parts)
-    ends = [end for _, end in parts]
+def _format_periods(periods: list[tuple[float, float]]) -> list[str]:
+    """Format periods as "20-40 s", with enough digits to be accurate to 5% of the shortest period."""
+    shortest = min(end - start for start, end in periods)
+    ends = [end for _, end in periods]
     digits = next((n for n in range(3) if all(abs(end - round(end, n)) <= 0.05 * shortest for end in ends)), 3)
-    return [f"{start:.{digits}f}\N{EN DASH}{end:.{digits}f} s" for start, end in parts]
+    return [f"{start:.{digits}f}\N{EN DASH}{end:.{digits}f} s" for start, end in periods]
 
 
-def _altered_in_words(ports: dict[str, float]) -> str:
-    """Say how much a single link changed, or how many links did."""
+def _describe_changes(ports: dict[str, float]) -> str:
+    """Describe the slowdown of a single changed link, or count the changed links."""
     links = {frozenset(port.split(">")) for port in ports}
     if len(links) != 1:
         return f"{len(links)} links changed" if links else ""
@@ -116,42 +116,42 @@ def _altered_in_words(ports: dict[str, float]) -> str:
     return times_slower(factor) if factor > 1 else "changed"
 
 
-def _spread_out(points: Points) -> Points:
-    """Scale positions to fill -1 to 1 in both directions."""
-    places = np.array(list(points.values()))
-    low, high = places.min(axis=0), places.max(axis=0)
-    filled = (2 * places - low - high) / np.maximum(high - low, 1e-6)
-    return {site: (float(x), float(y)) for site, (x, y) in zip(points, filled, strict=True)}
+def _normalise(points: Points) -> Points:
+    """Scale positions to span [-1, 1] on both axes."""
+    coords = np.array(list(points.values()))
+    low, high = coords.min(axis=0), coords.max(axis=0)
+    scaled = (2 * coords - low - high) / np.maximum(high - low, 1e-6)
+    return {site: (float(x), float(y)) for site, (x, y) in zip(points, scaled, strict=True)}
 
 
-def _links(axes: Axes, network: Network, points: Points, shades: dict[str, float], altered: set[str]) -> None:
-    """Draw two halves per link: fuller ones on top of others, altered ones topmost and outlined in red."""
+def _draw_links(axes: Axes, network: Network, points: Points, loads: dict[str, float], altered: set[str]) -> None:
+    """Draw both halves of each link, with busier links on top and changed links topmost with a red outline."""
     halves: dict[str, tuple[Place, Place]] = {}
     for link in network.links:
         a, b = np.array(points[link.a]), np.array(points[link.b])
         halves |= {port: (end, (a + b) / 2) for port, end in zip(link.ports, (a, b), strict=True)}
-    thin = 0.6 if len(network.links) > MANY else 1.0
+    scale = 0.6 if len(network.links) > MANY else 1.0
     lines = []
-    for port in sorted(halves, key=lambda port: (port in altered, shades.get(port, 0.0))):
-        shade = shades.get(port, 0.0)
-        width = thin * (0.8 + 4 * shade)
+    for port in sorted(halves, key=lambda port: (port in altered, loads.get(port, 0.0))):
+        load = loads.get(port, 0.0)
+        width = scale * (0.8 + 4 * load)
         lines += [(halves[port], to_rgba(ALARM), width + 2)] if port in altered else []
-        lines += [(halves[port], PALE_TO_DARK(0.1 + 0.9 * shade), width)]
-    ways, colours, widths = zip(*lines, strict=True)
-    axes.add_collection(LineCollection(ways, colors=colours, linewidths=widths, capstyle="butt", zorder=1))
+        lines += [(halves[port], PALE_TO_DARK(0.1 + 0.9 * load), width)]
+    segments, colours, widths = zip(*lines, strict=True)
+    axes.add_collection(LineCollection(segments, colors=colours, linewidths=widths, capstyle="butt", zorder=1))
 
 
-def _sites(axes: Axes, network: Network, points: Points) -> None:
-    """Draw a dot per site, and its hosts or name in the widest gap between its links."""
+def _draw_sites(axes: Axes, network: Network, points: Points) -> None:
+    """Draw each site, with its label in the widest gap between its links."""
     axes.plot(*zip(*points.values(), strict=True), "o", color=INK, markersize=3.5, markeredgecolor="white", zorder=3)
     if len(network.sites) > MOST_NAMES:
         return
     names = leaf_hosts(network)
-    for site, place in points.items():
-        others = [link.b if link.a == site else link.a for link in network.links if site in (link.a, link.b)]
-        x, y = _free_direction(np.array([np.subtract(points[other], place) for other in others]))
+    for site, position in points.items():
+        neighbours = [link.b if link.a == site else link.a for link in network.links if site in (link.a, link.b)]
+        x, y = _find_free_direction(np.array([np.subtract(points[other], position) for other in neighbours]))
         text = axes.annotate(
-            names.get(site) or short_place(site), place,
+            names.get(site) or short_place(site), position,
             (5 * x, 5 * y), textcoords="offset points", fontsize=SMALL, color=INK, zorder=4,
             ha="center" if abs(x) < 0.4 else "left" if x > 0 else "right",
             va="center" if abs(y) < 0.4 else "bottom" if y > 0 else "top",
@@ -159,10 +159,10 @@ def _sites(axes: Axes, network: Network, points: Points) -> None:
         text.set_path_effects(HALO)
 
 
-def _free_direction(taken: Place) -> tuple[float, float]:
-    """Return the unit vector in the middle of the widest angle between the directions in the rows of `taken`."""
-    angles = np.sort(np.arctan2(taken[:, 1], taken[:, 0]))
+def _find_free_direction(directions: Place) -> tuple[float, float]:
+    """Return the unit vector that bisects the widest angle between the rows of `directions`."""
+    angles = np.sort(np.arctan2(directions[:, 1], directions[:, 0]))
     gaps = np.diff(angles, append=angles[0] + 2 * np.pi)
     widest = int(np.argmax(gaps.round(6)))
-    middle = angles[widest] + gaps[widest] / 2
-    return float(np.cos(middle)), float(np.sin(middle))
+    bisector = angles[widest] + gaps[widest] / 2
+    return float(np.cos(bisector)), float(np.sin(bisector))

@@ -1,4 +1,4 @@
-"""Figure of a sweep with many algorithms: a map of who is first where, and by how much."""
+"""Grid of the fastest algorithm and its margin per combination, for sweeps with many algorithms."""
 
 from __future__ import annotations
 
@@ -17,79 +17,78 @@ from testbed.analysis.measures.sweep import Swept, leaders
 from testbed.analysis.text.leaders import first_in_words, lead_in_words
 
 ROW = 0.42
-"""inches."""
+"""Row height in inches."""
 NAME = 3.5
-"""characters of a row's name for each inch of the figure; the rest goes on further lines."""
+"""Wrap width of row labels, in characters per inch of figure width."""
 LEAD = SMALL - 0.5
-"""points."""
+"""Font size of the winning margin in points."""
 BOLD = 0.75
-"""mean width of a bold letter, in units of its size."""
+"""Mean width of a bold character as a fraction of the font size."""
 FULL = 4.0
-"""times ahead of the next algorithm that have the darkest shade."""
+"""Speedup over the runner-up at which the cell colour saturates."""
 
 
-def height(swept: Swept) -> float:
-    """Return the height of the map in inches."""
-    return 0.5 + ROW * len(_rows_and_columns(swept)[0])
+def height(sweep: Swept) -> float:
+    """Return the height of the grid in inches."""
+    return 0.5 + ROW * len(_get_labels(sweep)[0])
 
 
-def winners(room: Room, swept: Swept) -> None:
-    """Draw a cell for each combination; the surer and the larger the lead, the darker."""
-    rows, columns = _rows_and_columns(swept)
-    inches = room.figure.get_figwidth()
+def winners(fig: Room, sweep: Swept) -> None:
+    """Draw a cell per combination, shaded by the winner's margin if it is significant."""
+    rows, columns = _get_labels(sweep)
+    inches = fig.figure.get_figwidth()
     names = [fill(row, int(NAME * inches), break_long_words=False) for row in rows]
     longest = max(len(line) for name in names for line in name.splitlines())
     width = (72 * inches - LETTER * LABEL * (longest + 2)) / len(columns)
-    axes: Axes = room.subplots()
+    axes: Axes = fig.subplots()
     axes.set_xlim(0, len(columns))
     axes.set_ylim(len(rows), 0)
-    for values, summary in swept.parts:
-        row, column = _place(swept, values)
-        _cell(axes, columns.index(column), rows.index(row), summary, width)
-    heads = [fill(column, max(1, int(width / (LETTER * LABEL))), break_long_words=False) for column in columns]
-    axes.set_xticks([number + 0.5 for number in range(len(columns))], heads, fontsize=LABEL, color=INK)
-    axes.set_yticks([number + 0.5 for number in range(len(rows))], names, fontsize=LABEL, color=INK)
+    for values, summary in sweep.parts:
+        row, column = _locate_cell(sweep, values)
+        _draw_cell(axes, columns.index(column), rows.index(row), summary, width)
+    headers = [fill(column, max(1, int(width / (LETTER * LABEL))), break_long_words=False) for column in columns]
+    axes.set_xticks([index + 0.5 for index in range(len(columns))], headers, fontsize=LABEL, color=INK)
+    axes.set_yticks([index + 0.5 for index in range(len(rows))], names, fontsize=LABEL, color=INK)
     axes.xaxis.tick_top()
     axes.xaxis.set_label_position("top")
-    down, across = _axes(swept)
-    axes.set_xlabel(across, fontsize=LABEL, color=GREY)
-    axes.set_ylabel(", ".join(down), fontsize=LABEL, color=GREY)
+    row_axes, column_axis = _split_axes(sweep)
+    axes.set_xlabel(column_axis, fontsize=LABEL, color=GREY)
+    axes.set_ylabel(", ".join(row_axes), fontsize=LABEL, color=GREY)
     axes.tick_params(length=0)
-    for spine in axes.spines.values():
-        spine.set_visible(False)
+    axes.spines[:].set_visible(False)
 
 
-def _cell(axes: Axes, x: int, y: int, summary: Summary, width: float) -> None:
-    """Draw a cell that is so many points wide."""
-    ahead, first = leaders(summary), first_in_words(summary)
+def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float) -> None:
+    """Draw a cell that is `width` points wide."""
+    best, title = leaders(summary), first_in_words(summary)
     shade = 0.0
-    if len(ahead) == 1:
-        behind = min((one.time.middle for one in summary.ranked[1:]), default=math.inf)
-        shade = min(math.log(max(behind / max(ahead[0].time.middle, 1e-9), 1.0)) / math.log(FULL), 1.0)
-    colour = PALE_TO_DARK(0.1 + 0.35 * shade) if len(ahead) == 1 else "white"
+    if len(best) == 1:
+        runner_up = min((result.time.middle for result in summary.ranked[1:]), default=math.inf)
+        shade = min(math.log(max(runner_up / max(best[0].time.middle, 1e-9), 1.0)) / math.log(FULL), 1.0)
+    colour = PALE_TO_DARK(0.1 + 0.35 * shade) if len(best) == 1 else "white"
     axes.add_patch(Rectangle((x + 0.02, y + 0.05), 0.96, 0.9, facecolor=colour, edgecolor=GREY, linewidth=0.5))
-    middle: dict[str, Any] = {"ha": "center", "va": "center"}
-    size = min(LABEL, width / (BOLD * len(first)))
-    axes.text(x + 0.5, y + 0.34, first, fontsize=size, fontweight="bold", color=INK, **middle)
+    align: dict[str, Any] = {"ha": "center", "va": "center"}
+    size = min(LABEL, width / (BOLD * len(title)))
+    axes.text(x + 0.5, y + 0.34, title, fontsize=size, fontweight="bold", color=INK, **align)
     lead = lead_in_words(summary, width / (LETTER * LEAD))
-    axes.text(x + 0.5, y + 0.7, lead, fontsize=LEAD, color=INK, **middle)
+    axes.text(x + 0.5, y + 0.7, lead, fontsize=LEAD, color=INK, **align)
 
 
-def _rows_and_columns(swept: Swept) -> tuple[list[str], list[str]]:
-    """Return the names of rows and columns."""
-    places = [_place(swept, values) for values, _ in swept.parts]
-    return list(dict.fromkeys(row for row, _ in places)), list(dict.fromkeys(column for _, column in places))
+def _get_labels(sweep: Swept) -> tuple[list[str], list[str]]:
+    """Return the row and column labels."""
+    cells = [_locate_cell(sweep, values) for values, _ in sweep.parts]
+    return list(dict.fromkeys(row for row, _ in cells)), list(dict.fromkeys(column for _, column in cells))
 
 
-def _place(swept: Swept, values: Mapping[str, str]) -> tuple[str, str]:
+def _locate_cell(sweep: Swept, values: Mapping[str, str]) -> tuple[str, str]:
     """Return the row and the column of a combination."""
-    down, across = _axes(swept)
-    return ", ".join(values[axis] for axis in down), values.get(across, "")
+    row_axes, column_axis = _split_axes(sweep)
+    return ", ".join(values[axis] for axis in row_axes), values.get(column_axis, "")
 
 
-def _axes(swept: Swept) -> tuple[list[str], str]:
-    """Return the axes that rows stand for, and that of columns: the shortest, as columns are wide, if there are two."""
-    if len(swept.axes) == 1:
-        return list(swept.axes), ""
-    *_, across = sorted(swept.axes, key=lambda axis: -len(swept.axes[axis]))
-    return [axis for axis in swept.axes if axis != across], across
+def _split_axes(sweep: Swept) -> tuple[list[str], str]:
+    """Split the matrix axes into row axes and a column axis. Columns are wide, so they use the shortest axis."""
+    if len(sweep.axes) == 1:
+        return list(sweep.axes), ""
+    *_, column_axis = sorted(sweep.axes, key=lambda axis: -len(sweep.axes[axis]))
+    return [axis for axis in sweep.axes if axis != column_axis], column_axis

@@ -1,1 +1,1 @@
-"""Measures computed from recorded runs: curves, times to target, waits, and their intervals."""
+"""Statistics of recorded runs: learning curves, time to target, straggler delays and confidence intervals."""

@@ -1,7 +1,7 @@
-"""Ranges and 95 % confidence intervals over seeds.
+"""Ranges and 95% confidence intervals over seeds.
 
 A run that misses the target is right-censored, and its value is infinite. The percentile bootstrap is not used: it
-never leaves the range of the sample, which contains the median in only 75 % of experiments with three seeds.
+never leaves the range of the sample, which contains the median in only 75% of experiments with three seeds.
 """
 
 from __future__ import annotations
@@ -16,27 +16,32 @@ from scipy import special
 LEVEL = 0.95
 TAIL = (1 - LEVEL) / 2
 MAX_RANGE_SEEDS = 5
-"""With at most this many seeds, a median has no distribution-free 95 % confidence interval."""
-RATIO_INTERVAL_NAME = "the 95 % confidence interval"
+"""With at most this many seeds, a median has no distribution-free 95% confidence interval."""
+RATIO_INTERVAL_NAME = "the 95% confidence interval"
 
 Numbers = npt.NDArray[np.float64]
 Statistic = Callable[[Numbers], Numbers]
-"""Maps a matrix to one number per row."""
+"""Function that reduces each row of a matrix to a scalar."""
 
 
-def interval_name(seeds: int) -> str:
+def interval_name(num_seeds: int) -> str:
     """Describe what `interval` returns for samples of at most `seeds` values."""
-    if seeds <= MAX_RANGE_SEEDS:
+    if num_seeds <= MAX_RANGE_SEEDS:
         return "the range over seeds"
-    return f"the 95 % confidence interval (the range for up to {MAX_RANGE_SEEDS} seeds)"
+    return f"the 95% confidence interval (the range for up to {MAX_RANGE_SEEDS} seeds)"
 
 
 def median(rows: Numbers) -> Numbers:
-    """Return the median of every row; infinite where one of the two middle values is."""
+    """Return the median of each row, which is infinite if either middle value is."""
     ordered = np.sort(rows, axis=1)
     low, high = (rows.shape[1] - 1) // 2, rows.shape[1] // 2
-    middle: Numbers = (ordered[:, low] + ordered[:, high]) / 2
-    return middle
+    medians: Numbers = (ordered[:, low] + ordered[:, high]) / 2
+    return medians
+
+
+def sample_median(values: npt.ArrayLike) -> float:
+    """Return the median of a single sample, which may contain censored values."""
+    return float(median(np.array([values], np.float64))[0])
 
 
 def mean(rows: Numbers) -> Numbers:
@@ -46,10 +51,10 @@ def mean(rows: Numbers) -> Numbers:
 
 
 def interval(values: Sequence[float], statistic: Statistic = median) -> tuple[float, float]:
-    """Return the range of up to five values, or else the 95 % confidence interval of their median or mean.
+    """Return the range of up to five values, or else the 95% confidence interval of their median or mean.
 
-    The interval of a median inverts the sign test, so it holds for any distribution, with ties and censored values.
-    That of a mean is Student's. Other statistics get the range. Label the result with `interval_name`.
+    The interval of a median inverts the sign test, so it is valid for any distribution, including ties and censored
+    values. Means use Student's t interval, and other statistics use the range. See also `describe_interval`.
     """
     ordered, count = np.sort(np.asarray(values, float)), len(values)
     if count > MAX_RANGE_SEEDS and statistic is median:
@@ -62,42 +67,42 @@ def interval(values: Sequence[float], statistic: Statistic = median) -> tuple[fl
 
 
 def ratio_interval(
-    mine: Sequence[float],
+    values: Sequence[float],
     others: Sequence[float],
     paired: bool,
     *,
     censored_at: tuple[float, float] = (0.0, 0.0),
     resolution: tuple[float, float] = (0.0, 0.0),
 ) -> tuple[float, float]:
-    """Return the 95 % confidence interval of the factor by which `others` exceed `mine`.
+    """Return the 95% confidence interval of the factor by which `others` exceeds `values`.
 
     This is a t interval on the logarithms. Censored samples use the Mann-Whitney interval instead, if they are large
     enough to have one (four seeds each). Each end takes the least favourable value for every censored run. Both
-    methods estimate median(others) / median(mine) if the logarithms are symmetric or differ only by a shift.
+    methods estimate median(others) / median(values) if the logarithms are symmetric or differ only by a shift.
 
     Args:
-        mine: One value per seed, infinite if censored.
+        values: One value per seed, infinite if censored.
         others: The values to compare with.
         paired: Whether both samples have the same seeds in the same order.
         censored_at: For each sample, a value that its censored runs are known to exceed.
-        resolution: For each sample, by how much a value may have been rounded up.
+        resolution: For each sample, the maximum amount by which a value was rounded up.
 
     Returns:
-        Both ends, which enclose the ratio of the sample medians. An end that the data do not determine is 0 or
-        infinite; with a single seed, both are.
+        The lower and upper bound, which enclose the ratio of the sample medians. An undetermined bound is 0 or
+        infinity. With a single seed, both bounds are undetermined.
     """
-    own, other = np.asarray(mine, float), np.asarray(others, float)
-    if min(len(own), len(other)) < 2 or np.isnan(own).any() or np.isnan(other).any():
+    sample, other = np.asarray(values, float), np.asarray(others, float)
+    if min(len(sample), len(other)) < 2 or np.isnan(sample).any() or np.isnan(other).any():
         return 0.0, math.inf
-    low = _lower_ratio_bound(other, own, paired, censored_at[1], resolution[1])
-    inverse = _lower_ratio_bound(own, other, paired, censored_at[0], resolution[0])
+    low = _lower_ratio_bound(other, sample, paired, censored_at[1], resolution[1])
+    inverse = _lower_ratio_bound(sample, other, paired, censored_at[0], resolution[0])
     return low, max(low, 1 / inverse) if inverse else math.inf
 
 
 def _lower_ratio_bound(
     numerator: Numbers, denominator: Numbers, paired: bool, censored_at: float, resolution: float
 ) -> float:
-    """Return the one-sided 97.5 % lower confidence bound of a ratio. The last two arguments describe the numerator."""
+    """Return the one-sided 97.5% lower confidence bound of a ratio. The last two arguments describe the numerator."""
     observed = np.where(np.isinf(numerator), censored_at, numerator)
     earliest = np.maximum(observed - resolution, 0.0)
     censored = np.isinf(numerator).any() or np.isinf(denominator).any()
@@ -108,11 +113,11 @@ def _lower_ratio_bound(
     elif np.isinf(denominator).any() or not earliest.all():
         return 0.0
     else:
-        top, bottom = np.log(observed), np.log(denominator)
-        sampling = _t_margin(top - bottom) if paired else _t_margin(top, bottom)
+        log_num, log_denom = np.log(observed), np.log(denominator)
+        sampling = _t_margin(log_num - log_denom) if paired else _t_margin(log_num, log_denom)
         # Similar runs are rounded alike, so this error does not shrink with the number of seeds.
-        rounding = float(np.mean(top - np.log(earliest)))
-        bound = math.exp(top.mean() - bottom.mean() - math.hypot(sampling, rounding))
+        rounding = float(np.mean(log_num - np.log(earliest)))
+        bound = math.exp(log_num.mean() - log_denom.mean() - math.hypot(sampling, rounding))
     return min(bound, float(np.median(observed) / np.median(denominator)))
 
 

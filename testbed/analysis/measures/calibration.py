@@ -1,7 +1,7 @@
-"""The error of simulated times: the same runs on two engines, compared.
+"""Measurement of simulation error by comparing identical runs on the sim and virtual engines.
 
-A worker's time is when it ended the last step that it took on both engines. The steps themselves take equally long
-on both, so any difference comes from waiting for the network.
+Workers are compared at the end of the last step that they completed on both engines. Steps take equally long on both,
+so any difference is due to the network.
 """
 
 from __future__ import annotations
@@ -20,73 +20,69 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.metric import METRICS
 
 
-def compare_engines(own: Sequence[Results], probes: Sequence[Results], seed: int) -> Calibration:
-    """Compare the runs of an experiment and of its probes. Each pair holds the simulated results first.
+def compare_engines(experiment: Sequence[Results], probes: Sequence[Results], seed: int) -> Calibration:
+    """Compare an experiment and its probes across engines. Each is given as a (sim, virtual) pair of results.
 
-    ValueError where no simulated run with this seed has finished.
+    Raises:
+        ValueError: If no simulated run with `seed` has finished.
     """
-    sim, virtual = own
+    sim, virtual = experiment
     done = sim.done[sim.done["seed"] == seed]
     specs = [sim.specs[label, seed] for label in done["algorithm"]]
     if not specs:
-        raise ValueError(f"no run of {sim.experiment} is done with seed {seed}; there is nothing to compare")
+        raise ValueError(f"cannot calibrate {sim.experiment}: no finished run with seed {seed}")
     horizon, paths = specs[0].horizon, done["path"]
     rows = compared_runs(sim, virtual, seed, horizon)
     rows += compared_probes(probes[0], probes[1], seed) if len(probes) == 2 else []
     models = {RunFolder(Path(path)).flow_model() for path in paths}
-    return Calibration(
-        sim.experiment,
-        seed,
-        METRICS[horizon.metric].goal(horizon.target),
-        " ".join(sorted({settings_digest(spec) for spec in specs})),
-        " ".join(sorted(models)),
-        tuple(rows),
-    )
+    digests = {settings_digest(spec) for spec in specs}
+    goal = METRICS[horizon.metric].goal(horizon.target)
+    return Calibration(sim.experiment, seed, goal, " ".join(sorted(digests)), " ".join(sorted(models)), tuple(rows))
 
 
 def compared_runs(sim: Results, virtual: Results, seed: int, horizon: Horizon) -> list[Compared]:
-    """Compare times to target and workers' times, for every algorithm that finished with this seed on both engines."""
+    """Compare time to target and worker progress for each algorithm that finished on both engines."""
     rows: list[Compared] = []
     for label in sim.algorithms:
         pair = [results.of_run(label, seed) for results in (sim, virtual)]
         if any(run.done.empty for run in pair):
             continue
-        rows.append(Compared("target", label, "", 0, *(_to_target(run, horizon) for run in pair)))
-        ends = [_ends(run.spans[run.spans["phase"] == "compute"], "node", "end") for run in pair]
-        rows += _paired("worker", label, *ends)
+        rows.append(Compared("target", label, "", 0, *(_get_time_to_target(run, horizon) for run in pair)))
+        ends = [_group_times(run.spans[run.spans["phase"] == "compute"], "node", "end") for run in pair]
+        rows += _pair_times("worker", label, *ends)
     return rows
 
 
 def compared_probes(sim: Results, virtual: Results, seed: int) -> list[Compared]:
-    """Compare when each sender's last message arrived that arrived on both engines, for probes finished on both."""
+    """Compare the arrival time of each sender's last common message, for probes that finished on both engines."""
     rows: list[Compared] = []
     for label in sim.algorithms:
         pair = [results.of_run(label, seed) for results in (sim, virtual)]
         if any(run.done.empty for run in pair):
             continue
-        arrived = [_ends(run.notes[run.notes["name"] == "arrived"], "peer", "time") for run in pair]
-        rows += _paired("probe", label, *arrived)
+        arrived = [_group_times(run.notes[run.notes["name"] == "arrived"], "peer", "time") for run in pair]
+        rows += _pair_times("probe", label, *arrived)
     return rows
 
 
-def _to_target(run: Results, horizon: Horizon) -> float | None:
+def _get_time_to_target(run: Results, horizon: Horizon) -> float | None:
     metric = METRICS[horizon.metric]
     steps = score_steps(run.metrics, horizon.time, metric, horizon.score)
     times = run_times(run, steps, horizon.target, horizon.time, metric)
     return float(times["time"].iloc[0]) if bool(times["reached"].iloc[0]) else None
 
 
-def _ends(rows: pd.DataFrame, who: str, when: str) -> dict[str, list[float]]:
-    """Return every node's times, sorted."""
-    return {str(name): sorted(float(t) for t in mine[when]) for name, mine in rows.groupby(who, sort=False)}
+def _group_times(rows: pd.DataFrame, key: str, column: str) -> dict[str, list[float]]:
+    """Return the sorted values of `column`, grouped by `key`."""
+    return {str(name): sorted(float(t) for t in group[column]) for name, group in rows.groupby(key, sort=False)}
 
 
-def _paired(kind: str, label: str, sim: dict[str, list[float]], virtual: dict[str, list[float]]) -> list[Compared]:
+def _pair_times(kind: str, label: str, sim: dict[str, list[float]], virtual: dict[str, list[float]]) -> list[Compared]:
     rows = []
-    for who in dict.fromkeys([*virtual, *sim]):
-        count = min(len(times.get(who, [])) for times in (sim, virtual))
+    for node in dict.fromkeys([*virtual, *sim]):
+        count = min(len(times.get(node, [])) for times in (sim, virtual))
         if count:
-            rows.append(Compared(kind, label, who, count, sim[who][count - 1], virtual[who][count - 1]))
+            rows.append(Compared(kind, label, node, count, sim[node][count - 1], virtual[node][count - 1]))
         else:
-            rows.append(Compared(kind, label, who, 0, *(times.get(who, [None])[0] for times in (sim, virtual))))
+            rows.append(Compared(kind, label, node, 0, *(times.get(node, [None])[0] for times in (sim, virtual))))
     return rows

@@ -1,4 +1,4 @@
-"""Seconds per epoch: how fast all workers together go through the training set, whatever their steps are worth."""
+"""Time per epoch, a measure of training throughput that is independent of convergence."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ Run: TypeAlias = tuple[str, int]
 
 
 def epoch_sizes(results: Results) -> pd.Series[int]:
-    """Return how many samples the workers of each run hold together, by algorithm and seed."""
+    """Return the total number of training samples in each run, indexed by algorithm and seed."""
     return results.classes.groupby(RUN)["samples"].sum()
 
 
 def epoch_seconds(results: Results) -> Mapping[Run, float]:
-    """Return the mean over each whole run. Runs without a record of their data or of their samples are left out.
+    """Return each run's mean seconds per epoch, skipping runs without a recorded dataset size or sample count.
 
-    An epoch is as many samples of all workers as they hold.
+    An epoch is complete when the workers together have processed as many samples as they hold.
     """
     if results.classes.empty or results.metrics.empty:
         return {}

@@ -1,4 +1,4 @@
-"""Intervals of time that may overlap: their union, its length, and how much of it lies before a moment."""
+"""Union and coverage of possibly overlapping time intervals."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import numpy.typing as npt
 
 Numbers = npt.NDArray[np.float64]
 Times = tuple[Numbers, Numbers]
-"""Starts and ends."""
+"""Start and end times of a set of intervals."""
 
 
 def union(starts: npt.ArrayLike, ends: npt.ArrayLike) -> Times:
-    """Return the union of intervals as others that neither overlap nor touch, in order."""
+    """Merge overlapping and adjacent intervals, and sort the result."""
     begin, end = np.asarray(starts, np.float64), np.asarray(ends, np.float64)
     order = np.argsort(begin, kind="stable")
     begin, end = begin[order], np.maximum.accumulate(end[order])
@@ -26,18 +26,18 @@ def union_length(starts: npt.ArrayLike, ends: npt.ArrayLike) -> float:
     return float((end - begin).sum())
 
 
-def covered_until(times: Times, moments: Numbers) -> Numbers:
-    """Return how much of `times`, a union, lies before each moment."""
-    starts, ends = times
+def covered_until(intervals: Times, points: Numbers) -> Numbers:
+    """Return the cumulative length of the merged `intervals` at each of `points`."""
+    starts, ends = intervals
     if not len(starts):
-        return np.zeros(len(moments))
+        return np.zeros(len(points))
     lengths = np.cumsum(ends - starts)
-    corners, covered = np.stack(times, 1).ravel(), np.stack([lengths - (ends - starts), lengths], 1).ravel()
-    until: Numbers = np.interp(moments, corners, covered)
-    return until
+    knots, covered = np.stack(intervals, 1).ravel(), np.stack([lengths - (ends - starts), lengths], 1).ravel()
+    cumulative: Numbers = np.interp(points, knots, covered)
+    return cumulative
 
 
-def covered_shares(times: Times, edges: Numbers) -> Numbers:
-    """Return the share of each bin that lies within `times`, a union."""
-    shares: Numbers = np.diff(covered_until(times, edges)) / np.diff(edges)
-    return shares
+def covered_shares(intervals: Times, edges: Numbers) -> Numbers:
+    """Return the fraction of each bin that the merged `intervals` cover."""
+    fractions: Numbers = np.diff(covered_until(intervals, edges)) / np.diff(edges)
+    return fractions

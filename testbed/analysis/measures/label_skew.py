@@ -1,8 +1,7 @@
-"""Label skew between workers, as measured and as expected from the parameter of a Dirichlet partition.
+"""Measured label skew between workers, and its expected value for a Dirichlet partition.
 
-The distribution ignores how much data there is. Where few workers share it, a class runs out before every worker that
-drew a large share of it has that much, and the rest is filled with other classes: workers end up more alike than the
-parameter says.
+The Dirichlet distribution assumes unlimited data. With few workers, a class can be exhausted before all quotas are met.
+The remainder is filled from other classes, so the measured skew is lower than the concentration parameter implies.
 """
 
 from __future__ import annotations
@@ -15,42 +14,41 @@ from testbed.spec.run import Partition
 
 Numbers = npt.NDArray[np.float64]
 MILDER = 0.95
-"""share of the expected skew from which on the partition counts as having it."""
+"""Minimum ratio of measured to expected skew that is reported as matching."""
 
 
-def skew_in_words(held: pd.DataFrame, partition: Partition) -> str:
-    """Describe the skew of samples by class (rows) and worker (columns); empty where there is only one class."""
-    if len(held) < 2:
+def skew_in_words(class_counts: pd.DataFrame, partition: Partition) -> str:
+    """Describe the skew of a class-by-worker table of sample counts. Return an empty string for a single class."""
+    if len(class_counts) < 2:
         return ""
-    skew = label_skew(held)
-    text = f"A worker's classes differ from the overall distribution by {100 * skew:.0f} % on average (total variation)"
+    skew = label_skew(class_counts)
+    text = f"Label skew: {skew:.0%} (mean total variation distance from the global class distribution)"
     if isinstance(partition, str) or "dirichlet" not in partition:
         return f"{text}."
-    number = partition["dirichlet"]
-    expected = dirichlet_skew(number, held.sum(axis=1).to_numpy(np.float64))
+    alpha = partition["dirichlet"]
+    expected = dirichlet_skew(alpha, class_counts.sum(axis=1).to_numpy(np.float64))
     if skew >= MILDER * expected:
-        return f"{text}, as expected for Dirichlet {number:g}."
-    return f"{text}. With many workers, Dirichlet {number:g} gives {100 * expected:.0f} %."
+        return f"{text}, as expected for Dirichlet {alpha:g}."
+    return f"{text}. With many workers, Dirichlet {alpha:g} gives {expected:.0%}."
 
 
-def label_skew(held: pd.DataFrame) -> float:
-    """Return the total variation distance of a worker's classes from those of all data; mean over workers."""
-    amounts = held.fillna(0).to_numpy(np.float64)
-    amounts = amounts[:, amounts.sum(axis=0) > 0]
-    overall = amounts.sum(axis=1, keepdims=True) / amounts.sum()
-    return float(np.clip(amounts / amounts.sum(axis=0) - overall, 0, None).sum(axis=0).mean())
+def label_skew(class_counts: pd.DataFrame) -> float:
+    """Return the mean total variation distance between the per-worker and global class distributions."""
+    counts = class_counts.fillna(0).to_numpy(np.float64)
+    counts = counts[:, counts.sum(axis=0) > 0]
+    overall = counts.sum(axis=1, keepdims=True) / counts.sum()
+    return float(np.clip(counts / counts.sum(axis=0) - overall, 0, None).sum(axis=0).mean())
 
 
-def dirichlet_skew(number: float, totals: Numbers) -> float:
-    """Return the expected `label_skew` where workers draw their shares independently; `totals` are samples by class.
+def dirichlet_skew(alpha: float, totals: Numbers) -> float:
+    """Return the expected label skew for independent Dirichlet draws, given the sample count of each class.
 
-    Each share is then beta distributed, whose mean absolute deviation has a closed form.
+    Each class proportion follows a Beta(a, b) distribution, whose mean absolute deviation has a closed form.
     """
-    from scipy.special import betaln, xlogy  # takes half a second, and few partitions need it
+    from scipy.special import betaln, xlogy  # slow to import and rarely needed
 
     totals = totals[totals > 0]
-    mine = number * totals / totals.mean()
-    rest = mine.sum() - mine
-    whole = mine + rest
-    deviations = 2 * np.exp(xlogy(mine, mine) + xlogy(rest, rest) - xlogy(whole + 1, whole) - betaln(mine, rest))
+    a = alpha * totals / totals.mean()
+    b = a.sum() - a
+    deviations = 2 * np.exp(xlogy(a, a) + xlogy(b, b) - xlogy(a + b + 1, a + b) - betaln(a, b))
     return float(deviations.sum() / 2)

@@ -1,4 +1,4 @@
-"""Where an algorithm stands among those that ran in the same sweep earlier."""
+"""Ranking of an algorithm against the stored results of a sweep."""
 
 from __future__ import annotations
 
@@ -16,85 +16,89 @@ from testbed.analysis.measures.summary import Spread
 from testbed.analysis.measures.sweep import Swept, Values, axis_column
 
 Times: TypeAlias = dict[tuple[tuple[str, str], ...], dict[str, Spread]]
-"""How long each algorithm took to the target, by the values of a combination."""
+"""Time to target, keyed by matrix combination and then by algorithm."""
 NEVER = Spread(math.inf, math.inf, math.inf)
-_TIME = ["time", "low", "high"]
+_TIME_COLUMNS = ["time", "low", "high"]
 
 
 @dataclass(frozen=True)
 class Standing:
-    """An algorithm in one combination of a sweep."""
+    """Rank of an algorithm in one combination of a sweep."""
 
     values: Values
     time: float
-    """seconds to the target; infinite if it never gets there."""
+    """Time to target in seconds. Infinite if censored."""
     limit: float
-    """until when it had time, in seconds."""
+    """Time limit of the runs in seconds."""
     place: int
-    """1 for the fastest."""
+    """Rank by time to target, starting at 1."""
     others: int
-    """whose times are known."""
+    """Number of other algorithms with stored results."""
     rival: str
-    """the fastest other algorithm; empty if none arrives."""
+    """Fastest other algorithm. Empty if none reached the target."""
     rival_time: float
     apart: bool
-    """whether it is certain which of the two is faster."""
+    """Whether the difference from `rival` is statistically significant."""
 
 
-def earlier_times(table: Path, combinations: Iterable[Values]) -> Times:
-    """Read the times of an earlier sweep from its `sweep.csv`. ValueError if that lacks one of the combinations."""
+def earlier_times(path: Path, combinations: Iterable[Values]) -> Times:
+    """Read the times to target of `combinations` from a `sweep.csv` file.
+
+    Raises:
+        ValueError: If the file is invalid or lacks a column or combination. The caller prefixes the file name.
+    """
     try:
-        cells = pd.read_csv(table, dtype=str, keep_default_na=False)
-    except ValueError:  # empty, or no text
-        raise ValueError("holds no table") from None
-    found: Times = {}
+        frame = pd.read_csv(path, dtype=str, keep_default_na=False)
+    except ValueError:  # empty or binary file
+        raise ValueError("is not a valid CSV file") from None
+    reference: Times = {}
     for values in combinations:
         columns = {axis_column(axis): value for axis, value in values.items()}
-        if missing := [column for column in (*columns, "algorithm", *_TIME) if column not in cells]:
+        if missing := [column for column in (*columns, "algorithm", *_TIME_COLUMNS) if column not in frame]:
             raise ValueError(f"has no column {missing[0]}")
-        rows = cells[cells["is_control"] != "True"] if "is_control" in cells else cells
+        rows = frame[frame["is_control"] != "True"] if "is_control" in frame else frame
         for column, value in columns.items():
             rows = rows[rows[column].map(from_cell) == value]
         if rows.empty:
-            raise ValueError(f"lacks {', '.join(values.values())}")
-        times = rows[_TIME].apply(pd.to_numeric).fillna(math.inf).to_numpy(float)
+            raise ValueError(f"has no results for {', '.join(values.values())}")
+        times = rows[_TIME_COLUMNS].apply(pd.to_numeric).fillna(math.inf).to_numpy(float)
         labels = rows["algorithm"].map(from_cell)
-        spreads = (Spread(*time) for time in times.tolist())
-        found[tuple(values.items())] = dict(zip(labels, spreads, strict=True))
-    return found
+        estimates = (Spread(*time) for time in times.tolist())
+        reference[tuple(values.items())] = dict(zip(labels, estimates, strict=True))
+    return reference
 
 
-def _differ(one: Spread, other: Spread, resolution: float) -> bool:
+def _is_significant(estimate: Spread, other: Spread, resolution: float) -> bool:
     """Return whether two times differ significantly.
 
     `sweep.csv` keeps only the median and the range. They are treated as three unpaired runs, which is exact for the
     atlas's three seeds, conservative for more, and optimistic for fewer.
     """
-    mine, others = astuple(one), astuple(other)
-    latest = [max(filter(math.isfinite, times), default=0.0) for times in (mine, others)]
+    values, others = astuple(estimate), astuple(other)
+    latest = [max(filter(math.isfinite, times), default=0.0) for times in (values, others)]
     low, high = ratio_interval(
-        mine, others, paired=False, censored_at=(latest[0], latest[1]), resolution=(resolution, resolution)
+        values, others, paired=False, censored_at=(latest[0], latest[1]), resolution=(resolution, resolution)
     )
-    return low > 1 or high < 1 or (one == NEVER) != (other == NEVER)
+    return low > 1 or high < 1 or (estimate == NEVER) != (other == NEVER)
 
 
-def standings(swept: Swept, earlier: Times) -> list[Standing]:
-    """Compare the only algorithm of a sweep with the others that ran there earlier.
+def standings(sweep: Swept, reference: Times) -> list[Standing]:
+    """Rank the single algorithm of `sweep` against the reference times.
 
-    Where it has no finished run, it never gets to the target.
+    A combination without a finished run counts as missing the target.
     """
-    (label,) = swept.algorithms
-    own = {tuple(values.items()): summary for values, summary in swept.parts}
-    found = []
-    for combination, times in earlier.items():
-        summary, others = own.get(combination), {other: time for other, time in times.items() if other != label}
-        mine, limit, resolution = NEVER, math.inf, 0.0
+    (label,) = sweep.algorithms
+    summaries = {tuple(values.items()): summary for values, summary in sweep.parts}
+    rows = []
+    for combination, times in reference.items():
+        summary, others = summaries.get(combination), {other: time for other, time in times.items() if other != label}
+        result, limit, resolution = NEVER, math.inf, 0.0
         if summary:
-            mine, limit, resolution = summary.algorithms[0].time, summary.algorithms[0].limit, summary.resolution
+            result, limit, resolution = summary.algorithms[0].time, summary.algorithms[0].limit, summary.resolution
         rival = min(others, key=lambda other: others[other].middle, default="")
         best = others.get(rival, NEVER)
-        place = 1 + sum(time.middle < mine.middle for time in others.values())
-        apart = _differ(mine, best, resolution) and abs(mine.middle - best.middle) > resolution
-        arrived = rival if math.isfinite(best.middle) else ""
-        found.append(Standing(dict(combination), mine.middle, limit, place, len(others), arrived, best.middle, apart))
-    return found
+        rank = 1 + sum(time.middle < result.middle for time in others.values())
+        differs = _is_significant(result, best, resolution) and abs(result.middle - best.middle) > resolution
+        name = rival if math.isfinite(best.middle) else ""
+        rows.append(Standing(dict(combination), result.middle, limit, rank, len(others), name, best.middle, differs))
+    return rows

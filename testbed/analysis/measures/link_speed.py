@@ -1,7 +1,7 @@
-"""How fast links have to be, so that workers compute for a given share of their time.
+"""Bandwidth required to reach a given compute utilisation, the fraction of time that workers spend computing.
 
-It is answered from runs that end after a few rounds, on links of several speeds. In each run the share is taken over
-whole rounds, of which the first half are left out: connections open up in them, and what overlaps has not begun.
+Estimates come from runs of a few rounds at several bandwidths. Utilisation is measured over complete rounds. The first
+half is discarded as warm-up, during which congestion windows grow and communication does not yet overlap computation.
 """
 
 from __future__ import annotations
@@ -22,125 +22,125 @@ from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
 SHARES = (0.5, 0.8, 0.9, 0.95, 0.99)
-"""of the time computing, for which speeds are given."""
+"""Utilisation levels for which the required bandwidth is reported."""
 Values = Mapping[str, str]
-"""The value on each axis of a matrix: {"rate": "5 Mbit/s"}."""
+"""Value of each matrix axis, such as {"bandwidth": "5 Mbit/s"}."""
 
 
 class Pace(NamedTuple):
-    """What a worker does in a round, in the mean over workers and rounds; or the median of that over seeds."""
+    """Cost of a round, averaged over workers and rounds."""
 
     computing: float
-    """seconds."""
+    """Compute time in seconds."""
     blocked: float
-    """seconds in which it does not compute."""
+    """Idle time in seconds."""
     sent: float
-    """bytes that it sends or receives, whichever are more."""
+    """Bytes sent or received, whichever is greater."""
 
     @property
     def share(self) -> float:
-        """The share of the time in which it computes."""
+        """The fraction of time spent computing."""
         return self.computing / (self.computing + self.blocked)
 
 
 @dataclass(frozen=True)
 class Point:
-    """An algorithm on links of one speed."""
+    """Measurements of an algorithm at one bandwidth."""
 
     rate: float
-    """bit/s of the slowest link."""
+    """Bandwidth of the slowest link in bit/s."""
     paces: Mapping[Hashable, Pace]
-    """the pace for each seed."""
+    """Round statistics of each seed."""
 
     @property
     def pace(self) -> Pace:
-        """The median pace over seeds."""
+        """The median round statistics over seeds."""
         return Pace(*np.median(list(self.paces.values()), axis=0).tolist())
 
     @property
     def shares(self) -> tuple[float, float]:
-        """The interval over seeds of the share of time computing."""
-        return interval([pace.share for pace in self.paces.values()])
+        """The range or confidence interval of the utilisation over seeds."""
+        return interval([stats.share for stats in self.paces.values()])
 
 
 @dataclass(frozen=True)
 class SpeedCurve:
-    """An algorithm over the speed of links, where all else is equal."""
+    """Compute utilisation of an algorithm as a function of bandwidth."""
 
     algorithm: str
     where: Values
-    """the values on all axes of the matrix but that of the speed."""
+    """Values of the matrix axes other than bandwidth."""
     points: tuple[Point, ...]
-    """slowest links first."""
+    """Measurements in order of increasing bandwidth."""
 
-    def needed(self, share: float) -> float:
-        """Return the speed from which on workers compute for that share of their time, in bit/s.
+    def needed(self, utilisation: float) -> float:
+        """Return the minimum bandwidth in bit/s that sustains `utilisation`, interpolating between measurements.
 
-        Infinite if they do not even on the fastest links, 0 if they do on the slowest ones. Between two speeds it is
-        interpolated as in `share_at`.
+        The result is infinite if the highest measured bandwidth is insufficient, and 0 if the lowest is sufficient.
         """
-        allowed = (1 - share) / share
-        blocked = [one.pace.blocked / one.pace.computing for one in self.points]
-        too_slow = [number for number, ratio in enumerate(blocked) if ratio > allowed]
+        max_ratio = (1 - utilisation) / utilisation
+        blocked = [point.pace.blocked / point.pace.computing for point in self.points]
+        too_slow = [index for index, ratio in enumerate(blocked) if ratio > max_ratio]
         if not too_slow:
             return 0.0
         last = too_slow[-1]
         if last == len(blocked) - 1:
             return math.inf
-        slower, faster = (1 / one.rate for one in self.points[last : last + 2])
-        part = (blocked[last] - allowed) / (blocked[last] - blocked[last + 1])
-        return 1 / (slower + part * (faster - slower))
+        slower, faster = (1 / point.rate for point in self.points[last : last + 2])
+        weight = (blocked[last] - max_ratio) / (blocked[last] - blocked[last + 1])
+        return 1 / (slower + weight * (faster - slower))
 
-    def needed_between(self, share: float) -> tuple[float, float]:
-        """Return the interval over seeds of that speed, from the seeds that have run at every speed."""
-        seeds = [seed for seed in self.points[0].paces if all(seed in one.paces for one in self.points)]
-        return interval([self._of_seed(seed).needed(share) for seed in seeds]) if seeds else (0.0, math.inf)
+    def needed_between(self, utilisation: float) -> tuple[float, float]:
+        """Return the interval of the required bandwidth over the seeds that ran at every bandwidth."""
+        seeds = [seed for seed in self.points[0].paces if all(seed in point.paces for point in self.points)]
+        return interval([self._select_seed(seed).needed(utilisation) for seed in seeds]) if seeds else (0.0, math.inf)
 
-    def _of_seed(self, seed: Hashable) -> SpeedCurve:
-        return replace(self, points=tuple(Point(one.rate, {seed: one.paces[seed]}) for one in self.points))
+    def _select_seed(self, seed: Hashable) -> SpeedCurve:
+        return replace(self, points=tuple(Point(point.rate, {seed: point.paces[seed]}) for point in self.points))
 
     def share_at(self, rate: float) -> float:
-        """Return the share of time computing on links of a speed between the slowest and the fastest.
+        """Interpolate the utilisation at a bandwidth within the measured range.
 
-        Between two of them, the seconds in which a worker is blocked are taken to be linear in the time that a byte
-        needs, which is exact where they consist of bytes / speed and delays.
+        Idle time is assumed to be linear in 1 / bandwidth, which is exact if it consists of transmission time and
+        latency.
         """
-        seconds_per_bit = [1 / one.rate for one in reversed(self.points)]
-        blocked = [one.pace.blocked / one.pace.computing for one in reversed(self.points)]
+        seconds_per_bit = [1 / point.rate for point in reversed(self.points)]
+        blocked = [point.pace.blocked / point.pace.computing for point in reversed(self.points)]
         return 1 / (1 + float(np.interp(1 / rate, seconds_per_bit, blocked)))
 
-    def by_formula(self, share: float) -> float:
-        """Return the speed that bytes / speed alone would ask for, without delay and loss, in bit/s."""
-        pace = self.points[-1].pace
-        return 8 * pace.sent / pace.computing * share / (1 - share)
+    def by_formula(self, utilisation: float) -> float:
+        """Return the required bandwidth in bit/s on an ideal link without latency or packet loss."""
+        stats = self.points[-1].pace
+        return 8 * stats.sent / stats.computing * utilisation / (1 - utilisation)
 
     def share_by_formula(self, rate: float) -> float:
-        """Return the share of time computing on links of that speed, if only bytes / speed counted."""
-        pace = self.points[-1].pace
-        return pace.computing / (pace.computing + 8 * pace.sent / rate)
+        """Return the utilisation on an ideal link, where transfer time is size / bandwidth."""
+        stats = self.points[-1].pace
+        return stats.computing / (stats.computing + 8 * stats.sent / rate)
 
 
 def speed_curves(parts: Sequence[tuple[Values, Results]]) -> tuple[SpeedCurve, ...]:
-    """Return a curve for each algorithm and each combination of the other axes; none if no axis is that of a speed, or
-    if runs do not end after a number of rounds.
+    """Build a curve for each algorithm and combination of the non-bandwidth axes.
+
+    The result is empty unless one axis varies the bandwidth and the runs have a fixed number of rounds.
     """
-    rates = [_slowest_link(results) for _, results in parts]
-    axis = _speed_axis([values for values, _ in parts], rates)
+    rates = [_get_min_bandwidth(results) for _, results in parts]
+    axis = _find_bandwidth_axis([values for values, _ in parts], rates)
     if not axis:
         return ()
-    found: dict[tuple[str, tuple[tuple[str, str], ...]], list[Point]] = {}
+    grouped: dict[tuple[str, tuple[tuple[str, str], ...]], list[Point]] = {}
     for (values, results), rate in zip(parts, rates, strict=True):
-        where = tuple((name, value) for name, value in values.items() if name != axis)
-        for label, paces in _paces(results).items():
-            found.setdefault((label, where), []).append(Point(rate, paces))
+        fixed = tuple((name, value) for name, value in values.items() if name != axis)
+        for label, by_seed in _measure_runs(results).items():
+            grouped.setdefault((label, fixed), []).append(Point(rate, by_seed))
     return tuple(
-        SpeedCurve(label, dict(where), tuple(sorted(points, key=lambda point: point.rate)))
-        for (label, where), points in found.items()
+        SpeedCurve(label, dict(fixed), tuple(sorted(points, key=lambda point: point.rate)))
+        for (label, fixed), points in grouped.items()
     )
 
 
-def _slowest_link(results: Results) -> float:
-    """Return the rate of the slowest link, as the file has it; 0 if runs go on for a time and not for some rounds."""
+def _get_min_bandwidth(results: Results) -> float:
+    """Return the unscaled bandwidth of the slowest link, or 0 if the runs have no round limit."""
     run: RunSpec = next(iter(results.specs.values()))
     if run.last_round is None:
         return 0.0
@@ -149,62 +149,63 @@ def _slowest_link(results: Results) -> float:
     return min(rates, default=0.0) / run.workload.scale
 
 
-def _speed_axis(values: Sequence[Values], rates: Sequence[float]) -> str:
-    """Return the axis along which links become faster while all others stay; empty if there is none."""
+def _find_bandwidth_axis(values: Sequence[Values], rates: Sequence[float]) -> str:
+    """Return the axis that varies the bandwidth when all others are fixed, or an empty string."""
     if not all(rates):
         return ""
     for axis in values[0]:
 
-        def others(place: int, axis: str = axis) -> tuple[str, ...]:
-            return tuple(value for name, value in values[place].items() if name != axis)
+        def group_key(index: int, axis: str = axis) -> tuple[str, ...]:
+            return tuple(value for name, value in values[index].items() if name != axis)
 
-        places = sorted(range(len(values)), key=others)
-        groups = [[rates[place] for place in group] for _, group in groupby(places, others)]
+        indices = sorted(range(len(values)), key=group_key)
+        groups = [[rates[index] for index in group] for _, group in groupby(indices, group_key)]
         if all(len(set(group)) == len(group) for group in groups) and any(len(group) > 1 for group in groups):
             return axis
     return ""
 
 
-def _paces(results: Results) -> dict[str, dict[Hashable, Pace]]:
-    """Return each algorithm's pace in every seed; runs without a whole round have none.
+def _measure_runs(results: Results) -> dict[str, dict[Hashable, Pace]]:
+    """Return round statistics by algorithm and seed, skipping runs without a complete round.
 
-    Where a run has ended before everybody had begun the last round, those that had not do not count: they would bring
-    in an earlier round, in which overlapping may not have begun. Workers that are more than a round apart go on
-    independently of each other, and all count.
+    Workers that did not start the last round are excluded, because their window would include a warm-up round. If
+    workers are more than one round apart, they are asynchronous and all are included.
     """
     computing = results.spans[results.spans["phase"] == "compute"]
     sent = crossing(results)
-    of_run = dict(iter(sent.groupby(RUN)))
-    found: dict[str, dict[Hashable, Pace]] = {}
+    by_run = dict(iter(sent.groupby(RUN)))
+    grouped: dict[str, dict[Hashable, Pace]] = {}
     for (label, seed), spans in computing.groupby(RUN, sort=False):
-        messages = of_run.get((label, seed), sent.iloc[:0])
+        messages = by_run.get((label, seed), sent.iloc[:0])
         workers = dict(iter(spans.groupby("node")))
-        least, most = min(map(len, workers.values())), max(map(len, workers.values()))
-        enough = most if most - least <= 1 else 2
-        if most > 1:
-            whole = [_pace(str(name), mine, messages) for name, mine in workers.items() if len(mine) >= enough]
-            found.setdefault(str(label), {})[seed] = Pace(*np.mean(whole, axis=0).tolist())
-    return found
+        min_rounds, max_rounds = min(map(len, workers.values())), max(map(len, workers.values()))
+        threshold = max_rounds if max_rounds - min_rounds <= 1 else 2
+        if max_rounds > 1:
+            stats = [
+                _measure_worker(str(name), rows, messages) for name, rows in workers.items() if len(rows) >= threshold
+            ]
+            grouped.setdefault(str(label), {})[seed] = Pace(*np.mean(stats, axis=0).tolist())
+    return grouped
 
 
-def _pace(worker: str, spans: pd.DataFrame, messages: pd.DataFrame) -> Pace:
-    """Return what a worker does from one start of computing to the next, in the second half of its rounds."""
+def _measure_worker(worker: str, spans: pd.DataFrame, messages: pd.DataFrame) -> Pace:
+    """Average the second half of a worker's rounds. A round lasts from one compute span to the next."""
     spans = spans.sort_values("start")
     starts = spans["start"].to_numpy(float)
     rounds = len(starts) - 1
     first = rounds // 2
     begin, end, count = starts[first], starts[-1], rounds - first
     computing = float((spans["end"] - spans["start"]).iloc[first:-1].sum())
-    within = messages[(messages["sent"] >= begin) & (messages["sent"] < end)]
-    sent = max(float(within["bytes"][within[side] == worker].sum()) for side in ("source", "target"))
+    window = messages[(messages["sent"] >= begin) & (messages["sent"] < end)]
+    sent = max(float(window["bytes"][window[side] == worker].sum()) for side in ("source", "target"))
     return Pace(computing / count, (end - begin - computing) / count, sent / count)
 
 
 def speed_frame(curves: Sequence[SpeedCurve]) -> pd.DataFrame:
-    """Return a row for each algorithm, combination and speed.
+    """Return a frame with one row per algorithm, combination and bandwidth.
 
-    `rate` is in bit/s, `computing` and `blocked` are seconds of a round, `sent` bytes in it. `share` is that of the
-    time computing, with its interval over seeds, and `by_formula` what bytes / rate alone would leave.
+    `rate` is in bit/s. `computing` and `blocked` are seconds per round, and `sent` is bytes per round. `share` is the
+    compute utilisation, `low` and `high` its interval over seeds, and `by_formula` the utilisation on an ideal link.
     """
     return pd.DataFrame(
         {"algorithm": curve.algorithm, **curve.where, "rate": point.rate, **point.pace._asdict(),

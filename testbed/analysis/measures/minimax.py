@@ -1,4 +1,4 @@
-"""Which algorithm is never far behind, whatever is trained."""
+"""Minimax selection of an algorithm across workloads."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from testbed.analysis.measures.summary import Summary
 
 
 def safest(summaries: Sequence[Summary]) -> tuple[str, float] | None:
-    """Return the algorithm that is least behind the first one where it is furthest behind, and by what factor.
+    """Return the algorithm with the smallest worst-case slowdown relative to the fastest, and that slowdown.
 
-    Only algorithms that arrive in every comparison count; None if there is none.
+    Only algorithms that reach the target in every comparison qualify. Return None if there are none.
     """
-    behind: dict[str, list[float]] = {}
+    slowdowns: dict[str, list[float]] = {}
     for summary in summaries:
-        first = summary.algorithms[0].time.middle
-        for one in summary.algorithms:
-            if math.isfinite(one.time.middle) and first > 0:
-                behind.setdefault(one.algorithm, []).append(one.time.middle / first)
-    worst = {label: max(factors) for label, factors in behind.items() if len(factors) == len(summaries)}
+        best_time = summary.algorithms[0].time.middle
+        for result in summary.algorithms:
+            if math.isfinite(result.time.middle) and best_time > 0:
+                slowdowns.setdefault(result.algorithm, []).append(result.time.middle / best_time)
+    worst = {label: max(factors) for label, factors in slowdowns.items() if len(factors) == len(summaries)}
     return min(worst.items(), key=lambda item: item[1], default=None)

@@ -1,7 +1,6 @@
-"""How workers spend their time: computing, transferring, or waiting for others.
+"""Breakdown of worker time into compute, transfer and wait phases.
 
-Overlapping activities are not counted twice: an algorithm that always computes while its messages travel shows 100 %
-computing.
+Overlapping activities count once: an algorithm that fully overlaps communication with computation shows 100% compute.
 """
 
 from __future__ import annotations
@@ -15,36 +14,37 @@ from testbed.analysis.measures.intervals import union_length
 
 PHASES = ("compute", "transfer", "wait")
 Ends = Mapping[tuple[str, int], float]
-"""Seconds at which a run ended, by algorithm and seed."""
+"""End time of each run in seconds, keyed by algorithm and seed."""
 NO_ENDS: Ends = {}
 
 
 def worker_shares(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: Ends = NO_ENDS) -> pd.DataFrame:
-    """Return the shares of `PHASES` in every worker's time: columns algorithm, seed, node, and `PHASES`.
+    """Return the fraction of each worker's time per phase, with columns algorithm, seed, node and `PHASES`.
 
-    Time runs from the start to the horizon, or to a run's entry in `ends`.
+    A run lasts until its entry in `ends`, or else until the horizon. Open spans and undelivered messages extend to the
+    end of the run.
 
-    A worker is a node that computes. It is transferring while it does not compute and a message from or to it is in
-    flight; the rest is waiting for others. Spans and messages without an end were still going on at the horizon.
+    Any node with a compute span is a worker. It is in the transfer phase while it is idle with an incoming or outgoing
+    message in flight, and in the wait phase while it is otherwise idle.
     """
-    of_run = dict(iter(messages.groupby(RUN)))
+    by_run = dict(iter(messages.groupby(RUN)))
     rows = []
-    for (*run, worker), mine in spans[spans["phase"] == "compute"].groupby([*RUN, "node"]):
+    for (*run, worker), computing in spans[spans["phase"] == "compute"].groupby([*RUN, "node"]):
         end = ends.get((str(run[0]), int(str(run[1]))), horizon)
-        sent = of_run.get(tuple(run), messages.iloc[:0])
-        theirs = sent[(sent["source"] == worker) | (sent["target"] == worker)]
-        starts, ended = mine["start"], mine["end"].fillna(end).clip(upper=end)
-        arrived = theirs["arrived"].fillna(end).clip(upper=end)
-        compute = union_length(starts, ended)
-        busy = union_length(pd.concat([starts, theirs["sent"]]), pd.concat([ended, arrived]))
-        seconds = (compute, max(0.0, busy - compute), max(0.0, end - busy))  # rounding may make them negative
-        rows.append([*run, worker, *(part / end for part in seconds)])
+        sent = by_run.get(tuple(run), messages.iloc[:0])
+        transfers = sent[(sent["source"] == worker) | (sent["target"] == worker)]
+        starts, stops = computing["start"], computing["end"].fillna(end).clip(upper=end)
+        arrived = transfers["arrived"].fillna(end).clip(upper=end)
+        compute = union_length(starts, stops)
+        busy = union_length(pd.concat([starts, transfers["sent"]]), pd.concat([stops, arrived]))
+        seconds = (compute, max(0.0, busy - compute), max(0.0, end - busy))  # clamp rounding errors
+        rows.append([*run, worker, *(duration / end for duration in seconds)])
     return pd.DataFrame(rows, columns=[*RUN, "node", *PHASES])
 
 
 def phase_shares(
     spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: Ends = NO_ENDS
-) -> dict[str, float] | None:  # fmt: skip
-    """Mean of `worker_shares` over workers and runs; None if no node computed."""
-    shares = worker_shares(spans, messages, horizon, ends)
-    return None if shares.empty else {phase: float(shares[phase].mean()) for phase in PHASES}
+) -> dict[str, float] | None:
+    """Return the mean fraction of time per phase over workers and runs, or None if there are no compute spans."""
+    fractions = worker_shares(spans, messages, horizon, ends)
+    return None if fractions.empty else {phase: float(fractions[phase].mean()) for phase in PHASES}

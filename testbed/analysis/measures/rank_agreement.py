@@ -1,4 +1,4 @@
-"""Whether two engines rank the algorithms of a sweep in the same order."""
+"""Agreement between two engines on the ranking of the algorithms in a sweep."""
 
 from __future__ import annotations
 
@@ -13,35 +13,35 @@ from testbed.analysis.measures.sweep import Swept, clearly_faster, winner
 
 @dataclass(frozen=True)
 class Agreement:
-    """How far a model agrees with the reference engine. Only its clear results count (`clearly_faster`, `winner`)."""
+    """Agreement of the simulator with the reference engine, counting only significant reference results."""
 
     firsts: int
-    """combinations with a clear winner on the reference engine."""
+    """Number of combinations with a clear winner on the reference engine."""
     same_first: int
-    """of these, combinations with the same winner in the model."""
+    """Number of reference winners that also rank first in the simulator."""
     pairs: int
-    """of algorithms within a combination, one of which is clearly faster than the other."""
+    """Number of algorithm pairs that differ significantly within a combination."""
     same_order: int
 
 
-def agreement(truth: Swept, model: Swept) -> Agreement:
-    """Compare the combinations that both sweeps have."""
+def agreement(reference: Swept, model: Swept) -> Agreement:
+    """Compare the rankings in the combinations common to both sweeps."""
     modelled = {tuple(values.items()): summary for values, summary in model.parts}
-    both = [(real, modelled[key]) for values, real in truth.parts if (key := tuple(values.items())) in modelled]
-    firsts = [(winner(real), _first(other)) for real, other in both if winner(real)]
-    orders = [order for real, other in both for order in _orders(real, other)]
-    return Agreement(len(firsts), sum(a == b for a, b in firsts), len(orders), sum(orders))
+    common = [(ref, modelled[key]) for values, ref in reference.parts if (key := tuple(values.items())) in modelled]
+    winners = [(winner(ref), _get_fastest(other)) for ref, other in common if winner(ref)]
+    orders = [order for ref, other in common for order in _compare_pairs(ref, other)]
+    return Agreement(len(winners), sum(a == b for a, b in winners), len(orders), sum(orders))
 
 
-def _first(summary: Summary) -> str:
-    """The algorithm whose median run reaches the target first; empty where none does."""
+def _get_fastest(summary: Summary) -> str:
+    """Return the algorithm with the lowest median time to target, or an empty string if all miss the target."""
     first = summary.algorithms[0]
     return first.algorithm if math.isfinite(first.time.middle) and not first.control else ""
 
 
-def _orders(real: Summary, other: Summary) -> Iterator[bool]:
-    """For each clearly ordered pair, whether the other engine orders it the same way."""
-    times = {one.algorithm: one.time.middle for one in other.algorithms}
-    for first, second in permutations(real.ranked, 2):
-        if {first.algorithm, second.algorithm} <= times.keys() and clearly_faster(first, second, real.resolution):
+def _compare_pairs(ref: Summary, other: Summary) -> Iterator[bool]:
+    """Yield, for each significantly ordered pair in `ref`, whether `other` has the same order."""
+    times = {result.algorithm: result.time.middle for result in other.algorithms}
+    for first, second in permutations(ref.ranked, 2):
+        if {first.algorithm, second.algorithm} <= times.keys() and clearly_faster(first, second, ref.resolution):
             yield times[first.algorithm] < times[second.algorithm]

@@ -1,4 +1,4 @@
-"""The spread of the workers' own models around their mean: both scores, the worst one, the consensus distance."""
+"""Replica statistics for decentralised algorithms: scoring modes, worst replica and consensus distance."""
 
 from __future__ import annotations
 
@@ -16,31 +16,31 @@ from testbed.spec.metric import ACCURACY, METRICS, Metric
 
 @dataclass(frozen=True)
 class Replicas:
-    """The workers' models at the last time they were evaluated one by one; means over seeds."""
+    """Replica statistics at the last per-worker evaluation, averaged over seeds."""
 
     worst: float
-    """score of the worst worker's own model."""
+    """Score of the worst replica."""
     distance: float
-    """the consensus distance: the root of the mean square of the replicas' distances from their mean."""
+    """Consensus distance: the RMS distance of the replicas from their mean."""
 
 
 def replicas_at_the_end(metrics: pd.DataFrame, metric: Metric = ACCURACY) -> Replicas | None:
-    """Summarise one algorithm's runs; None where workers keep no models of their own."""
+    """Summarise the final replicas of an algorithm's runs, or return None if workers have no replicas."""
     replicas = metrics[metrics["distance"].notna()]
-    one_by_one = replicas[replicas["node"] != MEAN][[*RUN, "time"]].drop_duplicates()
-    replicas = replicas.merge(one_by_one, on=[*RUN, "time"])
+    eval_times = replicas[replicas["node"] != MEAN][[*RUN, "time"]].drop_duplicates()
+    replicas = replicas.merge(eval_times, on=[*RUN, "time"])
     if replicas.empty:
         return None
     last = replicas[replicas["time"] == replicas.groupby(RUN)["time"].transform("max")]
-    means = last["node"] == MEAN
-    scores = last.assign(score=metric.of(last).fillna(metric.if_missing))[~means].groupby(RUN)["score"]
+    is_mean = last["node"] == MEAN
+    scores = last.assign(score=metric.of(last).fillna(metric.if_missing))[~is_mean].groupby(RUN)["score"]
     worst = scores.min() if metric.rises else scores.max()
-    return Replicas(float(worst.mean()), float(last["distance"][means].mean()))
+    return Replicas(float(worst.mean()), float(last["distance"][is_mean].mean()))
 
 
 @dataclass(frozen=True)
 class ScoreOutcome:
-    """The result of a decentralised method under one of the two scores."""
+    """Result of a decentralised algorithm under one scoring mode."""
 
     time: float
     """The median time to target in seconds; infinite if the runs ended before they reached it."""
@@ -49,7 +49,7 @@ class ScoreOutcome:
 
 
 def compare_scores(metrics: pd.DataFrame, horizon: Horizon) -> dict[str, ScoreOutcome]:
-    """Return one algorithm's outcome for each key of `SCORES`; empty if no worker's own model was evaluated."""
+    """Return an algorithm's outcome for each mode in `SCORES`, or an empty dict if no replica was evaluated."""
     if not (metrics["distance"].notna() & (metrics["node"] != MEAN)).any():
         return {}
     metric, outcomes = METRICS[horizon.metric], {}

@@ -1,4 +1,4 @@
-"""Finished runs, compared by another target than the one in their experiment file."""
+"""Re-evaluation of finished runs against a different target."""
 
 from __future__ import annotations
 
@@ -10,18 +10,19 @@ from testbed.spec.metric import METRICS
 
 
 def aimed_at(results: Results, metric: str, target: float) -> Results:
-    """Return the same runs with another target.
+    """Return a copy of `results` with a different metric and target.
 
-    ValueError if they did not record that metric, or ended before they could reach the target.
+    Raises:
+        ValueError: If the runs did not record `metric`, or may have stopped before reaching `target`.
     """
-    asked = METRICS[metric]
-    if len(results.metrics) and results.metrics[asked.column].isna().all():
-        raise ValueError(f"{results.experiment}: its runs did not record {asked.words}")
+    requested = METRICS[metric]
+    if len(results.metrics) and results.metrics[requested.column].isna().all():
+        raise ValueError(f"{results.experiment}: runs did not record {requested.words}")
     for run in results.specs.values():
-        own = METRICS[run.horizon.metric]
-        if run.ends_at_target and own != asked:
-            fault = f"{results.experiment}: its runs ended at {own.goal(run.horizon.target)}"
-            raise ValueError(f"{fault}, perhaps before {asked.goal(target)}; run it without until_target")
+        original = METRICS[run.horizon.metric]
+        if run.ends_at_target and original != requested:
+            cause = f"{results.experiment}: runs stopped at {original.goal(run.horizon.target)}"
+            raise ValueError(f"{cause}, possibly before {requested.goal(target)}; rerun without until_target")
     reject_harder_targets(results, [target])
     specs = {
         key: replace(run, horizon=replace(run.horizon, metric=metric, target=target))

@@ -1,6 +1,6 @@
-"""How runs ended, in words. An interrupted run is no failure, though its folder is marked as failed.
+"""Display status of runs. Interrupted runs are stored as failed but shown as stopped.
 
-Imports nothing heavy, like `testbed.terminal.progress`.
+`testbed.terminal.progress` uses this module, so it must avoid slow imports.
 """
 
 from __future__ import annotations
@@ -12,33 +12,33 @@ if TYPE_CHECKING:
     from testbed.record.results import Results
 
 INTERRUPTED = "interrupted: KeyboardInterrupt"
-"""Start of the reason that engines record after ^C or a signal to terminate."""
+"""Prefix of the failure reason that engines store after SIGINT or SIGTERM."""
 
 
 def outcome(state: str, reason: str) -> tuple[str, str]:
-    """Return state and reason for display."""
+    """Convert a stored state and reason to their display form."""
     if state == "failed" and reason.startswith(INTERRUPTED):
-        return "stopped", "the same command runs it again"
+        return "stopped", "repeat the command to rerun it"
     return state, reason
 
 
 def lost_in_words(results: Results) -> list[str]:
-    """Return a line for every run that is not done, like "fedavg seed 2: failed: out of memory"."""
-    lost = results.lost.to_dict("records")
-    return [f"{_named(run)}: {': '.join(outcome(run['state'], run['reason']))}" for run in lost]
+    """Describe each run that did not finish, as in "fedavg seed 2: failed: out of memory"."""
+    excluded = results.lost.to_dict("records")
+    return [f"{_format_run(run)}: {': '.join(outcome(run['state'], run['reason']))}" for run in excluded]
 
 
 def unfinished(results: Results) -> tuple[str, ...]:
-    """Return the algorithms that have no finished run, though not all of their runs have failed."""
-    done, lost = set(results.done["algorithm"]), results.lost.to_dict("records")
-    still_open = [run for run in lost if outcome(run["state"], run["reason"])[0] != "failed"]
-    return tuple(dict.fromkeys(str(run["algorithm"]) for run in still_open if run["algorithm"] not in done))
+    """Return the algorithms that have no finished run and at least one run that has not failed."""
+    done, excluded = set(results.done["algorithm"]), results.lost.to_dict("records")
+    pending = [run for run in excluded if outcome(run["state"], run["reason"])[0] != "failed"]
+    return tuple(dict.fromkeys(str(run["algorithm"]) for run in pending if run["algorithm"] not in done))
 
 
 def degraded_in_words(results: Results) -> list[str]:
-    """Return a line for every finished but degraded run, like "fedavg seed 2: link a-b 12 % slow"."""
-    return [f"{_named(run)}: {run['degraded']}" for run in results.done.to_dict("records") if run["degraded"]]
+    """Describe each finished but degraded run, as in "fedavg seed 2: link a-b 12% slow"."""
+    return [f"{_format_run(run)}: {run['degraded']}" for run in results.done.to_dict("records") if run["degraded"]]
 
 
-def _named(run: Mapping[Hashable, Any]) -> str:
+def _format_run(run: Mapping[Hashable, Any]) -> str:
     return f"{run['algorithm']} seed {run['seed']}"

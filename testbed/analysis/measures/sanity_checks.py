@@ -1,4 +1,4 @@
-"""Algorithms that never delivered a model, or had none evaluated: their workers trained alone, or did nothing."""
+"""Detection of algorithms that never delivered a model or never had a trained model evaluated."""
 
 from __future__ import annotations
 
@@ -10,66 +10,66 @@ from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
 WIRE_OVERHEAD = 1514 / 1448
-"""bytes on the wire per byte of a message, with full TCP segments."""
+"""Wire bytes per payload byte with full-sized TCP segments."""
 CONTROL = 1e-4
-"""share of a model's size up to which a message is control traffic; even sparse updates are larger."""
+"""Maximum size of a control message as a fraction of the model size. Even sparse updates are larger."""
 
 
 def undelivered(results: Results) -> list[str]:
-    """Return algorithms whose workers sent or waited, but which never delivered a model in any finished run."""
+    """Return the algorithms that tried to communicate but delivered no model in any finished run."""
     if results.done.empty or not results.specs:
         return []
-    model = _model_bytes(results)
+    model_size = _get_model_size(results)
     communicating = set(results.spans["algorithm"][results.spans["phase"] != "compute"])
     largest = results.messages.groupby("algorithm")["bytes"].max()
-    arrived = {str(label): float(size) for label, size in largest.items()}
+    max_sizes = {str(label): float(size) for label, size in largest.items()}
     labels = [label for label in dict.fromkeys(results.done["algorithm"]) if label in communicating]
-    return [label for label in labels if arrived.get(label, 0.0) <= CONTROL * model]
+    return [label for label in labels if max_sizes.get(label, 0.0) <= CONTROL * model_size]
 
 
 def unevaluated(results: Results) -> list[str]:
-    """Return algorithms of which only the initial model was evaluated, though there was time for more."""
+    """Return the algorithms that ran for two evaluation intervals but had only the initial model evaluated."""
     initial = results.metrics["time"] == 0
     first, later = (set(results.metrics["algorithm"][rows]) for rows in (initial, ~initial))
     ends = results.ends
-    lasted = {
+    eligible = {
         label
         for (label, seed), run in results.specs.items()
         if not run.algorithm.programs and ends.get((label, seed), run.horizon.time) >= 2 * run.horizon.evaluate_every
     }
-    return [label for label in dict.fromkeys(results.done["algorithm"]) if label in lasted & first - later]
+    return [label for label in dict.fromkeys(results.done["algorithm"]) if label in eligible & first - later]
 
 
 def undelivered_in_words(results: Results) -> str:
-    """For example "No model was delivered within 60 s (ssgd): one transfer takes at least 62 min"; empty if all did."""
+    """Return a warning about undelivered or unevaluated models, or an empty string."""
     labels = undelivered(results)
     if not labels:
-        silent = ", ".join(unevaluated(results))
-        why = "its first round takes longer than the run, or it never calls node.snapshot"
-        return f"Only the initial model was evaluated ({silent}): {why}" if silent else ""
+        names = ", ".join(unevaluated(results))
+        cause = "the first round is longer than the run, or the algorithm never calls node.snapshot"
+        return f"Only the initial model was evaluated ({names}): {cause}" if names else ""
     run = next(iter(results.specs.values()))
-    size = _model_bytes(results)
-    said = f"No model was delivered within {run.horizon.time:g} s ({', '.join(labels)})"
+    size = _get_model_size(results)
+    text = f"No model was delivered within {run.horizon.time:g} s ({', '.join(labels)})"
     if not size:
-        return said
-    seconds = _fastest_transfer(run, size)
-    return f"{said}: " + (f"one transfer takes at least {in_words(seconds)}" if seconds >= 1 else "rounds take longer")
+        return text
+    seconds = _estimate_transfer_time(run, size)
+    return f"{text}: " + (f"one transfer takes at least {in_words(seconds)}" if seconds >= 1 else "rounds take longer")
 
 
-def _model_bytes(results: Results) -> float:
-    """Return the bytes of a model as a message; 0 if the records do not tell."""
-    load = next(iter(results.specs.values())).workload
-    if load.payload is not None:
-        return load.payload * load.scale
+def _get_model_size(results: Results) -> float:
+    """Return the size of a model message in bytes, or 0 if it is unknown."""
+    workload = next(iter(results.specs.values())).workload
+    if workload.payload is not None:
+        return workload.payload * workload.scale
     sent = results.spans[(results.spans["phase"] == "send") & (results.spans["peer"] != "")]
     return float(sent["bytes"].max()) if len(sent) else 0.0
 
 
-def _fastest_transfer(run: RunSpec, size: float) -> float:
-    """Return the seconds that so many bytes take between the two best connected nodes, without other traffic."""
+def _estimate_transfer_time(run: RunSpec, size: float) -> float:
+    """Return the time in seconds to send `size` bytes between the best-connected nodes on an idle network."""
     network = run.network
-    ends = [(network.server, worker) for worker in network.workers] if network.server else []
-    pairs = ends or list(permutations(network.workers, 2))
+    server_pairs = [(network.server, worker) for worker in network.workers] if network.server else []
+    pairs = server_pairs or list(permutations(network.workers, 2))
     times = [
         round_trip(network, a, b) / 2 + 8 * WIRE_OVERHEAD * size / rate
         for a, b in pairs

@@ -1,4 +1,4 @@
-"""How many times faster, quicker or thriftier one algorithm is than another."""
+"""Speedup ratios and their confidence intervals, with support for censored times."""
 
 from __future__ import annotations
 
@@ -15,90 +15,91 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Speedup:
-    """How many times faster than the baseline."""
+    """Speedup of an algorithm over a baseline."""
 
     factor: float
     bound: str = ""
-    """">" if the baseline never reached the target (the factor is at least this), "<" if the algorithm did not."""
+    """Either ">" if the baseline missed the target (`factor` is a lower bound), "<" if the algorithm did, or empty."""
     interval: tuple[float, float] | None = None
-    """The 95 % confidence interval, with 0 or infinity for an unknown end. None for a single seed and for a bound."""
+    """The 95% confidence interval, with 0 or infinity for an unknown end. None for a single seed or a bound."""
 
 
-def faster(one: AlgorithmSummary, other: AlgorithmSummary) -> Speedup | None:
-    """Return how many times faster `one` is than `other`, with its interval; None where that is not known.
+def faster(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
+    """Return the speedup of `result` over `base` in time to target, or None if it is undetermined.
 
-    Where both have the same seeds, their runs are paired.
+    Runs are paired if both algorithms have the same seeds.
     """
-    speedup = compare(one.time.middle, other.time.middle, (one.limit, other.limit))
-    return speedup if speedup is None or speedup.bound else replace(speedup, interval=speedup_interval(one, other))
+    speedup = compare(result.time.middle, base.time.middle, (result.limit, base.limit))
+    return speedup if speedup is None or speedup.bound else replace(speedup, interval=speedup_interval(result, base))
 
 
-def speedup_interval(one: AlgorithmSummary, other: AlgorithmSummary) -> tuple[float, float] | None:
-    """Return the 95 % confidence interval of the speed-up of `one` over `other`; None if either has a single seed."""
-    return _interval(one.times, other.times, (one.censored_at, other.censored_at), (one.resolution, other.resolution))
+def speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
+    """Return the 95% confidence interval of the speedup of `result` over `base`, or None for a single seed."""
+    censored_at = result.censored_at, base.censored_at
+    return compute_seed_interval(result.times, base.times, censored_at, (result.resolution, base.resolution))
 
 
 def scale_resolution(resolution: float, time: float, amount: float) -> float:
-    """Return how much of an `amount` that accumulated over `time` seconds falls into one evaluation interval."""
+    """Convert a time resolution to the unit of an `amount` that accumulated over `time` seconds."""
     return amount * resolution / time if 0 < time < math.inf and math.isfinite(amount) else 0.0
 
 
-def thriftier(one: EnergyUsed, other: EnergyUsed) -> Speedup:
-    """Return how many times less energy `one` took to the target than `other`, which both reached in most seeds."""
-    factor = times_less(one.to_target.middle, other.to_target.middle)
-    resolution = one.resolution, other.resolution
-    return Speedup(factor, interval=_interval(one.by_seed, other.by_seed, resolution=resolution))
+def thriftier(result: EnergyUsed, base: EnergyUsed) -> Speedup:
+    """Return the energy to target of `base` divided by that of `result`. Both medians must be finite."""
+    factor = times_less(result.to_target.middle, base.to_target.middle)
+    resolution = result.resolution, base.resolution
+    return Speedup(factor, interval=compute_seed_interval(result.by_seed, base.by_seed, resolution=resolution))
 
 
-def quicker(one: AlgorithmSummary, other: AlgorithmSummary) -> Speedup | None:
-    """Return how many times less time `one` takes per epoch than `other`; None where one of them is not known."""
-    if one.epoch is None or other.epoch is None:
+def quicker(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
+    """Return the speedup of `result` over `base` in time per epoch, or None if either time is unknown."""
+    if result.epoch is None or base.epoch is None:
         return None
-    return Speedup(other.epoch.middle / one.epoch.middle, interval=_interval(one.epochs, other.epochs))
+    return Speedup(base.epoch.middle / result.epoch.middle, interval=compute_seed_interval(result.epochs, base.epochs))
 
 
 def slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str:
-    """Return the algorithm that takes longest to the target, or has not reached it after the longest time.
+    """Return the algorithm with the longest time to target, using its time limit if censored; "" if there is none.
 
-    Empty without any. One that ended before others arrived does not count: it could have been faster than they are.
+    An algorithm that stopped before another reached the target is skipped, because it might have been faster.
     """
     latest = max(filter(math.isfinite, times.values()), default=0.0)
     ends = {label: limits[label] if math.isinf(time) else time for label, time in times.items()}
-    able = [label for label, end in ends.items() if end >= latest]
-    return max(able, key=lambda label: (ends[label], math.isinf(times[label])), default="")
+    candidates = [label for label, end in ends.items() if end >= latest]
+    return max(candidates, key=lambda label: (ends[label], math.isinf(times[label])), default="")
 
 
-def _interval(
-    mine: Mapping[int, float],
+def compute_seed_interval(
+    values: Mapping[int, float],
     others: Mapping[int, float],
     censored_at: tuple[float, float] = (0.0, 0.0),
     resolution: tuple[float, float] = (0.0, 0.0),
 ) -> tuple[float, float] | None:
-    """Return the `ratio_interval` of values by seed; None if either sample has a single seed."""
-    if min(len(mine), len(others)) < 2:
+    """Return the confidence interval of the ratio of two samples keyed by seed, or None for a single seed."""
+    if min(len(values), len(others)) < 2:
         return None
-    if mine is others:
+    if values is others:
         return 1.0, 1.0
-    own, other = ([values[seed] for seed in sorted(values)] for values in (mine, others))
-    return ratio_interval(own, other, mine.keys() == others.keys(), censored_at=censored_at, resolution=resolution)
+    samples = [[by_seed[seed] for seed in sorted(by_seed)] for by_seed in (values, others)]
+    paired = values.keys() == others.keys()
+    return ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
 
 
-def compare(mine: float, other: float, limits: tuple[float, float]) -> Speedup | None:
-    """Return how many times faster `mine` seconds are than `other`; a bound if one of them is infinite.
+def compare(value: float, base: float, limits: tuple[float, float]) -> Speedup | None:
+    """Return the speedup `base / value` of two times, which is a bound if one of them is censored.
 
-    `limits` are until when each of the two had time. None where neither arrived, and where the one that did not ended
-    before the other arrived, so that it is not known which would have been faster.
+    `limits` holds the time limit of each. Return None if both are censored, or if the censored run stopped before the
+    other reached the target.
     """
-    bound = ">" if math.isinf(other) else "<" if math.isinf(mine) else ""
-    late = other > limits[0] if math.isinf(mine) else math.isinf(other) and mine > limits[1]
-    if late:
+    bound = ">" if math.isinf(base) else "<" if math.isinf(value) else ""
+    if (math.isinf(value) and base > limits[0]) or (math.isinf(base) and not math.isinf(value) and value > limits[1]):
         return None
-    mine, other = (limit if math.isinf(time) else time for time, limit in zip((mine, other), limits, strict=True))
-    return Speedup(times_less(mine, other), bound)
+    value, base = (limit if math.isinf(time) else time for time, limit in zip((value, base), limits, strict=True))
+    return Speedup(times_less(value, base), bound)
 
 
-def times_less(mine: float, other: float) -> float:
-    """Return how many times less `mine` is than `other`; 1 where both are 0."""
-    if mine == other:
+def times_less(value: float, base: float) -> float:
+    """Return `base / value`, or 1 if they are equal, including when both are 0."""
+    if value == base:
         return 1.0
-    return other / mine if mine > 0 else math.inf
+    return base / value if value > 0 else math.inf

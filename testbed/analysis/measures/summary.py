@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.measures.bootstrap import interval, mean, median
+from testbed.analysis.measures.bootstrap import interval, mean, median, sample_median
 from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
@@ -277,7 +277,7 @@ def censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> floa
 def _compute_completion_times(results: Results) -> dict[str, float]:
     """Return the median exit time of the last program for each label, in ascending order."""
     exit_times = results.notes[results.notes["name"] == EXIT_CODE].groupby(RUN)["time"].max()
-    medians = {str(label): float(median(times.to_numpy()[None])[0]) for label, times in exit_times.groupby("algorithm")}
+    medians = {str(label): sample_median(times) for label, times in exit_times.groupby("algorithm")}
     return dict(sorted(medians.items(), key=lambda item: item[1]))
 
 
@@ -341,7 +341,7 @@ def _summarise_algorithm(
 
 def _finite_median(values: pd.Series[float]) -> float | None:
     """Return the median over seeds, or None if at least half of the values are censored."""
-    value = float(median(np.array([values], np.float64))[0])
+    value = sample_median(values)
     return value if math.isfinite(value) else None
 
 

@@ -1,4 +1,4 @@
-"""Reasons to distrust the timings of finished runs: degraded emulation, and the error of `workload.scale`."""
+"""Warnings about timing accuracy: degraded emulation and the error introduced by `workload.scale`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from testbed.record.results import Results
 from testbed.record.scale_error import ScaleError, format_scale_warning
 
-NOT_ESTIMATED = ScaleError(unknown="run testbed report with the experiment's file to estimate it")
+NOT_ESTIMATED = ScaleError(unknown="run testbed report with the experiment file to estimate it")
 
 
 def collect_scale_errors(results: Results) -> dict[str, ScaleError]:
@@ -29,7 +29,7 @@ def count_degraded(results: Results) -> dict[str, int]:
 
 
 def format_caveats(degraded: Sequence[str], scale_errors: Mapping[str, ScaleError]) -> list[str]:
-    """Return at most one warning for the descriptions of degraded runs, and one for the errors of scaling."""
+    """Format at most one warning for degraded runs and one for scaling errors."""
     others = f" (and {len(degraded) - 1} more)" if degraded[1:] else ""
     lines = [f"Degraded: {degraded[0]}{others}" if degraded else "", format_scale_warning(scale_errors)]
     return [line for line in lines if line]

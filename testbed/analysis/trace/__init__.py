@@ -1,1 +1,1 @@
-"""One run as a timeline for trace viewers."""
+"""Export of a run to Perfetto and other trace viewers."""

@@ -1,4 +1,4 @@
-"""The Trace Event Format, as far as timelines need it: events as lines of JSON, processes and threads by number."""
+"""Minimal writer for the Chrome Trace Event Format."""
 
 from __future__ import annotations
 
@@ -9,37 +9,40 @@ from typing import Any
 
 
 def event(kind: str, name: str, pid: int, **fields: Any) -> str:
-    """Format an event of a phase: X slice, i instant, C counter, M metadata. Drops None, NaN and infinity in `args`."""
-    args = {key: value for key, value in fields.pop("args", {}).items() if _can_be_written(value)}
+    """Serialise an event as JSON, dropping None, NaN and infinite values from `args`.
+
+    `kind` is the event phase: X (slice), i (instant), C (counter) or M (metadata).
+    """
+    args = {key: value for key, value in fields.pop("args", {}).items() if _is_serialisable(value)}
     return json.dumps({"ph": kind, "name": name, "pid": pid, **fields, "args": args}, separators=(",", ":"))
 
 
-def _can_be_written(value: Any) -> bool:
+def _is_serialisable(value: Any) -> bool:
     return value is not None and not (isinstance(value, float) and not math.isfinite(value))
 
 
 class Tracks:
-    """Assigns unique numbers to processes and threads, and keeps the events that name them."""
+    """Allocator of process and thread IDs that collects the corresponding metadata events."""
 
     def __init__(self) -> None:
         self.names: list[str] = []
-        self._numbers = count(1)
+        self._ids = count(1)
         self._processes: dict[str, int] = {}
 
     def process(self, name: str) -> int:
-        """Return the number of that process. Processes are shown in the order in which they were first requested."""
+        """Return the ID of a process, creating it if necessary. Processes are displayed in creation order."""
         if name not in self._processes:
-            pid = self._processes[name] = next(self._numbers)
-            self._name("process", name, pid)
+            pid = self._processes[name] = next(self._ids)
+            self._add_metadata("process", name, pid)
         return self._processes[name]
 
     def thread(self, pid: int, name: str) -> int:
-        """Add a thread to a process; return its number."""
-        tid = next(self._numbers)
-        self._name("thread", name, pid, tid=tid)
+        """Add a thread to a process and return its ID."""
+        tid = next(self._ids)
+        self._add_metadata("thread", name, pid, tid=tid)
         return tid
 
-    def _name(self, what: str, name: str, pid: int, **thread: int) -> None:
+    def _add_metadata(self, kind: str, name: str, pid: int, **thread: int) -> None:
         position = thread.get("tid", pid)
-        self.names.append(event("M", f"{what}_name", pid, **thread, args={"name": name}))
-        self.names.append(event("M", f"{what}_sort_index", pid, **thread, args={"sort_index": position}))
+        self.names.append(event("M", f"{kind}_name", pid, **thread, args={"name": name}))
+        self.names.append(event("M", f"{kind}_sort_index", pid, **thread, args={"sort_index": position}))

@@ -1,4 +1,4 @@
-"""Timelines of nodes: a slice for every span, an arrow for every message that arrived."""
+"""Trace events for nodes: a slice per span and a flow arrow per delivered message."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from testbed.network.model import Network
 
 TOWARDS = {"send": " to ", "recv": " from "}
 BATCH = 100_000
-"""messages whose arrows are formatted at once; bounds memory."""
+"""Number of messages formatted per batch, to bound memory usage."""
 
 
 @dataclass(frozen=True)
 class Ends:
-    """Where messages leave, or where they arrive: process, thread and microsecond of each message."""
+    """Process ID, thread ID and timestamp in microseconds of one endpoint of each message."""
 
     pid: Ints
     tid: Ints
@@ -28,57 +28,58 @@ class Ends:
 
     @classmethod
     def zeros(cls, size: int) -> Ends:
-        """Return zeros for so many messages."""
+        """Allocate zero-filled arrays for `size` messages."""
         return cls(*(np.zeros(size, np.int64) for _ in range(3)))
 
 
 def nodes(network: Network, spans: pd.DataFrame, messages: pd.DataFrame, tracks: Tracks) -> Iterator[str]:
-    """Yield the events of all nodes, by site in the order of the network file; slices come before arrows.
+    """Yield the slices of all nodes in site order, followed by the flow events.
 
-    `start` and `end` of `spans`, `sent` and `arrived` of `messages` are whole microseconds.
+    All times in `spans` and `messages` must be integer microseconds.
     """
     spans = spans[spans["end"] > spans["start"]].sort_values(["start", "end"], kind="stable")
-    spans_of = spans.groupby("node").indices
+    span_rows = spans.groupby("node").indices
     sent_by, received_by = (messages.groupby(end).indices for end in ("source", "target"))
-    site_of = {host: site.name for site in network.sites for host in site.hosts}
-    order = {host: position for position, host in enumerate(site_of)}
-    leaves, arrives = Ends.zeros(len(messages)), Ends.zeros(len(messages))
-    none = np.empty(0, np.int64)
-    for node in sorted(map(str, {*spans_of, *sent_by, *received_by}), key=lambda node: (order[_host(node)], node)):
-        pid = tracks.process(site_of[_host(node)])
-        own = spans.iloc[spans_of.get(node, none)]
-        slices = Slices(
-            own["start"].to_numpy(), own["end"].to_numpy(),
-            (own["phase"] == "compute").to_numpy(), (own["phase"] == "send").to_numpy(),
-        )  # fmt: skip
+    sites = {host: site.name for site in network.sites for host in site.hosts}
+    order = {host: position for position, host in enumerate(sites)}
+    sources, targets = Ends.zeros(len(messages)), Ends.zeros(len(messages))
+    empty = np.empty(0, np.int64)
+    for node in sorted(map(str, {*span_rows, *sent_by, *received_by}), key=lambda node: (order[_get_host(node)], node)):
+        pid = tracks.process(sites[_get_host(node)])
+        node_spans = spans.iloc[span_rows.get(node, empty)]
+        columns = (
+            node_spans["start"],
+            node_spans["end"],
+            node_spans["phase"] == "compute",
+            node_spans["phase"] == "send",
+        )
+        slices = Slices(*(series.to_numpy() for series in columns))
         thread = threads(slices)
-        names = [node, *(f"{node} ({number + 2})" for number in range(thread.max(initial=0)))]
+        names = [node, *(f"{node} ({index + 2})" for index in range(thread.max(initial=0)))]
         tids = np.array([tracks.thread(pid, name) for name in names])
-        yield from _slices(own, pid, tids[thread])
-        by_thread = [slices.select(thread == number) for number in range(len(tids))]
+        yield from _emit_slices(node_spans, pid, tids[thread])
+        by_thread = [slices.select(thread == index) for index in range(len(tids))]
         unbound: set[int] = set()
-        for ends, rows, column in (
-            (leaves, sent_by.get(node, none), "sent"),
-            (arrives, received_by.get(node, none), "arrived"),
-        ):
-            moments = messages[column].to_numpy()[rows]
-            chosen, ends.when[rows] = bind_arrows(by_thread, moments, leaving=column == "sent")
-            ends.pid[rows], ends.tid[rows] = pid, tids[np.maximum(chosen, 0)]
-            unbound.update(moments[chosen < 0].tolist())
-        for moment in sorted(unbound):  # an arrow must end in a slice
-            yield event("X", "message", pid, tid=int(tids[0]), ts=moment, dur=1, cat="message")
-    yield from _arrows(messages, leaves, arrives)
+        for ends, by_node, column in ((sources, sent_by, "sent"), (targets, received_by, "arrived")):
+            rows = by_node.get(node, empty)
+            times = messages[column].to_numpy()[rows]
+            indices, ends.when[rows] = bind_arrows(by_thread, times, leaving=column == "sent")
+            ends.pid[rows], ends.tid[rows] = pid, tids[np.maximum(indices, 0)]
+            unbound.update(times[indices < 0].tolist())
+        for time in sorted(unbound):  # a flow event needs an enclosing slice
+            yield event("X", "message", pid, tid=int(tids[0]), ts=time, dur=1, cat="message")
+    yield from _emit_flows(messages, sources, targets)
 
 
-def _host(node: str) -> str:
-    """A node is named after its host, or `role@host` where it shares one."""
+def _get_host(node: str) -> str:
+    """Extract the host from a node name, which is either `host` or `role@host`."""
     return node.rpartition("@")[2]
 
 
-def _slices(own: pd.DataFrame, pid: int, tids: Ints) -> Iterator[str]:
-    """Yield one node's slices. There may be millions, so the JSON is assembled by hand, and names are encoded once."""
+def _emit_slices(node_spans: pd.DataFrame, pid: int, tids: Ints) -> Iterator[str]:
+    """Yield a node's slices. There may be millions, so the JSON is built from cached prefixes."""
     heads: dict[tuple[str, str], str] = {}
-    columns = (own[name].tolist() for name in ("phase", "peer", "start", "end", "bytes"))
+    columns = (node_spans[name].tolist() for name in ("phase", "peer", "start", "end", "bytes"))
     for phase, peer, start, end, size, tid in zip(*columns, tids.tolist(), strict=True):
         if (head := heads.get((phase, peer))) is None:
             name = json.dumps(phase + (TOWARDS.get(phase, " ") + peer if peer else ""))
@@ -87,17 +88,19 @@ def _slices(own: pd.DataFrame, pid: int, tids: Ints) -> Iterator[str]:
         yield f'{head},"bytes":{size}}},"tid":{tid},"ts":{start},"dur":{end - start}}}'
 
 
-def _arrows(messages: pd.DataFrame, leaves: Ends, arrives: Ends) -> Iterator[str]:
-    """Yield two events for each message, its start and finish, with the same id."""
+def _emit_flows(messages: pd.DataFrame, sources: Ends, targets: Ends) -> Iterator[str]:
+    """Yield a pair of flow start and finish events for each message."""
     for first in range(0, len(messages), BATCH):
-        part = slice(first, first + BATCH)
-        ends = (array[part].tolist() for side in (leaves, arrives) for array in (side.pid, side.tid, side.when))
-        rows = messages.iloc[part]
-        facts = (rows[name].tolist() for name in ("tag", "version", "bytes"))
-        numbers = range(first + 1, first + 1 + len(rows))
-        for number, tag, version, size, a, b, sent, c, d, arrived in zip(numbers, *facts, *ends, strict=True):
+        batch = slice(first, first + BATCH)
+        ends = (array[batch].tolist() for side in (sources, targets) for array in (side.pid, side.tid, side.when))
+        rows = messages.iloc[batch]
+        fields = (rows[name].tolist() for name in ("tag", "version", "bytes"))
+        ids = range(first + 1, first + 1 + len(rows))
+        for index, tag, version, size, src_pid, src_tid, sent, dst_pid, dst_tid, arrived in zip(
+            ids, *fields, *ends, strict=True
+        ):
             head = (
-                f'"name":{json.dumps(tag)},"cat":"message","id":{number},"args":{{"version":{version},"bytes":{size}}}'
+                f'"name":{json.dumps(tag)},"cat":"message","id":{index},"args":{{"version":{version},"bytes":{size}}}'
             )
-            yield f'{{"ph":"s",{head},"pid":{a},"tid":{b},"ts":{sent}}}'
-            yield f'{{"ph":"f","bp":"e",{head},"pid":{c},"tid":{d},"ts":{max(sent, arrived)}}}'
+            yield f'{{"ph":"s",{head},"pid":{src_pid},"tid":{src_tid},"ts":{sent}}}'
+            yield f'{{"ph":"f","bp":"e",{head},"pid":{dst_pid},"tid":{dst_tid},"ts":{max(sent, arrived)}}}'

@@ -1,6 +1,6 @@
-"""Layout of spans for trace viewers, where slices on one thread must not overlap.
+"""Assignment of spans to trace threads, on which slices must not overlap.
 
-All times are whole microseconds.
+All times are integer microseconds.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ class Slices:
     starts: Ints
     ends: Ints
     computes: Flags
-    """whether each one is computing."""
+    """Mask of the compute slices."""
     sends: Flags
-    """whether each one is sending."""
+    """Mask of the send slices."""
 
-    def select(self, chosen: Flags) -> Slices:
-        """Return the chosen slices."""
-        return Slices(self.starts[chosen], self.ends[chosen], self.computes[chosen], self.sends[chosen])
+    def select(self, mask: Flags) -> Slices:
+        """Return the slices selected by `mask`."""
+        return Slices(self.starts[mask], self.ends[mask], self.computes[mask], self.sends[mask])
 
     @property
     def disjoint(self) -> bool:
@@ -38,24 +38,23 @@ class Slices:
 
 
 def threads(slices: Slices) -> Ints:
-    """Return the thread of each slice: 0 unless some overlap.
+    """Return a thread index for each slice, using only thread 0 if none overlap.
 
-    Where they do, because a node computes while its messages travel, computing gets the first threads and the rest the
-    following ones.
+    If computation and communication overlap, compute slices get the lowest indices.
     """
     assigned = np.zeros(len(slices.starts), np.int64)
     if slices.disjoint:
         return assigned
     first = 0
-    for kind in (slices.computes, ~slices.computes):
-        if kind.any():
-            assigned[kind] = first + _fewest_threads(slices.select(kind))
-            first = int(assigned[kind].max()) + 1
+    for mask in (slices.computes, ~slices.computes):
+        if mask.any():
+            assigned[mask] = first + _assign_first_fit(slices.select(mask))
+            first = int(assigned[mask].max()) + 1
     return assigned
 
 
-def _fewest_threads(slices: Slices) -> Ints:
-    """Assign each slice to the first free thread, which needs the fewest threads."""
+def _assign_first_fit(slices: Slices) -> Ints:
+    """Assign each slice to the first free thread, which minimises the number of threads."""
     if slices.disjoint:
         return np.zeros(len(slices.starts), np.int64)
     assigned: list[int] = []
@@ -69,24 +68,27 @@ def _fewest_threads(slices: Slices) -> Ints:
     return np.array(assigned, np.int64)
 
 
-def bind_arrows(by_thread: Sequence[Slices], moments: Ints, leaving: bool) -> tuple[Ints, Ints]:
-    """Return thread and moment at which each message leaves or arrives, inside a slice: viewers draw no other arrows.
+def bind_arrows(by_thread: Sequence[Slices], times: Ints, leaving: bool) -> tuple[Ints, Ints]:
+    """Bind message endpoints to slices, because viewers only draw arrows that start and end inside one.
 
-    A message leaves from the slice that sends it, else from the one that ends as it leaves. It arrives in the slice
-    that ends with its arrival, a microsecond before that end. The thread is -1 where the node has no slice then.
+    An outgoing message binds to its send slice, or else to the slice that ends at its send time. An incoming message
+    binds to the slice that ends at its arrival, one microsecond before the end.
+
+    Returns:
+        The thread index (-1 if there is no slice) and the adjusted timestamp of each endpoint.
     """
-    thread, when = np.full(len(moments), -1, np.int64), moments.copy()
-    for number in reversed(range(len(by_thread))):  # messages come after computing, so prefer the last threads
-        slices = by_thread[number]
+    thread, adjusted = np.full(len(times), -1, np.int64), times.copy()
+    for index in reversed(range(len(by_thread))):  # prefer communication threads, which come last
+        slices = by_thread[index]
         if not len(slices.starts):
             continue
-        before = np.searchsorted(slices.starts, moments, "left") - 1
-        now = np.searchsorted(slices.starts, moments, "right") - 1
-        ending = (before >= 0) & (moments <= slices.ends[before])
-        inside = (now >= 0) & (moments < slices.ends[now])
+        previous = np.searchsorted(slices.starts, times, "left") - 1
+        current = np.searchsorted(slices.starts, times, "right") - 1
+        ending = (previous >= 0) & (times <= slices.ends[previous])
+        inside = (current >= 0) & (times < slices.ends[current])
         if leaving:
-            ending &= ~(inside & slices.sends[now])
-        fits = (thread < 0) & (ending | inside)
-        when[fits] = np.where(ending, np.minimum(moments, slices.ends[before] - 1), moments)[fits]
-        thread[fits] = number
-    return thread, when
+            ending &= ~(inside & slices.sends[current])
+        matches = (thread < 0) & (ending | inside)
+        adjusted[matches] = np.where(ending, np.minimum(times, slices.ends[previous] - 1), times)[matches]
+        thread[matches] = index
+    return thread, adjusted
