@@ -9,13 +9,8 @@ from pathlib import Path
 
 import pandas as pd
 
-from testbed.analysis.measures.bootstrap import (
-    RATIO_INTERVAL_NAME,
-    interval,
-    interval_name,
-    ratio_interval,
-    sample_median,
-)
+from testbed.analysis.measures import bootstrap
+from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME, interval_name, sample_median
 from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
 from testbed.analysis.measures.run_status import degraded_in_words
 from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
@@ -83,7 +78,7 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
                 factors = (math.nan, math.nan) if undefined else _compute_ci(results, group, runs[base], quantity)
                 factor = math.nan if undefined else times_less(median, base_median)
                 reached = sum(map(math.isfinite, values))
-                numbers = [median, *interval(values), factor, *factors]
+                numbers = [median, *bootstrap.interval(values), factor, *factors]
                 rows.append([label, target, quantity, len(values), reached, *numbers, base, ignored])
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
@@ -106,7 +101,7 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
             return step
         return scale_resolution(step, sample_median(list(runs["time"])), sample_median(list(runs[quantity])))
 
-    return ratio_interval(
+    return bootstrap.ratio_interval(
         list(group[quantity]),
         list(base[quantity]),
         paired=list(group["seed"]) == list(base["seed"]),
@@ -164,14 +159,9 @@ def _format_speedups(rows: pd.DataFrame, limits: Mapping[str, float], controls: 
 def format_interval(numbers: Iterable[float], formatter: Callable[[float], str], limit: str) -> str:
     """Format a median and its interval, substituting `limit` for censored values."""
     median, low, high = numbers
-
-    def format_value(value: float) -> str:
-        return formatter(value) if math.isfinite(value) else limit
-
+    text = [formatter(value) if math.isfinite(value) else limit for value in (median, low, high)]
     omit_interval = low == high or not (math.isfinite(low) or math.isfinite(high))
-    return (
-        format_value(median) if omit_interval else f"{format_value(median)} [{format_value(low)}, {format_value(high)}]"
-    )
+    return text[0] if omit_interval else "{} [{}, {}]".format(*text)
 
 
 def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
@@ -191,13 +181,11 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     paths = [folder / f"comparison.{suffix}" for suffix in ("csv", "md", "tex")]
     table = readable(results, baseline)
     write_whole(paths[0], comparison_frame(results, baseline).to_csv(index=False))
-    sim_caveat = truth_in_words(results)
+    sim_note = truth_in_words(results)
     seeds = max(results.done["algorithm"].value_counts(), default=0)
-    interval_note = [f"Medians with {interval_name(seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
+    legend = [f"Medians with {interval_name(seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
     caveats = [*results.unlike, *format_caveats(degraded_in_words(results), collect_scale_errors(results))]
-    notes = " ".join(
-        interval_note + [f"Simulated times. {sim_caveat}."] * bool(sim_caveat) + [f"{line}." for line in caveats]
-    )
+    notes = " ".join(legend + [f"Simulated times. {sim_note}."] * bool(sim_note) + [f"{line}." for line in caveats])
     if results.controls and (warning := control_warning(summarise(results))):
         notes = f"{warning} {notes}".strip()
     footer = f"\n{notes}\n" if notes else ""
@@ -219,9 +207,8 @@ def as_cells(frame: pd.DataFrame) -> pd.DataFrame:
     def escape(value: object) -> object:
         return f"'{value}" if isinstance(value, str) and _FORMULA.match(value) else value
 
-    return frame.assign(
-        **{str(name): frame[name].map(escape) for name in frame if frame[name].dtype.kind not in "fiub"}
-    )
+    text_columns = [str(name) for name in frame if frame[name].dtype.kind not in "fiub"]
+    return frame.assign(**{name: frame[name].map(escape) for name in text_columns})
 
 
 def from_cell(text: str) -> str:

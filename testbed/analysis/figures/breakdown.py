@@ -6,16 +6,8 @@ import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.ticker import PercentFormatter
 
-from testbed.analysis.figures.paper_layout import (
-    LABEL,
-    PAGE,
-    PHASE_COLOURS,
-    Sheet,
-    heading,
-    panels,
-    phase_legend,
-    sheet,
-)
+from testbed.analysis.figures import paper_layout as paper
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, PHASE_COLOURS, Sheet
 from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.phases import PHASES
 from testbed.analysis.text.explanation import workers_time
@@ -35,11 +27,8 @@ def breakdown(results: Results, width: float = PAGE) -> Sheet | None:
     fractions = workers_time(results, spec.horizon.time)
     if fractions.empty:
         return None
-    means = {
-        label: fractions[fractions["algorithm"] == label].set_index("node")[list(PHASES)]
-        for label in results.algorithms
-        if label in set(fractions["algorithm"])
-    }
+    groups = dict(iter(fractions.set_index("node").groupby("algorithm")))
+    means = {label: groups[label][list(PHASES)] for label in results.algorithms if label in groups}
     workers = [worker for worker in spec.network.workers if worker in set(fractions["node"])]
     notes = ["Transfer: idle with an incoming or outgoing message in flight. Wait: all other idle time."]
     if results.done["seed"].nunique() > 1:
@@ -50,16 +39,16 @@ def breakdown(results: Results, width: float = PAGE) -> Sheet | None:
     styles = get_styles(results)
     ranked = [label for label in means if label not in results.controls] or list(means)
     title = _format_title({styles[label].name: means[label] for label in ranked})
-    fig = sheet(results, title, 0.5 + rows * row_height, width, notes)
-    grid = panels(fig, len(means), columns, sharex=True, sharey=True)
+    fig = paper.sheet(results, title, 0.5 + rows * row_height, width, notes)
+    grid = paper.panels(fig, len(means), columns, sharex=True, sharey=True)
     for axes, (label, frame) in zip(grid, means.items(), strict=True):
         _draw_bars(axes, frame.reindex(workers))
         style = styles[label]
-        heading(axes, style.name, style.colour, f"{frame['compute'].mean():.0%}", PHASE_COLOURS["compute"])
+        paper.heading(axes, style.name, style.colour, f"{frame['compute'].mean():.0%}", PHASE_COLOURS["compute"])
     grid[0].set_ylim(len(workers) - 0.4, -0.6)
     grid[0].set_yticks(range(len(workers)), workers)
     fig.supxlabel("fraction of run time", fontsize=LABEL)
-    phase_legend(fig)
+    paper.phase_legend(fig)
     return fig
 
 
@@ -77,11 +66,9 @@ def _format_title(means: dict[str, pd.DataFrame]) -> str:
 
 def _draw_bars(axes: Axes, fractions: pd.DataFrame) -> None:
     """Draw a stacked horizontal bar per worker."""
-    left = pd.Series(0.0, index=fractions.index)
+    rows, left = range(len(fractions)), pd.Series(0.0, index=fractions.index)
     for phase in PHASES:
-        axes.barh(
-            range(len(fractions)), fractions[phase], left=left, height=0.8, color=PHASE_COLOURS[phase], label=phase
-        )
+        axes.barh(rows, fractions[phase], left=left, height=0.8, color=PHASE_COLOURS[phase], label=phase)
         left = left + fractions[phase]
     axes.set_xlim(0, 1)
     axes.set_xticks([0, 0.5, 1])

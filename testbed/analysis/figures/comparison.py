@@ -91,12 +91,12 @@ def time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure
     styles = get_styles(results)
     bottom, height = NUMBERS / total_height, panel_height / total_height
     if results.messages.empty:
-        _draw_time_panel(fig.add_axes((0.075, bottom, 0.77, height)), steps, summary, styles, results)
+        _draw_time(fig.add_axes((0.075, bottom, 0.77, height)), steps, summary, styles, results)
     else:
         left = fig.add_axes((0.075, bottom, 0.4, height))
         right = fig.add_axes((0.645, bottom, 0.335, height), sharey=left)
-        _draw_time_panel(left, steps, summary, styles, results)
-        _draw_bytes_panel(right, steps, summary, styles)
+        _draw_time(left, steps, summary, styles, results)
+        _draw_bytes(right, steps, summary, styles)
     return fig.figure
 
 
@@ -113,9 +113,7 @@ def _draw_curve(axes: Axes, curve: pd.DataFrame, x_column: str, style: Style) ->
     axes.step(x, mean, where="post", color=style.colour, linestyle=style.dash, linewidth=1.5)
 
 
-def _draw_time_panel(
-    axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style], results: Results
-) -> None:
+def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style], results: Results) -> None:
     """Draw the left panel: the score against time, with the target, time-to-target markers and line labels."""
     horizon = summary.horizon
     ends, curves = {}, []
@@ -153,7 +151,7 @@ def _draw_time_panel(
     _label_lines(axes, ends, summary, styles)
 
 
-def _draw_bytes_panel(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
+def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
     """Draw the right panel: the score against total bytes sent. Each line ends with its shortest run."""
     bottom, top = sorted(axes.get_ylim())
     x_starts, x_ends = [], []

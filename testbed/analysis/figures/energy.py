@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 from pathlib import Path
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import save
 from testbed.analysis.figures.metric_axis import score_axis
 from testbed.analysis.figures.metric_vs_time import curves, mark_curves, score_lines, score_marks, target_mark
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet, legend, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet
 from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.curves import deciding_steps
@@ -44,7 +45,7 @@ def energy_to_accuracy(results: Results, width: float = PAGE) -> Sheet | None:
     if not results.power or results.metrics.empty:
         return None
     summary = summarise(results)
-    fig = sheet(results, _format_title(summary), 2.5, width, [power_in_words(results)])
+    fig = paper.sheet(results, _format_title(summary), 2.5, width, [power_in_words(results)])
     _draw_panel(fig, results, summary)
     return fig
 
@@ -57,7 +58,7 @@ def _draw_panel(fig: Room, results: Results, summary: Summary) -> None:
     steps = with_energy(deciding_steps(results), results)
     size, unit = energy_unit(float(steps["energy"].max()))
     styles = get_styles(results)
-    (axes,) = panels(fig, 1, 1)
+    (axes,) = paper.panels(fig, 1, 1)
     curves(axes, steps.assign(energy=steps["energy"] / size), "energy", styles)
     score_lines(axes, summary.target)
     score_axis(axes, steps, summary.metric, summary.target)
@@ -70,4 +71,4 @@ def _draw_panel(fig: Room, results: Results, summary: Summary) -> None:
         if math.isfinite(energy := medians.get(label, math.inf)):
             axes.plot(energy / size, summary.target, "o", ms=5, mfc="white", mec=style.colour, mew=1.4, zorder=4)
             handle.set_label(f"{style.name}: {joules(energy)}")
-    legend(fig, [*handles, target_mark(summary.short_goal)])
+    paper.legend(fig, [*handles, target_mark(summary.short_goal)])

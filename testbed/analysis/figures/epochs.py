@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from matplotlib.axes import Axes
 
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures import paper_layout as paper
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
 from testbed.analysis.figures.styles import INK, get_styles
 from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.measures.curves import RUN
@@ -32,14 +33,12 @@ def epochs(results: Results, width: float = PAGE) -> Sheet | None:
     notes = ["At constant throughput, their product is the time to target"]
     notes += [f"Dots show seeds, bars the median and lines {interval_name(seeds)}"] if seeds > 1 else []
     columns = 2 if width == PAGE else 1
-    height = 0.5 + 0.18 * len(ranked)
+    height = (0.5 + 0.18 * len(ranked)) * 2 / columns
     samples = milestones(without_messages(results)).set_index(RUN)["samples"]
     by_run = (samples / epoch_sizes(results)).to_dict()
     num_epochs = [{seed: float(by_run[row.algorithm, seed]) for seed in row.epochs} for row in ranked]
-    fig = sheet(
-        results, _format_title(summary, ranked, num_epochs), height if columns == 2 else 2 * height, width, notes
-    )
-    grid = panels(fig, 2, columns)
+    fig = paper.sheet(results, _format_title(summary, ranked, num_epochs), height, width, notes)
+    grid = paper.panels(fig, 2, columns)
     _draw_rows(grid[0], ranked, [row.epochs for row in ranked], results)
     _draw_rows(grid[1], ranked, num_epochs, results)
     grid[0].set_xlabel("time per epoch (s)", fontsize=LABEL)
@@ -49,9 +48,7 @@ def epochs(results: Results, width: float = PAGE) -> Sheet | None:
     return fig
 
 
-def _format_title(
-    summary: Summary, ranked: Sequence[AlgorithmSummary], num_epochs: Sequence[Mapping[int, float]]
-) -> str:
+def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: list[dict[int, float]]) -> str:
     """Name the algorithms with the lowest median time per epoch and the fewest epochs to target."""
     times = {row.algorithm: spread([*row.epochs.values()]).middle for row in ranked}
     counts = {row.algorithm: spread([*runs.values()]).middle for row, runs in zip(ranked, num_epochs, strict=True)}
@@ -63,9 +60,7 @@ def _format_title(
     return f"{prefix}, and {subject} needs the fewest to reach {summary.goal} ({three_digits(counts[fewest])})"
 
 
-def _draw_rows(
-    axes: Axes, ranked: list[AlgorithmSummary], values: Sequence[Mapping[int, float]], results: Results
-) -> None:
+def _draw_rows(axes: Axes, ranked: list[AlgorithmSummary], values: list[Mapping[int, float]], results: Results) -> None:
     """Draw a row per algorithm, annotated with its median or with a dash if that is censored."""
     styles, x_max = get_styles(results), 0.0
     for row, (result, by_seed) in enumerate(zip(ranked, values, strict=True)):

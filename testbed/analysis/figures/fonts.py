@@ -93,7 +93,6 @@ def _find_fallback_fonts() -> dict[str, str]:
 @cache
 def _get_charset() -> frozenset[str]:
     """Return every character that can be drawn."""
-    files = [font.fname for font in fontManager.ttflist if font.name == _DEFAULT_FONT] + list(
-        _find_fallback_fonts().values()
-    )
+    files = [font.fname for font in fontManager.ttflist if font.name == _DEFAULT_FONT]
+    files += _find_fallback_fonts().values()
     return frozenset(chr(code) for file in files for code in get_font(file).get_charmap())

@@ -11,9 +11,10 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.metric_vs_time import score_marks
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet, heading, legend, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet
 from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import GREY, Style, styles_of
 from testbed.analysis.measures.link_speed import SpeedCurve
@@ -39,7 +40,7 @@ def over_speeds(sweep: Swept, example: Results) -> Figure:
 def link_speed(sweep: Swept, example: Results, width: float = PAGE) -> Sheet:
     """Plot the publication figure, with a panel for each combination of the other matrix axes."""
     columns, rows = _get_grid_shape(sweep.speeds) if width == PAGE else (1, len(_list_panels(sweep.speeds)))
-    fig = sheet(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
+    fig = paper.sheet(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
     _draw_panels(fig, sweep, columns)
     return fig
 
@@ -69,16 +70,16 @@ def _draw_panels(fig: Room, sweep: Swept, columns: int) -> None:
     names = _list_panels(curves)
     handles = [*score_marks(styles), Line2D([], [], color=GREY, linestyle=FORMULA, linewidth=1, label="ideal link")]
     has_spare = len(names) % columns and columns > 1
-    grid = panels(fig, len(names) + bool(has_spare), columns, sharex=True, sharey=True)
+    grid = paper.panels(fig, len(names) + bool(has_spare), columns, sharex=True, sharey=True)
     if has_spare:  # put the legend in the unused grid cell
         grid[len(names) - columns].tick_params(labelbottom=True)
         legend_axes = grid.pop()
         legend_axes.axis("off")
         legend_axes.legend(handles=handles, loc="center", frameon=False, fontsize=LABEL, labelspacing=0.7)
     else:
-        legend(fig, handles)
+        paper.legend(fig, handles)
     for panel, name in zip(grid, names, strict=True):
-        heading(panel, name)
+        paper.heading(panel, name)
         for curve in curves:
             if place(curve) == name:
                 _draw_curve(panel, curve, styles[curve.algorithm])

@@ -8,17 +8,8 @@ import pandas as pd
 from matplotlib.colors import LogNorm, Normalize
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
-from testbed.analysis.figures.paper_layout import (
-    LABEL,
-    PAGE,
-    PALE_TO_DARK,
-    SMALL,
-    Sheet,
-    colour_bar,
-    heading,
-    panels,
-    sheet,
-)
+from testbed.analysis.figures import paper_layout as paper
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, PALE_TO_DARK, SMALL, Sheet
 from testbed.analysis.figures.run_selection import one_run
 from testbed.analysis.figures.styles import INK, LOG_FROM, get_styles
 from testbed.record.results import Results
@@ -53,14 +44,14 @@ def local_steps(results: Results, width: float = PAGE) -> Sheet | None:
         notes += f" Configured local steps: {', '.join(fixed)}"
     num_workers = max(len(steps) for steps in tables.values())
     title = _format_title({styles[label].name: steps for label, steps in tables.items()})
-    fig = sheet(results, title, 0.3 + len(tables) * (0.4 + min(0.14 * num_workers, 4)), width, [notes])
+    fig = paper.sheet(results, title, 0.3 + len(tables) * (0.4 + min(0.14 * num_workers, 4)), width, [notes])
     norm = _build_norm(tables)
-    grid = panels(fig, len(tables), 1)
+    grid = paper.panels(fig, len(tables), 1)
     for axes, (label, steps) in zip(grid, tables.items(), strict=True):
         cells = steps.to_numpy(float)
         extent = (0.5, cells.shape[1] + 0.5, len(cells) - 0.5, -0.5)
         axes.imshow(cells, cmap=PALE_TO_DARK, norm=norm, aspect="auto", interpolation="none", extent=extent)
-        heading(axes, styles[label].name, styles[label].colour)
+        paper.heading(axes, styles[label].name, styles[label].colour)
         axes.set_yticks(range(len(steps)), list(steps.index))
         axes.xaxis.set_major_locator(MaxNLocator(8, integer=True))
         axes.tick_params(labelbottom=True)
@@ -68,7 +59,9 @@ def local_steps(results: Results, width: float = PAGE) -> Sheet | None:
             transform = axes.get_yaxis_transform()
             axes.text(1.01, row, f"{median:g}", transform=transform, fontsize=SMALL, color=INK, va="center")
     grid[-1].set_xlabel("round", fontsize=LABEL)
-    colour_bar(fig, grid, norm, FuncFormatter(lambda steps, _: f"{steps:g}")).set_label("local steps", fontsize=LABEL)
+    paper.colour_bar(fig, grid, norm, FuncFormatter(lambda steps, _: f"{steps:g}")).set_label(
+        "local steps", fontsize=LABEL
+    )
     return fig
 
 

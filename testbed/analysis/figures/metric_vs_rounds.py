@@ -6,9 +6,10 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.metric_axis import outside_in_words, score_axis
 from testbed.analysis.figures.metric_vs_time import curves, mark_curves, score_lines, score_marks, target_mark
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet, legend, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet
 from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.curves import deciding_steps, with_progress
 from testbed.analysis.measures.milestones import milestones
@@ -30,10 +31,9 @@ def over_rounds(results: Results, width: float = PAGE) -> Sheet | None:
     styles = get_styles(results)
     notes = "A round is one model update, which may apply a single gradient or many local steps of every worker."
     notes += " Means and ranges over seeds." if results.done["seed"].nunique() > 1 else ""
-    fig = sheet(
-        results, _format_title(results, metric.goal(horizon.target)), 2.5 if width == PAGE else 3.8, width, [notes]
-    )
-    grid = panels(fig, len(OVER), len(OVER) if width == PAGE else 1, sharey=True)
+    title = _format_title(results, metric.goal(horizon.target))
+    fig = paper.sheet(results, title, 2.5 if width == PAGE else 3.8, width, [notes])
+    grid = paper.panels(fig, len(OVER), len(OVER) if width == PAGE else 1, sharey=True)
     for axes, (column, x_label) in zip(grid, OVER.items(), strict=True):
         curves(axes, steps, column, styles)
         score_lines(axes, horizon.target)
@@ -46,7 +46,7 @@ def over_rounds(results: Results, width: float = PAGE) -> Sheet | None:
         fig.caption += f" {off_scale}."
     fig.supylabel(metric.words, fontsize=LABEL)
     visible = {label: styles[label] for label in results.algorithms if label in set(steps["algorithm"])}
-    legend(fig, [*score_marks(visible), target_mark(metric.shown(horizon.target))])
+    paper.legend(fig, [*score_marks(visible), target_mark(metric.shown(horizon.target))])
     return fig
 
 

@@ -10,9 +10,10 @@ from matplotlib.axes import Axes
 from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import clock
 from testbed.analysis.figures.metric_axis import outside_in_words, score_axis
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet, legend, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet
 from testbed.analysis.figures.styles import INK, LOG_FROM, Style, get_styles
 from testbed.analysis.measures.curves import deciding_steps, mean_curve, with_payload
 from testbed.analysis.measures.network_bytes import crossing
@@ -39,8 +40,8 @@ def over_time(results: Results, width: float = PAGE) -> Sheet | None:
     show_bytes = width == PAGE and not results.messages.empty
     # The caption already warns about excluded runs and undelivered models.
     title = answer(replace(summary.with_display_names(), lost=(), undelivered=""))
-    fig = sheet(results, title, 2.5, width, [*notes, replicas_in_words(results)])
-    grid = panels(fig, 1 + show_bytes, 2, sharey=True)
+    fig = paper.sheet(results, title, 2.5, width, [*notes, replicas_in_words(results)])
+    grid = paper.panels(fig, 1 + show_bytes, 2, sharey=True)
     styles = get_styles(results)
     _draw_time_panel(grid[0], steps, summary, styles)
     grid[0].set_xlabel(clock(results), fontsize=LABEL)
@@ -56,7 +57,7 @@ def over_time(results: Results, width: float = PAGE) -> Sheet | None:
     if off_scale := outside_in_words(steps, grid[0].get_ylim(), summary.metric, summary.display_names):
         fig.caption += f" {off_scale}."
     labels = [result.algorithm for result in summary.algorithms if result.algorithm in set(steps["algorithm"])]
-    legend(fig, [*score_marks({label: styles[label] for label in labels}), target_mark(summary.short_goal)])
+    paper.legend(fig, [*score_marks({label: styles[label] for label in labels}), target_mark(summary.short_goal)])
     return fig
 
 

@@ -11,8 +11,9 @@ from matplotlib.collections import LineCollection
 from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.link_rates import port_rates, ports_between, slow_ports, steady_periods
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, PALE_TO_DARK, Sheet, colour_bar, heading, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, PALE_TO_DARK, Sheet
 from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM
 from testbed.analysis.measures.curves import RUN
@@ -60,18 +61,18 @@ def policy(
         notes += "and the second the observed distribution of pulls."
     notes += " Red outline: the path from that peer crosses a slow link." if any(map(np.any, slow)) else ""
     rows = -(-len(spans) // (pairs if has_policy else columns))
-    fig = sheet(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
-    grid = panels(fig, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True)
+    fig = paper.sheet(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
+    grid = paper.panels(fig, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True)
     norm = Normalize(0, max(float(np.nanmax(matrix, initial=0.01)) for _, matrix, _ in cells))
     for axes, (title, matrix, mask) in zip(grid, cells, strict=True):
         axes.imshow(matrix, cmap=PALE_TO_DARK, norm=norm)
         axes.add_collection(LineCollection(outline(mask), colors=ALARM, linewidths=1, label="slowed"))
-        heading(axes, title)
+        paper.heading(axes, title)
         axes.set_xticks(range(len(workers)), workers, rotation=90)
         axes.set_yticks(range(len(workers)), workers)
     fig.supxlabel("source peer", fontsize=LABEL)
     fig.supylabel("worker", fontsize=LABEL)
-    colour_bar(fig, grid, norm, PercentFormatter(1.0, 0))
+    paper.colour_bar(fig, grid, norm, PercentFormatter(1.0, 0))
     return fig
 
 

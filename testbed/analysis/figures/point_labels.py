@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
+from itertools import product
 from typing import TypeAlias
 
 import numpy as np
@@ -54,13 +55,9 @@ def place_labels(axes: Axes, names: Mapping[str, str], points: Points, lines: It
         )  # fmt: skip
         box = text.get_window_extent(figure.canvas.get_renderer())  # type: ignore[no-untyped-call]
         size = np.array([box.width, box.height])
-        best = min(
-            ((distance, angle) for distance in DISTANCES for angle in DIRECTIONS),
-            key=lambda offset: _compute_cost(
-                _get_bbox(pixels[site], size, offset, scale), offset, boxes, samples, frame
-            ),
-        )
-        bbox = _get_bbox(pixels[site], size, best, scale)
+        options = {offset: _get_bbox(pixels[site], size, offset, scale) for offset in product(DISTANCES, DIRECTIONS)}
+        best = min(options, key=lambda offset: _compute_cost(options[offset], offset, boxes, samples, frame))
+        bbox = options[best]
         boxes.append(bbox)
         centre = np.array([bbox.x0 + bbox.x1, bbox.y0 + bbox.y1]) / 2
         text.set_position(tuple((centre - pixels[site]) / scale))

@@ -30,33 +30,31 @@ from testbed.record.results import Results
 Drawing: TypeAlias = Callable[..., Sheet | None]
 """Plot function that accepts a `width` keyword argument."""
 
-COMPARISONS = (
-    time_to_target, epochs, over_time, speedups, over_rounds, energy_to_accuracy, breakdown, policy, local_steps,
-    staleness,
-)  # fmt: skip
-"""Figures that are plotted once per experiment."""
-OF_ONE_RUN = (timeline, traffic, load_map)
-"""Figures that are plotted for the first finished run of each algorithm."""
+COMPARISONS: dict[str, Drawing] = {
+    "time_to_target": time_to_target,
+    "epochs": epochs,
+    "over_time": over_time,
+    "speedups": speedups,
+    "over_rounds": over_rounds,
+    "energy_to_accuracy": energy_to_accuracy,
+    "breakdown": breakdown,
+    "policy": policy,
+    "local_steps": local_steps,
+    "staleness": staleness,
+}
+"""Figures that are plotted once per experiment, keyed by file stem."""
+OF_ONE_RUN: dict[str, Drawing] = {"timeline": timeline, "traffic": traffic, "load_map": load_map}
+"""Figures that are plotted for the first finished run of each algorithm, keyed by file stem."""
 WIDTHS = {"": PAGE, "column": COLUMN}
 """Figure width for each output subdirectory."""
-_STEMS: dict[Drawing, str] = {
-    over_time: "over_time",
-    over_rounds: "over_rounds",
-    policy: "policy",
-    load_map: "load_map",
-}
-"""File names that do not follow from the name of the plot function."""
-
-
-def _get_stem(plot: Drawing) -> str:
-    return _STEMS.get(plot, plot.__name__.removeprefix("plot_"))
 
 
 def draw_figures(results: Results, folder: Path) -> list[Path]:
     """Write every figure for which data was recorded, and return the paths."""
     labels = list(dict.fromkeys(results.done["algorithm"]))
-    plots: dict[str, Drawing] = {_get_stem(plot): partial(plot, results) for plot in COMPARISONS}
-    plots |= {f"{_get_stem(plot)}-{label}": partial(plot, results, label) for plot in OF_ONE_RUN for label in labels}
+    plots: dict[str, Drawing] = {stem: partial(plot, results) for stem, plot in COMPARISONS.items()}
+    for stem, plot in OF_ONE_RUN.items():
+        plots |= {f"{stem}-{label}": partial(plot, results, label) for label in labels}
     return write_figures(plots, folder)
 
 

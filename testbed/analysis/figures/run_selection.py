@@ -38,9 +38,3 @@ def run_name(run: Results) -> str:
     """Return the display name of a single run, such as "FedAvg, seed 1"."""
     first = run.runs.iloc[0]
     return f"{get_display_names(run)[first['algorithm']]}, seed {first['seed']}"
-
-
-def ordered_nodes(run: Results, nodes: set[str]) -> list[str]:
-    """Sort `nodes` for figures: workers last, in rank order."""
-    workers = [worker for worker in spec_of(run).network.workers if worker in nodes]
-    return [*sorted(nodes - set(workers)), *workers]

@@ -48,9 +48,8 @@ def titled_sheet(
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.08)
     FigureCanvasAgg(figure)
-    parts: list[SubFigure] = list(
-        figure.subfigures(3, 1, squeeze=False, height_ratios=[top_height, height, bottom_height]).flat
-    )
+    ratios = [top_height, height, bottom_height]
+    parts: list[SubFigure] = list(figure.subfigures(3, 1, squeeze=False, height_ratios=ratios).flat)
     top, body, footer = parts
     kwargs: dict[str, Any] = {"x": 0.1 / width, "linespacing": 1.3}
     y = 1 - 0.07 / top_height

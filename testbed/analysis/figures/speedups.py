@@ -11,7 +11,8 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, NullLocator
 
 from testbed.analysis.exports import comparison_frame
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures import paper_layout as paper
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
 from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.styles import INK, get_styles
 from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME
@@ -53,8 +54,8 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
     if seeds > 1 and times.loc[others, ["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         notes += " Whiskers without a cap are unbounded."
     title = _format_title(styles[times.index[0]].name, factors.get(times.index[0]), styles[base].name, goal)
-    fig = sheet(results, title, 0.45 + 0.2 * len(others), width, [notes])
-    (axes,) = panels(fig, 1, 1)
+    fig = paper.sheet(results, title, 0.45 + 0.2 * len(others), width, [notes])
+    (axes,) = paper.panels(fig, 1, 1)
     axes.set_xscale("log")
     xlim = _compute_limits(times.loc[others], factors)
     axes.set_xlim(*xlim)

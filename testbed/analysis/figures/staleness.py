@@ -5,7 +5,8 @@ from __future__ import annotations
 import numpy as np
 from matplotlib.ticker import MaxNLocator, PercentFormatter
 
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet, heading, panels, sheet
+from testbed.analysis.figures import paper_layout as paper
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet
 from testbed.analysis.figures.styles import INK, get_styles
 from testbed.record.results import Results
 
@@ -19,11 +20,8 @@ TAIL = 0.99
 def staleness(results: Results, width: float = PAGE) -> Sheet | None:
     """Plot a staleness histogram for each algorithm that records staleness, or return None if none does."""
     records = results.notes[results.notes["name"] == NOTE]
-    samples = {
-        label: records["value"][records["algorithm"] == label].to_numpy(float)
-        for label in results.algorithms
-        if label in set(records["algorithm"])
-    }
+    groups = dict(iter(records.groupby("algorithm")))
+    samples = {label: groups[label]["value"].to_numpy(float) for label in results.algorithms if label in groups}
     if not samples:
         return None
     end = max(float(np.quantile(values, TAIL)) for values in samples.values())
@@ -35,14 +33,14 @@ def staleness(results: Results, width: float = PAGE) -> Sheet | None:
     medians = {label: float(np.median(values)) for label, values in samples.items()}
     styles = get_styles(results)
     title = "Median staleness: " + ", ".join(f"{styles[label].name} {value:g}" for label, value in medians.items())
-    fig = sheet(results, title, 0.45 + 0.95 * len(samples), width, [notes])
-    grid = panels(fig, len(samples), 1, sharex=True)
+    fig = paper.sheet(results, title, 0.45 + 0.95 * len(samples), width, [notes])
+    grid = paper.panels(fig, len(samples), 1, sharex=True)
     for axes, (label, values) in zip(grid, samples.items(), strict=True):
         clipped = np.minimum(values, edges[-1] - bin_width / 2)
         fractions = np.histogram(clipped, edges)[0] / len(values)
         axes.bar(edges[:-1] + bin_width / 2, fractions, width=0.9 * bin_width, color=styles[label].colour)
         axes.axvline(medians[label], color=INK, linewidth=1, linestyle=(0, (3, 2)))
-        heading(axes, styles[label].name, styles[label].colour, f"max {values.max():g}")
+        paper.heading(axes, styles[label].name, styles[label].colour, f"max {values.max():g}")
         axes.yaxis.set_major_formatter(PercentFormatter(1.0, decimals=0))
         axes.yaxis.set_major_locator(MaxNLocator(3))
     grid[-1].xaxis.set_major_locator(MaxNLocator(8, integer=True))

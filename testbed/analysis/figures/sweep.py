@@ -13,10 +13,11 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.link_speed import link_speed, over_speeds
 from testbed.analysis.figures.metric_vs_time import score_marks
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Room, Sheet, heading, legend, panels, sheet
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Room, Sheet
 from testbed.analysis.figures.screen_layout import titled_sheet
 from testbed.analysis.figures.styles import GREY, Style, styles_of
 from testbed.analysis.figures.winners import height, winners
@@ -54,7 +55,7 @@ def sweep(summary: Swept, example: Results, width: float = PAGE) -> Sheet:
     setup, title, notes = _describe_sweep(summary, example)
     columns = ACROSS if width == PAGE else 1
     inches = height(summary) if summary.crowded else min(0.3 + 1.8 * -(-_count_panels(summary) // columns), HIGHEST)
-    fig = sheet(setup, title, inches, width, notes)
+    fig = paper.sheet(setup, title, inches, width, notes)
     _draw_panels(fig, summary, columns)
     return fig
 
@@ -77,11 +78,8 @@ def _describe_sweep(summary: Swept, example: Results) -> tuple[Results, str, lis
         notes.append("Learning rates are those of the first combination; see sweep.csv for the others.")
     if any(part.left_out != summary.parts[0][1].left_out for _, part in summary.parts):
         notes.append(f"{summary.truth}, though not in every combination.")
-    return (
-        replace(example, experiment=f"{summary.name}, first combination"),
-        verdict(summary.with_display_names()),
-        notes,
-    )
+    setup = replace(example, experiment=f"{summary.name}, first combination")
+    return setup, verdict(summary.with_display_names()), notes
 
 
 def _draw_panels(fig: Room, summary: Swept, columns: int) -> None:
@@ -95,11 +93,11 @@ def _draw_panels(fig: Room, summary: Swept, columns: int) -> None:
     cells = list(product(*(matrix[axis] for axis in others)))
     styles = styles_of(sorted(summary.algorithms), summary.controls, summary.display_names)
     frame, low, high = summary.frame(), *_compute_limits(summary.frame())
-    for panel, fixed in zip(panels(fig, len(cells), columns, sharex=True, sharey=True), cells, strict=True):
+    for panel, fixed in zip(paper.panels(fig, len(cells), columns, sharex=True, sharey=True), cells, strict=True):
         rows = frame
         for axis, value in zip(others, fixed, strict=True):
             rows = rows[rows[axis_column(axis)] == value]
-        heading(panel, ", ".join(f"{axis} {value}" for axis, value in zip(others, fixed, strict=True)))
+        paper.heading(panel, ", ".join(f"{axis} {value}" for axis, value in zip(others, fixed, strict=True)))
         _draw_lines(panel, rows, matrix[x_axis], x_axis, styles, high)
         panel.set_yscale("log")
         panel.set_ylim(low, high)
@@ -108,7 +106,7 @@ def _draw_panels(fig: Room, summary: Swept, columns: int) -> None:
         panel.yaxis.set_minor_formatter(NullFormatter())
         panel.set_xlabel(x_axis, fontsize=LABEL)
     fig.supylabel("time to target", fontsize=LABEL)
-    legend(fig, score_marks(styles))
+    paper.legend(fig, score_marks(styles))
 
 
 def _compute_limits(frame: pd.DataFrame) -> tuple[float, float]:

@@ -8,7 +8,8 @@ from typing import Any
 import numpy as np
 from matplotlib.axes import Axes
 
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet, panels, sheet
+from testbed.analysis.figures import paper_layout as paper
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
 from testbed.analysis.figures.styles import INK, LOG_FROM, get_styles
 from testbed.analysis.measures.bootstrap import interval_name
 from testbed.analysis.measures.summary import AlgorithmSummary, summarise
@@ -35,8 +36,8 @@ def time_to_target(results: Results, width: float = PAGE) -> Sheet | None:
     if limits:
         suffix = f"within {max(limits):g} s" if len(limits) == 1 else "before they ended"
         notes.append(f"Hollow triangles mark runs that did not reach the target {suffix}")
-    fig = sheet(results, answer(summary.with_display_names()), 0.5 + 0.18 * len(summary.algorithms), width, notes)
-    (axes,) = panels(fig, 1, 1)
+    fig = paper.sheet(results, answer(summary.with_display_names()), 0.5 + 0.18 * len(summary.algorithms), width, notes)
+    (axes,) = paper.panels(fig, 1, 1)
     times = [time for result in summary.algorithms for time in result.times.values() if math.isfinite(time)]
     end = max(times + list(limits))
     if min(times) > 0 and end > LOG_FROM * min(times):

@@ -11,17 +11,9 @@ from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 from matplotlib.lines import Line2D
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.link_rates import link_name, port_rates, slow_ports, times_slower
-from testbed.analysis.figures.paper_layout import (
-    LABEL,
-    PAGE,
-    PHASE_COLOURS,
-    Sheet,
-    panels,
-    phase_legend,
-    sheet,
-    short_names,
-)
+from testbed.analysis.figures.paper_layout import LABEL, PAGE, PHASE_COLOURS, Sheet
 from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM, INK
 from testbed.analysis.measures.activity import WindowActivity, extract_window, large, middle_rounds
@@ -74,8 +66,8 @@ def timeline(
     digits = max(0, 1 - math.floor(math.log10(end - start)))
     title = f"Timeline of {run_name(run)}, {start:.{digits}f} s to {end:.{digits}f} s"
     changes = _get_change_times(run, start, end)
-    fig = sheet(run, title, 0.55 + 0.2 * len(nodes), width, [notes, *_describe_links(run, start, end, changes)])
-    (axes,) = panels(fig, 1, 1)
+    fig = paper.sheet(run, title, 0.55 + 0.2 * len(nodes), width, [notes, *_describe_links(run, start, end, changes)])
+    (axes,) = paper.panels(fig, 1, 1)
     axes.set_xlim(start, end)
     axes.set_ylim(len(nodes) - 0.5, -0.5)
     for row, (node, times) in enumerate(window.busy.items()):
@@ -83,10 +75,10 @@ def timeline(
     _draw_messages(axes, lines, nodes)
     for change in changes:
         axes.axvline(change, color=ALARM, linewidth=1, linestyle=(0, (4, 2)), zorder=4)
-    axes.set_yticks(range(len(nodes)), short_names(nodes))
+    axes.set_yticks(range(len(nodes)), paper.short_names(nodes))
     axes.ticklabel_format(axis="x", useOffset=False)
     axes.set_xlabel("time (s)", fontsize=LABEL)
-    phase_legend(fig, Line2D([], [], color=INK, linewidth=0.8, label="message"))
+    paper.phase_legend(fig, Line2D([], [], color=INK, linewidth=0.8, label="message"))
     return fig
 
 

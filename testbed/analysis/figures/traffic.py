@@ -10,21 +10,10 @@ from matplotlib.axes import Axes
 from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text, legible, short_place
 from testbed.analysis.figures.link_rates import port_rates
-from testbed.analysis.figures.paper_layout import (
-    LABEL,
-    LETTER,
-    PAGE,
-    PALE_TO_DARK,
-    SMALL,
-    Sheet,
-    colour_bar,
-    heading,
-    panels,
-    sheet,
-    short_names,
-)
+from testbed.analysis.figures.paper_layout import LABEL, LETTER, PAGE, PALE_TO_DARK, SMALL, Sheet
 from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM, INK
 from testbed.analysis.measures.activity import ordered_nodes
@@ -63,16 +52,16 @@ def traffic(
         notes.append("Red ticks mark link changes.")
     rows, columns = max(len(sent), len(visible), 6), 2 if width == PAGE else 1
     height = 0.75 + 0.16 * rows if columns == 2 or visible.empty else 1.4 + 0.16 * (max(len(sent), 6) + len(visible))
-    fig = sheet(run, _format_title(run, sent, visible), height, width, notes)
+    fig = paper.sheet(run, _format_title(run, sent, visible), height, width, notes)
     if visible.empty:
-        _draw_matrix(panels(fig, 1, 1)[0], sent, width)
+        _draw_matrix(paper.panels(fig, 1, 1)[0], sent, width)
         return fig
     ratios = {"width_ratios": [1, 1.15]} if columns == 2 else {"height_ratios": [max(len(sent), 6), len(visible)]}
-    matrix_axes, usage_axes = panels(fig, 2, columns, **ratios)
+    matrix_axes, usage_axes = paper.panels(fig, 2, columns, **ratios)
     _draw_matrix(matrix_axes, sent, width / columns)
     norm = Normalize(0, float(np.nanmax(visible.to_numpy(float))) or 1.0)
     _draw_utilisation(usage_axes, visible, changes, norm)
-    colour_bar(fig, [usage_axes], norm, PercentFormatter(1.0, 0))
+    paper.colour_bar(fig, [usage_axes], norm, PercentFormatter(1.0, 0))
     return fig
 
 
@@ -123,15 +112,15 @@ def _draw_matrix(axes: Axes, sent: pd.DataFrame, width: float) -> None:
     axes.imshow(np.where(values > 0, values, np.nan), cmap=PALE_TO_DARK, vmin=0, vmax=maximum, aspect="auto")
     longest = max(len(_format_value(value)) for value in values.ravel())
     if 72 * NUMBERS * width / len(sent) > LETTER * SMALL * (longest + 1):
-        heading(axes, "traffic (MB)")
+        paper.heading(axes, "traffic (MB)")
         for (row, column), value in np.ndenumerate(values):
             if value > 0:
                 colour = "white" if value > 0.55 * maximum else INK
                 text = _format_value(value) if value > 0.01 * maximum else "~0"
                 axes.text(column, row, text, ha="center", va="center", fontsize=SMALL, color=colour)
     else:
-        heading(axes, "traffic", more=f"max {_format_value(maximum)} MB")
-    names = short_names(list(map(str, sent.index)))
+        paper.heading(axes, "traffic", more=f"max {_format_value(maximum)} MB")
+    names = paper.short_names(list(map(str, sent.index)))
     axes.set_xticks(range(len(sent)), names, rotation=90 if len(sent) > 6 else 0)
     axes.tick_params(labelbottom=True, labelleft=True)
     axes.set_yticks(range(len(sent)), names)
@@ -152,7 +141,7 @@ def _select_changes(run: Results, usage: pd.DataFrame) -> pd.DataFrame:
 
 def _draw_utilisation(axes: Axes, usage: pd.DataFrame, changes: pd.DataFrame, norm: Normalize) -> None:
     """Draw a utilisation row per port, with ticks at link changes."""
-    heading(axes, "utilisation")
+    paper.heading(axes, "utilisation")
     times = usage.columns.to_numpy(float)
     group = np.arange(len(times)) * MOST_COLUMNS // max(MOST_COLUMNS, len(times))
     coarse = usage.T.groupby(group).mean().T

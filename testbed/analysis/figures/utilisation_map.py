@@ -12,6 +12,7 @@ from matplotlib.collections import LineCollection
 from matplotlib.colors import Normalize, to_rgba
 from matplotlib.ticker import PercentFormatter
 
+from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text, short_place
 from testbed.analysis.figures.link_rates import (
     altered_ports,
@@ -22,7 +23,7 @@ from testbed.analysis.figures.link_rates import (
     times_slower,
 )
 from testbed.analysis.figures.network_map import force_layout
-from testbed.analysis.figures.paper_layout import PAGE, PALE_TO_DARK, SMALL, Sheet, colour_bar, heading, panels, sheet
+from testbed.analysis.figures.paper_layout import PAGE, PALE_TO_DARK, SMALL, Sheet
 from testbed.analysis.figures.point_labels import HALO, Points
 from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
 from testbed.analysis.figures.styles import ALARM, INK
@@ -67,8 +68,8 @@ def load_map(
     altered = [altered_ports(run, spec, *period) | slow_ports(rates, *period) for period in periods]
     notes += " Red outlines: links changed by events." if any(altered) else ""
     rows = -(-len(periods) // (COLUMNS if width == PAGE else NARROW_COLUMNS))
-    fig = sheet(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])
-    grid = panels(fig, len(periods), -(-len(periods) // rows))
+    fig = paper.sheet(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])
+    grid = paper.panels(fig, len(periods), -(-len(periods) // rows))
     points = _normalise(force_layout(network))
     maximum = float(np.nanmax(means)) or 1.0
     titles = _format_periods(periods)
@@ -77,10 +78,10 @@ def load_map(
         axes.set_axis_off()
         _draw_links(axes, network, points, dict(mean.dropna() / maximum), set(ports))
         _draw_sites(axes, network, points)
-        heading(axes, title)
+        paper.heading(axes, title)
         # Place the note below the panel, because it may not fit next to the title.
         axes.set_title(_describe_changes(ports), loc="right", y=-0.08, fontsize=SMALL, color=ALARM)
-    colour_bar(fig, grid, Normalize(0, maximum), PercentFormatter(1.0, 0))
+    paper.colour_bar(fig, grid, Normalize(0, maximum), PercentFormatter(1.0, 0))
     return fig
 
 

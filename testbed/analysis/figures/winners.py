@@ -14,7 +14,7 @@ from testbed.analysis.figures.paper_layout import LABEL, LETTER, PALE_TO_DARK, S
 from testbed.analysis.figures.styles import GREY, INK
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import Swept, leaders
-from testbed.analysis.text.leaders import first_in_words, lead_in_words
+from testbed.analysis.text.sweep import first_in_words, lead_in_words
 
 ROW = 0.42
 """Row height in inches."""

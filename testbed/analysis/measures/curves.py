@@ -12,9 +12,9 @@ import math
 from collections.abc import Sequence
 
 import numpy as np
-import numpy.typing as npt
 import pandas as pd
 
+from testbed.analysis.measures.intervals import Numbers
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import CONSENSUS, WORKERS
@@ -128,15 +128,15 @@ def with_progress(steps: pd.DataFrame, metrics: pd.DataFrame) -> pd.DataFrame:
     return steps.merge(maxima.rename(columns={"version": "rounds"}).reset_index(), on=[*RUN, "time"], how="left")
 
 
-def sent_until(messages: pd.DataFrame, times: npt.NDArray[np.float64]) -> npt.NDArray[np.float64]:
-    """Return the cumulative payload bytes of one run's `messages` at each of `times`, inclusive."""
-    ordered = messages.sort_values("sent", kind="stable")
+def sent_until(messages: pd.DataFrame, times: Numbers, column: str = "sent") -> Numbers:
+    """Return the cumulative bytes of the `messages` whose timestamp in `column` is at or before each of `times`."""
+    ordered = messages[[column, "bytes"]].dropna().sort_values(column, kind="stable")
     total = np.concatenate([[0.0], np.cumsum(ordered["bytes"].to_numpy(dtype=float))])
-    cumulative: npt.NDArray[np.float64] = total[np.searchsorted(ordered["sent"].to_numpy(float), times, "right")]
+    cumulative: Numbers = total[np.searchsorted(ordered[column].to_numpy(float), times, "right")]
     return cumulative
 
 
-def mean_curve(steps: pd.DataFrame, grid: npt.NDArray[np.float64] | None = None, over: str = "time") -> pd.DataFrame:
+def mean_curve(steps: pd.DataFrame, grid: Numbers | None = None, over: str = "time") -> pd.DataFrame:
     """Aggregate each algorithm's curves over seeds.
 
     Args:
@@ -159,9 +159,9 @@ def mean_curve(steps: pd.DataFrame, grid: npt.NDArray[np.float64] | None = None,
     return pd.concat(frames, ignore_index=True)[columns] if frames else pd.DataFrame(columns=columns)
 
 
-def _resample(run: pd.DataFrame, points: npt.NDArray[np.float64], over: str) -> npt.NDArray[np.float64]:
+def _resample(run: pd.DataFrame, points: Numbers, over: str) -> Numbers:
     """Sample a run's score at `points` with forward fill. Points before the first evaluation are NaN."""
     ordered = run.sort_values(over, kind="stable")
     values = np.concatenate([[np.nan], ordered["score"].to_numpy(dtype=float)])
-    sampled: npt.NDArray[np.float64] = values[np.searchsorted(ordered[over].to_numpy(float), points, "right")]
+    sampled: Numbers = values[np.searchsorted(ordered[over].to_numpy(float), points, "right")]
     return sampled

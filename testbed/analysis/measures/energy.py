@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN
+from testbed.analysis.measures.curves import RUN, sent_until
 from testbed.analysis.measures.intervals import Numbers, covered_until, union
 from testbed.analysis.measures.network_bytes import between_hosts, hosts
 from testbed.record.results import Results
@@ -33,15 +33,14 @@ def energy_by_host(results: Results, label: str, seed: int, times: npt.ArrayLike
     )
     compute_spans = dict(iter(spans[spans["phase"] == "compute"].groupby("node", observed=True)))
     transfers = between_hosts(messages, run.workload.scale)
-    sent, received = (
-        dict(iter(transfers.groupby(hosts(transfers[end]))[[column, "bytes"]]))
-        for end, column in (("source", "sent"), ("target", "arrived"))
-    )
+    senders, receivers = hosts(transfers["source"]), hosts(transfers["target"])
+    sent, received = dict(iter(transfers.groupby(senders))), dict(iter(transfers.groupby(receivers)))
     rows = []
     for host, power in results.power.items():
         uptime = np.minimum(ends, _get_failure_time(run, host))
         computing = _sum_durations(compute_spans[host], uptime) if host in compute_spans else np.zeros_like(uptime)
-        tx, rx = (_sum_bytes(logs[host], ends) if host in logs else np.zeros_like(ends) for logs in (sent, received))
+        tx = sent_until(sent.get(host, transfers.iloc[:0]), ends)
+        rx = sent_until(received.get(host, transfers.iloc[:0]), ends, "arrived")
         waiting = uptime - computing
         joules = computing * power.computing + waiting * power.waiting + tx * power.sent + rx * power.received
         rows.append(pd.DataFrame(dict(zip(COLUMNS, (host, ends, computing, waiting, tx, rx, joules), strict=True))))
@@ -85,11 +84,3 @@ def _sum_durations(spans: pd.DataFrame, times: Numbers) -> Numbers:
     end = float(times.max(initial=0.0))
     started = spans[spans["start"] < end]
     return covered_until(union(started["start"], started["end"].fillna(end).clip(upper=end)), times)
-
-
-def _sum_bytes(transfers: pd.DataFrame, times: Numbers) -> Numbers:
-    """Return the cumulative bytes at each of `times`. The first column of `transfers` holds the timestamps."""
-    ordered = transfers.dropna().sort_values(transfers.columns[0], kind="stable")
-    total = np.concatenate([[0.0], np.cumsum(ordered["bytes"].to_numpy(np.float64))])
-    cumulative: Numbers = total[np.searchsorted(ordered.iloc[:, 0].to_numpy(np.float64), times, "right")]
-    return cumulative

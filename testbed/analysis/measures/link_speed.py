@@ -179,10 +179,10 @@ def _measure_runs(results: Results) -> dict[str, dict[Hashable, Pace]]:
         messages = by_run.get((label, seed), sent.iloc[:0])
         workers = dict(iter(spans.groupby("node")))
         min_rounds, max_rounds = min(map(len, workers.values())), max(map(len, workers.values()))
-        threshold = max_rounds if max_rounds - min_rounds <= 1 else 2
+        cutoff = max_rounds if max_rounds - min_rounds <= 1 else 2
         if max_rounds > 1:
             stats = [
-                _measure_worker(str(name), rows, messages) for name, rows in workers.items() if len(rows) >= threshold
+                _measure_worker(str(name), rows, messages) for name, rows in workers.items() if len(rows) >= cutoff
             ]
             grouped.setdefault(str(label), {})[seed] = Pace(*np.mean(stats, axis=0).tolist())
     return grouped

@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.measures.bootstrap import interval, mean, median, sample_median
+from testbed.analysis.measures.bootstrap import interval, mean, median, ratio_interval, sample_median
 from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets
 from testbed.analysis.measures.energy import energy_until
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
@@ -25,7 +25,7 @@ from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_s
 from testbed.analysis.measures.run_status import degraded_in_words, lost_in_words, unfinished
 from testbed.analysis.measures.sanity_checks import undelivered_in_words
 from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
-from testbed.analysis.measures.speedup import Speedup, faster, quicker, scale_resolution, slowest, thriftier  # noqa: F401
+from testbed.analysis.measures.speedup import Speedup, compare, scale_resolution, slowest, times_less
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded
 from testbed.record.results import Results
 from testbed.record.scale_error import ScaleError
@@ -207,9 +207,7 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
     steps = deciding_steps(results)
     limits, sent = time_limits(results, horizon), crossing(results)
     unranked = [
-        replace(
-            _summarise_algorithm(results, str(label), steps, per_run, sent, horizon, metric), limit=limits[str(label)]
-        )
+        _summarise_algorithm(results, str(label), steps, per_run, sent, limits[str(label)])
         for label, per_run in milestones(results, steps=steps).groupby("algorithm", sort=False)
     ]
     ranked = sorted(unranked, key=partial(_rank_key, metric))
@@ -242,6 +240,51 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         sustain=settings.sustain,
         display_names=get_display_names(results),
     )
+
+
+def faster(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
+    """Return the speedup of `result` over `base` in time to target, or None if it is undetermined.
+
+    Runs are paired if both algorithms have the same seeds.
+    """
+    speedup = compare(result.time.middle, base.time.middle, (result.limit, base.limit))
+    return speedup if speedup is None or speedup.bound else replace(speedup, interval=speedup_interval(result, base))
+
+
+def speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
+    """Return the 95% confidence interval of the speedup of `result` over `base`, or None for a single seed."""
+    censored_at = result.censored_at, base.censored_at
+    return _compute_ci(result.times, base.times, censored_at, (result.resolution, base.resolution))
+
+
+def thriftier(result: EnergyUsed, base: EnergyUsed) -> Speedup:
+    """Return the energy to target of `base` divided by that of `result`. Both medians must be finite."""
+    factor = times_less(result.to_target.middle, base.to_target.middle)
+    resolution = result.resolution, base.resolution
+    return Speedup(factor, interval=_compute_ci(result.by_seed, base.by_seed, resolution=resolution))
+
+
+def quicker(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
+    """Return the speedup of `result` over `base` in time per epoch, or None if either time is unknown."""
+    if result.epoch is None or base.epoch is None:
+        return None
+    return Speedup(base.epoch.middle / result.epoch.middle, interval=_compute_ci(result.epochs, base.epochs))
+
+
+def _compute_ci(
+    values: Mapping[int, float],
+    others: Mapping[int, float],
+    censored_at: tuple[float, float] = (0.0, 0.0),
+    resolution: tuple[float, float] = (0.0, 0.0),
+) -> tuple[float, float] | None:
+    """Return the confidence interval of the ratio of two samples keyed by seed, or None for a single seed."""
+    if min(len(values), len(others)) < 2:
+        return None
+    if values is others:
+        return 1.0, 1.0
+    samples = [[by_seed[seed] for seed in sorted(by_seed)] for by_seed in (values, others)]
+    paired = values.keys() == others.keys()
+    return ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
 
 
 def _get_end_times(results: Results) -> dict[str, float]:
@@ -291,9 +334,7 @@ def _get_common_horizon(results: Results) -> Horizon:
     """Return the horizon, which must be the same for all runs."""
     horizons = {run.horizon for run in results.specs.values()}
     if len(horizons) != 1:
-        problem = (
-            "no run has a spec.yaml" if not horizons else f"runs have different horizons: {sorted(horizons, key=repr)}"
-        )
+        problem = "no run has a spec.yaml" if not horizons else f"horizons differ: {sorted(horizons, key=repr)}"
         raise ValueError(f"cannot compare {results.experiment}: {problem}")
     return horizons.pop()
 
@@ -304,10 +345,10 @@ def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, fl
 
 
 def _summarise_algorithm(
-    results: Results, label: str, steps: pd.DataFrame, per_run: pd.DataFrame, sent: pd.DataFrame,
-    horizon: float, metric: Metric,
-) -> AlgorithmSummary:  # fmt: skip
+    results: Results, label: str, steps: pd.DataFrame, per_run: pd.DataFrame, sent: pd.DataFrame, limit: float
+) -> AlgorithmSummary:
     """Summarise one algorithm from its `milestones` rows and the experiment's inter-host messages."""
+    horizon, metric = results.horizon.time, METRICS[results.horizon.metric]
     times = dict(zip(per_run["seed"], per_run["time"], strict=True))
     final = steps[steps["algorithm"] == label].groupby("seed")["score"].last()
     evaluated = results.metrics[(results.metrics["algorithm"] == label) & (results.metrics["time"] <= horizon)]
@@ -332,6 +373,7 @@ def _summarise_algorithm(
         energy=_summarise_energy(results, label, per_run, horizon),
         epoch=None if epochs.empty else spread(epochs.tolist()),
         epochs=epochs.to_dict(),
+        limit=limit,
         control=label in results.controls,
         scores=compare_scores(evaluated, results.horizon),
         censored_at=censoring_time(results, per_run, horizon),
@@ -350,9 +392,8 @@ def _summarise_energy(results: Results, label: str, per_run: pd.DataFrame, horiz
     if ENERGY not in per_run:
         return None
     by_seed = dict(zip(per_run["seed"], per_run[ENERGY], strict=True))
-    totals = [
-        float(energy_until(results, label, seed, [results.ends.get((label, seed), horizon)])[0]) for seed in by_seed
-    ]
+    ends = results.ends
+    totals = [float(energy_until(results, label, seed, [ends.get((label, seed), horizon)])[0]) for seed in by_seed]
     to_target = spread([*by_seed.values()])
     resolution = scale_resolution(time_resolution(results, label), spread([*per_run["time"]]).middle, to_target.middle)
     return EnergyUsed(to_target, by_seed, spread(totals).middle, resolution)

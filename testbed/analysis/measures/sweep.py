@@ -5,14 +5,14 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 
 import pandas as pd
 
 from testbed.analysis.measures.link_speed import SpeedCurve, speed_curves
 from testbed.analysis.measures.sim_caveats import omissions_in_words
-from testbed.analysis.measures.speedup import speedup_interval, times_less
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
+from testbed.analysis.measures.speedup import times_less
+from testbed.analysis.measures.summary import AlgorithmSummary, Summary, speedup_interval, summarise
 from testbed.analysis.measures.timing_caveats import format_caveats
 from testbed.record.results import Results
 
@@ -126,17 +126,16 @@ class Swept:
             for result in summary.algorithms:
                 others = [time for label, time in times.items() if label != result.algorithm and not result.control]
                 row = (
-                    result.algorithm, result.seeds, result.reached, result.time.middle, result.time.low, result.time.high,
+                    result.algorithm, result.seeds, result.reached, *astuple(result.time),
                     summary.horizon, _finite_ratio(result.time.middle, min(others, default=math.inf)),
                     None if result.final is None else result.final.middle, rates.get(result.algorithm),
                     ", ".join(summary.left_out), result.epoch and result.epoch.middle,
                 )  # fmt: skip
                 energy = result.energy and result.energy.to_target
-                joules = dict(zip(ENERGY, (energy.middle, energy.low, energy.high), strict=True)) if energy else {}
-                rows.append(
-                    axes | dict(zip(COLUMNS, row, strict=True)) | joules | _build_score_columns(result, summary)
-                )
-                rows[-1][DEGRADED] = summary.degraded_counts.get(result.algorithm, 0)
+                joules = dict(zip(ENERGY, astuple(energy), strict=True)) if energy else {}
+                extra = _build_score_columns(result, summary)
+                extra[DEGRADED] = summary.degraded_counts.get(result.algorithm, 0)
+                rows.append(axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra)
         return pd.DataFrame(rows)
 
 

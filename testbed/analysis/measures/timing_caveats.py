@@ -22,10 +22,8 @@ def collect_scale_errors(results: Results) -> dict[str, ScaleError]:
 
 def count_degraded(results: Results) -> dict[str, int]:
     """Return the number of degraded runs of each algorithm that has finished runs."""
-    counts: dict[str, int] = {}
-    for label, degraded in zip(results.done["algorithm"], results.done["degraded"], strict=True):
-        counts[label] = counts.get(label, 0) + bool(degraded)
-    return counts
+    groups = results.done.groupby("algorithm", sort=False)["degraded"]
+    return {str(label): sum(map(bool, reasons)) for label, reasons in groups}
 
 
 def format_caveats(degraded: Sequence[str], scale_errors: Mapping[str, ScaleError]) -> list[str]:

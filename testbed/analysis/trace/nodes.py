@@ -47,13 +47,8 @@ def nodes(network: Network, spans: pd.DataFrame, messages: pd.DataFrame, tracks:
     for node in sorted(map(str, {*span_rows, *sent_by, *received_by}), key=lambda node: (order[_get_host(node)], node)):
         pid = tracks.process(sites[_get_host(node)])
         node_spans = spans.iloc[span_rows.get(node, empty)]
-        columns = (
-            node_spans["start"],
-            node_spans["end"],
-            node_spans["phase"] == "compute",
-            node_spans["phase"] == "send",
-        )
-        slices = Slices(*(series.to_numpy() for series in columns))
+        starts, stops, phases = (node_spans[name].to_numpy() for name in ("start", "end", "phase"))
+        slices = Slices(starts, stops, phases == "compute", phases == "send")
         thread = threads(slices)
         names = [node, *(f"{node} ({index + 2})" for index in range(thread.max(initial=0)))]
         tids = np.array([tracks.thread(pid, name) for name in names])
@@ -96,11 +91,9 @@ def _emit_flows(messages: pd.DataFrame, sources: Ends, targets: Ends) -> Iterato
         rows = messages.iloc[batch]
         fields = (rows[name].tolist() for name in ("tag", "version", "bytes"))
         ids = range(first + 1, first + 1 + len(rows))
-        for index, tag, version, size, src_pid, src_tid, sent, dst_pid, dst_tid, arrived in zip(
-            ids, *fields, *ends, strict=True
-        ):
-            head = (
-                f'"name":{json.dumps(tag)},"cat":"message","id":{index},"args":{{"version":{version},"bytes":{size}}}'
-            )
+        records = zip(ids, *fields, *ends, strict=True)
+        for index, tag, version, size, src_pid, src_tid, sent, dst_pid, dst_tid, arrived in records:
+            args = f'{{"version":{version},"bytes":{size}}}'
+            head = f'"name":{json.dumps(tag)},"cat":"message","id":{index},"args":{args}'
             yield f'{{"ph":"s",{head},"pid":{src_pid},"tid":{src_tid},"ts":{sent}}}'
             yield f'{{"ph":"f","bp":"e",{head},"pid":{dst_pid},"tid":{dst_tid},"ts":{max(sent, arrived)}}}'
