@@ -1,4 +1,4 @@
-"""The control, the two scores of decentralised methods, and sustained crossings."""
+"""Tests for the no-communication control, replica scoring modes and sustained target crossings."""
 
 import math
 import random
@@ -30,12 +30,12 @@ def run(folder, **changes):
     return tb.run(tb.Experiment("easy", **EASY | changes), results=folder, progress=False)
 
 
-def row(time, node, accuracy, distance=None):
+def make_row(time, node, accuracy, distance=None):
     return {"time": time, "node": node, "version": time, "accuracy": accuracy, "distance": distance}
 
 
 @pytest.mark.parametrize(("sustain", "expected"), [(1, 2), (2, 4), (3, 7), (4, None)])
-def test_the_time_is_the_start_of_the_first_sustained_crossing(sustain, expected):
+def test_time_to_target_is_start_of_sustained_crossing(sustain, expected):
     scores = dict(enumerate([0.1, 0.8, 0.7, 0.9, 0.8, 0.7, 0.8, 0.9, 0.9], 1))
     steps = pd.DataFrame({"algorithm": "a", "seed": 1, "time": scores.keys(), "score": scores.values()})
     (result,) = time_to_target(steps, 0.8, 10, sustain=sustain).itertuples()
@@ -43,17 +43,22 @@ def test_the_time_is_the_start_of_the_first_sustained_crossing(sustain, expected
     for seed in range(20):  # compute processes deliver evaluations in any order
         evaluations = Evaluations(small(horizon=Horizon(10, 1, 0.8, sustain=sustain)))
         for time in random.Random(seed).sample(list(scores), len(scores)):
-            evaluations.add(row(time, "server", scores[time]) | {"by_worker": [(0, 0)] * 3})
+            evaluations.add(make_row(time, "server", scores[time]) | {"by_worker": [(0, 0)] * 3})
         assert evaluations.reached == (expected is not None)
 
 
 @pytest.mark.parametrize(("score", "expected"), [("consensus", [0.1, 0.9]), ("workers", [0.1, 0.5])])
 def test_replicas_have_two_scores(score, expected):
-    rows = [row(0, "w1", 0.1), row(1, "(mean)", 0.9, 1.0), row(1, "w1", 0.4, 1.0), row(1, "w2", 0.6, 1.0)]
+    rows = [
+        make_row(0, "w1", 0.1),
+        make_row(1, "(mean)", 0.9, 1.0),
+        make_row(1, "w1", 0.4, 1.0),
+        make_row(1, "w2", 0.6, 1.0),
+    ]
     assert list(score_steps(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
 
 
-def test_a_control_that_is_fastest_is_not_ranked_and_gives_a_warning(tmp_path):
+def test_fastest_control_is_unranked_and_warns(tmp_path):
     results = run(tmp_path)
     summary = results.summary.set_index("algorithm")
     assert summary["time"].idxmin() == "alone"
@@ -75,7 +80,7 @@ def test_a_control_that_is_fastest_is_not_ranked_and_gives_a_warning(tmp_path):
     assert finished == {path: path.stat().st_mtime_ns for path in tmp_path.rglob("DONE")}
 
 
-def test_a_sweep_counts_the_tasks_that_the_control_solves(tmp_path):
+def test_sweep_counts_combinations_solved_by_control(tmp_path):
     """A worker that holds four of ten classes cannot reach 80 % alone."""
     matrix = {"workload.partition": {"iid": "iid", "non-iid": {"classes": 4}}}
     results = run(tmp_path, matrix=matrix, horizon=EASY["horizon"] | {"score": "workers"})
@@ -83,26 +88,26 @@ def test_a_sweep_counts_the_tasks_that_the_control_solves(tmp_path):
     assert "alone" not in results.answer
 
 
-def test_the_control_alone_has_no_winner(tmp_path):
+def test_control_only_experiment_has_no_winner(tmp_path):
     assert run(tmp_path, algorithms=["local"]).answer.startswith("Only the control has finished runs")
 
 
-def test_the_control_takes_no_place_among_the_finalists(tmp_path):
+def test_control_does_not_count_as_finalist(tmp_path):
     results = run(tmp_path, tune={"lr": [0.1, 0.2], "finalists": 1})
     assert list(results.summary["algorithm"]) == ["fedavg", "alone"]
 
 
-def test_the_control_is_grey_and_changes_no_other_style():
+def test_control_is_grey_and_preserves_other_styles():
     styles = styles_of(["a", "b", "c"], ["b"])
     colour = styles.pop("b").colour
     assert colour[1:3] == colour[3:5] == colour[5:7] != "00"
     assert styles == styles_of(["a", "c"])
 
 
-def test_a_custom_algorithm_named_local_is_no_control():
+def test_custom_algorithm_named_local_is_not_control():
     assert not replace(small("local").algorithm, file="/study/local.py").is_control
 
 
-def test_more_evaluations_than_a_run_has_are_rejected(tmp_path):
+def test_rejects_sustain_above_evaluation_count(tmp_path):
     with pytest.raises(SpecError, match="49 is more than the number of evaluations in a run; write 48 or less"):
         run(tmp_path, horizon=EASY["horizon"] | {"sustain": 49})

@@ -1,4 +1,4 @@
-"""Names and titles from users' files stay text, in any script and with any punctuation."""
+"""Tests for user-supplied names and titles with non-Latin scripts or special characters."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ def test_dollar_signs_are_not_parsed_as_formulas(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(tmp_path, replace(star(), name="net$_$"))
     results = load_results(tmp_path, "demo")
     assert r"net\$_\$" in render_texts(time_to_accuracy(results))
-    swept = summarise_sweep("x", [({"$^$": value, "panel": "$_$"}, results) for value in VALUES])
+    summary = summarise_sweep("x", [({"$^$": value, "panel": "$_$"}, results) for value in VALUES])
     for draw in (over_matrix, sweep):
-        texts = render_texts(draw(swept, results))
+        texts = render_texts(draw(summary, results))
         assert all(value.replace("$", r"\$") in texts for value in (*VALUES, "$^$"))
 
 
@@ -61,7 +61,7 @@ def test_names_and_labels_accept_any_script(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["ü/x", ".ü", "ü" * 65, "\U00020000" * 64])
-def test_names_that_cannot_be_folders_are_rejected(name: str, tmp_path: Path) -> None:
+def test_rejects_invalid_directory_names(name: str, tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("NAME", name))
     with pytest.raises(SpecError, match="cannot name a folder"):
         read_experiment(tmp_path / "x.yaml")
@@ -75,7 +75,7 @@ def test_titles_above_a_matrix_are_skipped(title: str, table: str, tmp_path: Pat
     assert (link.a, link.b, link.forward.delay) == ("paris", "lima", 0.09)
 
 
-def test_title_above_a_single_column_is_skipped_but_a_measurement_is_not(tmp_path: Path) -> None:
+def test_step_trace_skips_title_but_not_data_above_header(tmp_path: Path) -> None:
     file = tmp_path / "steps.csv"
     file.write_text("Laptop\nseconds\n1\n3\n")
     assert read_step_trace(file) == (0.5, 1.5)

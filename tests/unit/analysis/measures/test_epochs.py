@@ -1,0 +1,95 @@
+"""Tests for time per epoch and its presentation."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from testbed.analysis.exports import comparison_frame, readable
+from testbed.analysis.figures.epochs import epochs
+from testbed.analysis.measures.milestones import milestones
+from testbed.analysis.measures.summary import quicker, summarise
+from testbed.analysis.measures.sweep import swept_of
+from testbed.record import load_results
+from testbed.record.results import Results
+from testbed.record.tables import write_rows
+from testbed.terminal.comparison_table import table
+from testbed.terminal.sweep_table import sweep_table
+from tests.support.result_factory import MadeUp
+
+CLASS_COUNTS = [{"node": node, "label": label, "samples": 400} for node in ("w0", "w1") for label in (0, 1)]
+"""Class counts that total 1,600 samples."""
+
+
+@pytest.fixture
+def results(tmp_path: Path) -> Results:
+    """Runs with 320 samples per model version.
+
+    `fast` publishes four versions in 40, 44 and 48 s (50, 55 and 60 s per epoch) and reaches 80% with the third. `slow`
+    publishes two in 100 s (250 s per epoch) and misses the target.
+    """
+    for seed, period in ((1, 10.0), (2, 11.0), (3, 12.0)):
+        curve = [(period, 0.5), (2 * period, 0.7), (3 * period, 0.8), (4 * period, 0.9)]
+        for run in (MadeUp("fast", seed, curve), MadeUp("slow", seed, [(50.0, 0.4), (100.0, 0.5)])):
+            write_rows(run.write(tmp_path).table("classes"), "classes", CLASS_COUNTS)
+    return load_results(tmp_path, "demo")
+
+
+def test_epoch_covers_samples_of_all_workers(results: Results) -> None:
+    summary = summarise(results)
+    fast, slow = summary.algorithms
+    assert fast.epochs == pytest.approx({1: 50.0, 2: 55.0, 3: 60.0}) and slow.epochs[2] == pytest.approx(250.0)
+    assert fast.epoch is not None and (fast.epoch.middle, fast.epoch.low, fast.epoch.high) == pytest.approx(
+        (55, 50, 60)
+    )
+    factor = quicker(fast, slow)
+    assert factor is not None and factor.factor == pytest.approx(250 / 55)
+    # The ratios have a geometric mean of 4.558, and exp(4.303 * 0.0912 / sqrt(3)) = 1.254.
+    assert factor.interval == pytest.approx((4.558 / 1.254, 4.558 * 1.254), rel=1e-3)
+
+
+def test_epoch_time_is_independent_of_target(results: Results) -> None:
+    epoch_times = milestones(results, [0.8]).set_index(["algorithm", "seed"])["epoch"]
+    assert epoch_times["slow", 1] == pytest.approx(250.0)
+    tidy = comparison_frame(results, "slow").set_index(["algorithm", "quantity"])
+    assert tidy.loc[("fast", "epoch"), "factor"] == pytest.approx(250 / 55)
+    cells = readable(results, "slow").set_index("algorithm")["time per epoch (s)"]
+    assert cells.to_dict() == {"fast": "55 [50, 60]", "slow": "250"}
+
+
+def test_tables_show_epoch_time(results: Results) -> None:
+    summary = summarise(results)
+    for renderable in (table(summary), sweep_table(swept_of("demo", [({"rate": "1"}, results, summary)]))):
+        console = Console(width=80, file=io.StringIO(), force_terminal=False)
+        console.print(renderable)
+        text = console.file.getvalue()  # type: ignore[attr-defined]
+        assert " 55" in text and " 250" in text and "epoch" in text
+        assert max(map(len, text.splitlines())) <= 80
+
+
+def test_figure_shows_epoch_time_and_count(results: Results) -> None:
+    """960 samples are 0.6 epochs."""
+    figure = epochs(results)
+    assert figure is not None
+    assert figure.caption.startswith(
+        "fast has the shortest epochs (55 s), and it needs the fewest to reach 80 % (0.6)."
+    )
+    assert [text.get_text() for text in figure.axes[1].texts] == ["0.6", "-"]
+
+
+def test_censored_row_does_not_shrink_panels(results: Results) -> None:
+    figure = epochs(results)
+    assert figure is not None
+    figure.draw_without_rendering()
+    left, right = (axes.get_position().width for axes in figure.axes)
+    assert left == pytest.approx(right) and left > 0.3
+
+
+def test_no_epoch_time_without_dataset_size(tmp_path: Path) -> None:
+    MadeUp("old", 1, [(10.0, 0.9)]).write(tmp_path)
+    legacy = load_results(tmp_path, "demo")
+    assert summarise(legacy).algorithms[0].epoch is None and epochs(legacy) is None
+    assert "epoch" not in milestones(legacy)

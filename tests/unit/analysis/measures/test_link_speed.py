@@ -1,0 +1,123 @@
+"""Tests for required-bandwidth estimates: interpolation, the ideal link and an end-to-end sweep."""
+
+from __future__ import annotations
+
+import math
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+from testbed.analysis.measures.link_speed import Pace, Point, SpeedCurve, _measure_runs
+from testbed.analysis.text.link_speed import needed_speeds, speed, speeds_in_words
+from testbed.record.results import load_results
+from tests.support.cli import command
+from tests.support.result_factory import MadeUp
+
+SWEEP = """\
+network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 10 ms}}
+workload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: 4 MB}
+compute: {step: 50 ms}
+matrix:
+  network.links.rtt: {none: 0 ms, long: 100 ms}
+  network.links.rate: [100 Mbit/s, 10 Mbit/s, 1 Gbit/s]
+algorithms: [{diloco: {local_steps: 20}}]
+horizon: {rounds: 3, time: 1 h, evaluate_every: 1 h, target: 99 %}
+engine: sim
+sim: {slow_start: false}
+"""
+
+
+def make_curve(delay: float, *rates: float) -> SpeedCurve:
+    """Build a curve for rounds with 1 s of compute and 125 MB of traffic, which takes 1 s at 1 Gbit/s."""
+    rounds = [(rate, Pace(1.0, 1e9 / rate + delay, 125e6)) for rate in rates]
+    return SpeedCurve("a", {"delay": f"{delay:g} s"}, tuple(Point(rate, {1: stats}) for rate, stats in rounds))
+
+
+def test_interpolation_is_exact_for_linear_transfer_time() -> None:
+    """The budget for sending 1 Gbit, including latency, is 1 s at 50% utilisation and 0.25 s at 80%."""
+    slow = make_curve(0.1, 0.5e9, 20e9)
+    assert slow.needed(0.5) == pytest.approx(1e9 / 0.9)
+    assert slow.needed(0.8) == pytest.approx(1e9 / 0.15)
+    assert math.isinf(slow.needed(0.9))  # budget 0.11 s; the transfer takes 0.15 s at 20 Gbit/s
+    assert slow.needed(0.3) == 0  # budget 2.33 s; the transfer takes 2.1 s at 0.5 Gbit/s
+    assert slow.share_at(1e9) == pytest.approx(1 / 2.1)
+
+
+def test_ideal_link_ignores_latency() -> None:
+    slow = make_curve(0.1, 0.5e9, 20e9)
+    assert slow.by_formula(0.5) == pytest.approx(1e9)
+    assert slow.by_formula(0.99) == pytest.approx(99e9)
+    assert slow.share_by_formula(4e9) == pytest.approx(0.8)
+
+
+def test_headline_and_table() -> None:
+    curves = [make_curve(0.0, 0.5e9, 20e9), make_curve(0.1, 0.5e9, 20e9)]
+    assert speeds_in_words(curves) == (
+        "Workers compute for 90 % of their time with a from 9 Gbit/s (0 s) on; not even on 20 Gbit/s with 0.1 s."
+    )
+    assert speeds_in_words([make_curve(0.0, 20e9), make_curve(0.05, 5e9, 20e9)]) == (
+        "Workers compute for 90 % of their time with a from 16 Gbit/s (0.05 s) on, and even on 20 Gbit/s (0 s)."
+    )
+    assert needed_speeds(curves) == [
+        ["algorithm", "delay", "50 %", "80 %", "90 %", "95 %", "99 %"],
+        ["a", "formula", "1 Gbit/s", "4 Gbit/s", "9 Gbit/s", "19 Gbit/s", "99 Gbit/s"],
+        ["", "0 s", "1 Gbit/s", "4 Gbit/s", "9 Gbit/s", "19 Gbit/s", "-"],
+        ["", "0.1 s", "1.1 Gbit/s", "6.7 Gbit/s", "-", "-", "-"],
+    ]
+    assert [speed(rate) for rate in (999e6, 994e6, 12.4e3, 3)] == ["1 Gbit/s", "990 Mbit/s", "12 kbit/s", "3 bit/s"]
+
+
+def test_bandwidth_interval_over_seeds() -> None:
+    """The three seeds have latencies of 0, 0.1 and 0.19 s.
+
+    They need 1, 1.11 and 1.23 Gbit/s for 50% utilisation, and 4, 6.67 and 16.7 Gbit/s for 80% (a 0.25 s budget). Only
+    the first reaches 90% (0.111 s), at 9 Gbit/s.
+    """
+    curves = [make_curve(delay, 0.5e9, 20e9) for delay in (0.0, 0.1, 0.19)]
+    points = [
+        Point(rate, {seed: single.points[index].paces[1] for seed, single in enumerate(curves)})
+        for index, rate in enumerate([0.5e9, 20e9])
+    ]
+    combined = SpeedCurve("a", {}, tuple(points))
+    assert combined.needed_between(0.5) == pytest.approx((1e9, 1e9 / 0.81))
+    assert needed_speeds([combined])[2][2:] == [
+        "1.1 Gbit/s (1 to 1.2 Gbit/s)", "6.7 Gbit/s (4 to 17 Gbit/s)", "- (9 to > 20 Gbit/s)",
+        "- (19 to > 20 Gbit/s)", "-",
+    ]  # fmt: skip
+
+
+def test_bandwidth_sweep(tmp_path: Path) -> None:
+    """Ring all-reduce over four workers sends six chunks in sequence, with 1,514 wire bytes per 1,448 of payload.
+
+    The model has 650 parameters, so a chunk has 162 or 163.
+    """
+    chunk_bits = 8 * 4e6 * 163 / 650
+    (tmp_path / "x.yaml").write_text(SWEEP)
+    process = command(tmp_path, "run", "x.yaml")
+    assert process.returncode == 0, process.stderr
+    assert "Workers compute for 90 % of their time with diloco from" in process.stdout
+    frame = pd.read_csv(tmp_path / "results" / "x" / "link_speed.csv").set_index(["rtt", "rate"])
+    assert frame["computing"].to_list() == pytest.approx([1.0] * 6)
+    for rtt, delay in (("none", 0.0), ("long", 0.1)):  # there are two links between two workers
+        for rate in (10e6, 100e6, 1e9):
+            expected = 6 * (chunk_bits * 1514 / 1448 / rate + delay)
+            assert frame["blocked"][rtt, rate] == pytest.approx(expected, rel=0.004)
+            assert frame["sent"][rtt, rate] == pytest.approx(6e6, rel=0.004)
+    assert (tmp_path / "results" / "x" / "link_speed.md").read_text().startswith("| algorithm | rtt | 50 % |")
+    assert (tmp_path / "results" / "x" / "sweep.png").exists()
+
+
+def test_excludes_workers_that_missed_last_round(tmp_path: Path) -> None:
+    """Worker w0 computes for 2 s per round and idles for 1 s, then 4 s. Worker w1 does not start round three."""
+    spans = [("w0", 0.0, 2.0), ("w0", 3.0, 5.0), ("w0", 9.0, 9.5), ("w1", 0.0, 2.0), ("w1", 3.0, 5.0)]
+    MadeUp("a", 1, [(9.5, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
+    assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: Pace(computing=2.0, blocked=4.0, sent=0.0)}}
+
+
+def test_includes_all_asynchronous_workers(tmp_path: Path) -> None:
+    """Worker w0 computes 1 s steps back to back and w1 one every 4 s, so the mean round is 2.5 s."""
+    spans = [("w0", float(second), second + 1.0) for second in range(9)]
+    spans += [("w1", float(second), second + 1.0) for second in (0, 4, 8)]
+    MadeUp("a", 1, [(9.0, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
+    assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: Pace(computing=1.0, blocked=1.5, sent=0.0)}}

@@ -1,0 +1,91 @@
+"""Tests for re-evaluating finished runs with `testbed report --target`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from testbed.analysis.measures.retarget import aimed_at
+from testbed.analysis.measures.summary import summarise
+from testbed.spec.sections.target import read_goal
+from tests.support.cli import command
+from tests.support.frame_factory import recorded
+from tests.support.result_factory import MadeUp, run_spec, three_against_three
+
+
+@pytest.mark.parametrize(
+    ("text", "default_metric", "expected"),
+    [
+        ("75%", "accuracy", ("accuracy", 0.75)),
+        ("75 %", "worst", ("worst", 0.75)),
+        ("0.75", "accuracy", ("accuracy", 0.75)),
+        ("0.75", "loss", ("loss", 0.75)),
+        ("75 %", "loss", ("accuracy", 0.75)),
+        ("6", "perplexity", ("perplexity", 6.0)),
+        ("loss 0.5", "accuracy", ("loss", 0.5)),
+        ("{perplexity: 6}", "accuracy", ("perplexity", 6.0)),
+    ],
+)
+def test_parses_target(text: str, default_metric: str, expected: tuple[str, float]) -> None:
+    assert read_goal(text, default_metric) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("75", "has no unit"),
+        ("1", "has no unit"),
+        ("los 1", 'did you mean "loss"'),
+        ("fast", 'like "80 %"'),
+        ("nan", 'like "80 %"'),
+    ],
+)
+def test_rejects_invalid_target(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        read_goal(text, "accuracy")
+
+
+def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
+    # fedavg is at 91, 92 and 93 % after 100 s; ssgd ends at 81 %.
+    three_against_three(tmp_path / "results")
+    spec = tmp_path / "results/demo/ssgd/seed=1/spec.yaml"
+    before = spec.read_text()
+    process = command(tmp_path, "report", "results/demo", "--target", "90%", "--paper")
+    assert (process.returncode, process.stderr) == (0, "")
+    assert "fedavg reaches 90 % first: 100.0 s" in " ".join(process.stdout.split())
+    folder = tmp_path / "results/demo/target=90"
+    files = {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
+    assert {"report.html", "time_to_accuracy.pdf", "paper/comparison.csv", "paper/speedups.pdf"} <= files
+    assert "fedavg reaches 90 % first" in (folder / "report.html").read_text()
+    assert "time to 90 % (s)" in (folder / "paper/comparison.md").read_text()
+    assert spec.read_text() == before and not (tmp_path / "results/demo/report.html").exists()
+
+
+def test_accepts_decreasing_metric(tmp_path: Path) -> None:
+    # The loss is 1 throughout, and e^1 = 2.72.
+    MadeUp("a", 1, [(10.0, 0.5), (20.0, 0.6)]).write(tmp_path / "results")
+    process = command(tmp_path, "report", "results/demo", "--target", "perplexity 3")
+    assert "a reaches perplexity 3 in 10.0 s" in " ".join(process.stdout.split())
+
+
+def test_invalid_target_writes_no_files(tmp_path: Path) -> None:
+    three_against_three(tmp_path / "results")
+    for target, message in (("75", '75 has no unit, so it is not a percentage. Write it like "80 %".'),
+                         ("", '--target is empty; write it like "80 %"'),
+                         ("worst 70 %", "did not record test accuracy for the worker served worst")):  # fmt: skip
+        process = command(tmp_path, "report", "results/demo", "--target", target)
+        assert process.returncode == 2 and message in " ".join(process.stderr.split())
+    assert {path.name for path in (tmp_path / "results/demo").iterdir()} == {"fedavg", "ssgd"}
+
+
+def test_rejects_harder_target_after_early_stop() -> None:
+    run = run_spec("a", 1)
+    early = replace(run, horizon=replace(run.horizon, until_target=True))
+    metrics = [(10.0, "ps", 1, 320, 0.9, 0.7), (20.0, "ps", 2, 640, 0.5, 0.8)]
+    results = recorded(early, metrics=metrics)
+    assert summarise(aimed_at(results, "accuracy", 0.7)).algorithms[0].time.middle == 10
+    for metric, target in (("accuracy", 0.9), ("loss", 0.6)):
+        with pytest.raises(ValueError, match="runs stopped at 80 %"):
+            aimed_at(results, metric, target)

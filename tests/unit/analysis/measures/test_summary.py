@@ -1,0 +1,163 @@
+"""Tests for summary statistics, using synthetic runs with known values."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+from testbed.analysis.measures.speedup import Speedup, compare, slowest
+from testbed.analysis.measures.summary import Spread, spread, summarise
+from testbed.record import load_results
+from testbed.record.run_dir import RunFolder
+from testbed.terminal.comparison_table import table
+from testbed.terminal.console import as_text
+from tests.support.result_factory import MadeUp, run_spec, three_against_three
+
+
+def test_times_ranges_and_speedups(tmp_path: Path) -> None:
+    three_against_three(tmp_path)
+    summary = summarise(load_results(tmp_path, "demo"))
+    fedavg, ssgd = summary.algorithms
+    assert (fedavg.algorithm, fedavg.time) == ("fedavg", Spread(22.0, 20.0, 24.0))
+    assert (ssgd.algorithm, ssgd.time) == ("ssgd", Spread(55.0, 50.0, 66.0))
+    # The paired ratios are 55 / 22, 50 / 20 and 66 / 24.
+    # Ratios 2.5, 2.5, 2.75: geometric mean 2.581, t margin 4.303 * 0.03177; rounding 0.0362 below and 0.0959 above.
+    interval = pytest.approx((2.240, 3.050), abs=1e-3)
+    assert (fedavg.speedup, ssgd.speedup) == (Speedup(2.5, "", interval), Speedup(1.0, "", (1.0, 1.0)))
+    assert summary.baseline == "ssgd"
+    rebased = summarise(load_results(tmp_path, "demo"), baseline="fedavg")
+    speedup = rebased.algorithms[1].speedup
+    assert speedup is not None and speedup.factor == 22 / 55
+
+
+def test_bytes_rounds_samples_accuracy_and_phases(tmp_path: Path) -> None:
+    three_against_three(tmp_path)
+    fedavg, ssgd = summarise(load_results(tmp_path, "demo")).algorithms
+    # FedAvg reaches the target before its second message at 30 s. SSGD reaches it after sending at 10 s and 40 s.
+    assert (fedavg.payload, fedavg.payload_to_target) == (2e6, 1e6)
+    assert (ssgd.payload, ssgd.payload_to_target) == (12e6, 8e6)
+    assert (fedavg.rounds, fedavg.samples) == (2, 640)  # two versions of 320 samples each
+    assert fedavg.final is not None and fedavg.final.middle == pytest.approx(0.92)
+    assert (fedavg.final.low, fedavg.final.high) == (0.91, 0.93)
+    assert fedavg.shares is not None and fedavg.shares["compute"] == pytest.approx(30 / 120)
+    assert ssgd.shares is None
+
+
+def test_censored_runs_bound_speedup_and_rank_last_in_bytes(tmp_path: Path) -> None:
+    for seed, accuracy in ((1, 0.9), (2, 0.9), (3, 0.5)):
+        MadeUp("fast", seed, [(24.0, accuracy)], [(20.0 * seed, 10)]).write(tmp_path)
+        MadeUp("slow", seed, [(24.0, 0.5)]).write(tmp_path)
+    fast, slow = summarise(load_results(tmp_path, "demo")).algorithms
+    assert fast.time == Spread(24.0, 24.0, math.inf)
+    assert fast.reached == 2
+    assert fast.speedup == Speedup(5.0, ">")  # at least 120 / 24
+    assert fast.payload_to_target == 10.0  # median of 10, 0 and infinity
+    assert slow.speedup is None and slow.payload is None
+
+
+def test_round_limit_gives_per_algorithm_time_limits(tmp_path: Path) -> None:
+    """Two rounds take 10 s, 40 s and 25 s. The first two algorithms reach the target in that time."""
+    for label, time in (("quick", 8.0), ("slow", 30.0), ("stalled", 20.0)):
+        MadeUp(label, 1, [(time, 0.5 if label == "stalled" else 0.9)]).write(tmp_path)
+    results = load_results(tmp_path, "demo")
+    specs = {run: replace(spec, horizon=replace(spec.horizon, rounds=2)) for run, spec in results.specs.items()}
+    links = pd.DataFrame({"algorithm": ["quick", "slow", "stalled"], "seed": 1, "time": [10.0, 40.0, 25.0]})
+    summary = summarise(replace(results, specs=specs, links=links))
+    assert [(row.time.middle, row.limit) for row in summary.algorithms] == [(8.0, 10.0), (30.0, 40.0), (math.inf, 25.0)]
+    without_ports = replace(results, specs=specs)  # without port counters, a run ends at its last evaluation
+    assert without_ports.ends == {("quick", 1): 8.0, ("slow", 1): 30.0, ("stalled", 1): 20.0}
+
+
+def test_distinguishes_pending_from_failed_algorithms(tmp_path: Path) -> None:
+    MadeUp("done", 1, [(24.0, 0.9)]).write(tmp_path)
+    for label, reason in (("failed", "out of memory"), ("stopped", "interrupted: KeyboardInterrupt")):
+        folder = RunFolder.of(tmp_path, run_spec(label, 1))
+        folder.begin(run_spec(label, 1), {})
+        folder.fail(reason)
+    results = load_results(tmp_path, "demo", [(label, 1) for label in ("done", "failed", "stopped", "missing")])
+    assert summarise(results).unfinished == ("stopped", "missing")
+
+
+def test_run_without_evaluations_is_censored(tmp_path: Path) -> None:
+    MadeUp("fast", 1, [(24.0, 0.9)]).write(tmp_path)
+    MadeUp("stalled", 1, []).write(tmp_path)
+    stalled = summarise(load_results(tmp_path, "demo")).algorithms[1]
+    assert (stalled.algorithm, stalled.seeds, stalled.reached) == ("stalled", 1, 0)
+    assert stalled.final is None and (stalled.rounds, stalled.samples) == (None, None)
+
+
+def test_estimate_of_even_and_censored_samples() -> None:
+    assert spread([4.0, 1.0, 2.0, 10.0]) == Spread(3.0, 1.0, 10.0)
+    assert spread([4.0, math.inf]) == Spread(math.inf, 4.0, math.inf)
+    assert spread([1.0, 2.0, 6.0], "mean") == Spread(3.0, 1.0, 6.0)
+
+
+def test_compares_censored_times() -> None:
+    limits = (120.0, 120.0)
+    assert compare(60.0, math.inf, limits) == Speedup(2.0, ">")
+    assert compare(math.inf, 60.0, limits) == Speedup(0.5, "<")
+    assert compare(math.inf, math.inf, limits) is None
+    assert compare(0.0, 0.0, limits) == Speedup(1.0)
+
+
+def test_speedup_is_undetermined_after_early_stop() -> None:
+    """A run that is censored at 30 s cannot be compared with one that takes 60 s."""
+    assert compare(60.0, math.inf, (120.0, 30.0)) is None
+    assert compare(math.inf, 60.0, (30.0, 120.0)) is None
+    assert compare(20.0, math.inf, (120.0, 30.0)) == Speedup(1.5, ">")
+    times, limits = {"early": math.inf, "a": 40.0, "b": 60.0}, {"early": 30.0, "a": 40.0, "b": 60.0}
+    assert slowest(times, limits) == "b"
+    assert slowest(times | {"c": math.inf}, limits | {"c": 90.0}) == "c"
+    assert slowest({}, {}) == ""
+
+
+def test_rejects_unknown_baseline_and_mixed_horizons(tmp_path: Path) -> None:
+    three_against_three(tmp_path)
+    with pytest.raises(ValueError, match="baseline 'sgd' has no finished run"):
+        summarise(load_results(tmp_path, "demo"), baseline="sgd")
+    spec = tmp_path / "demo/ssgd/seed=1/spec.yaml"
+    spec.write_text(spec.read_text().replace("time: 120.0", "time: 60.0"))
+    with pytest.raises(ValueError, match="horizons differ"):
+        summarise(load_results(tmp_path, "demo"))
+
+
+def test_table_fits_in_80_columns(tmp_path: Path) -> None:
+    three_against_three(tmp_path)
+    (tmp_path / "demo/ssgd/seed=2/fidelity.json").write_text('{"degraded": "link a-b 12 % slow"}')
+    (tmp_path / "demo/ssgd/seed=3/DONE").unlink()
+    RunFolder(tmp_path / "demo/ssgd/seed=3").fail("out of memory")
+    text = as_text(table(summarise(load_results(tmp_path, "demo"))), width=80)
+    assert "\x1b" not in text and max(map(len, text.splitlines())) <= 80
+    for part in ("time to 80 %", "over ssgd, the", "20.0 to 24.0", "2.39x", "of 12.0", "25/1/74 %", "91.0 to 93.0"):
+        assert part in text
+    assert "Not counted: ssgd seed 3: failed: out of memory" in text
+    assert "Degraded: ssgd seed 2: link a-b 12 % slow" in text
+
+
+def test_table_wraps_ranges_before_names(tmp_path: Path) -> None:
+    for label in ("momentum_avg", "sparse_momentum_avg_"):
+        for seed, time in enumerate((96.5, 102.1, 106.3), 1):
+            sent = [(1.0, 358_900_000), (119.0, 64_200_000)]
+            MadeUp(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
+        text = as_text(table(summarise(load_results(tmp_path, "demo"))), width=80)
+        assert f" {label} " in text and max(map(len, text.splitlines())) <= 80
+        assert ("96.5 to 106.3" in text) == (label == "momentum_avg")  # otherwise wrapped
+
+
+def test_table_does_not_truncate_long_cells(tmp_path: Path) -> None:
+    for label, times in (("fedavg-with-ten-steps", (41.2, 44.2, 44.4)), ("ssgd", (96.5, 102.1, 106.3))):
+        for seed, time in enumerate(times, 1):
+            sent = [(1.0, 358_900_000), (119.0, 64_200_000)]
+            MadeUp(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
+    text = as_text(table(summarise(load_results(tmp_path, "demo"))), width=80)
+    assert max(map(len, text.splitlines())) <= 80
+    for part in ("41.2 to 44.4", "96.5 to 106.3", "2.31x", "of 423.1", "83.0 to 85.0"):
+        assert part in text
+    assert "\u2026" not in text
+    # The name is wrapped over several lines of the first column.
+    lines = [line[1:].split("  ")[0].strip() for line in text.splitlines()]
+    assert "fedavg-with-ten-steps" in "".join(lines)

@@ -1,0 +1,226 @@
+"""Tests for sweep expansion, run time forecasts and sweep summaries."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from itertools import combinations, product
+from pathlib import Path
+
+import pandas as pd
+import pytest
+from matplotlib.backends.backend_agg import FigureCanvasAgg
+from matplotlib.figure import Figure
+
+import testbed
+from testbed.analysis.exports import as_cells, from_cell
+from testbed.analysis.figures.paper_layout import COLUMN, PAGE
+from testbed.analysis.figures.winners import height, winners
+from testbed.analysis.measures.rank_agreement import Agreement, agreement
+from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
+from testbed.analysis.measures.sweep import Swept
+from testbed.analysis.text.sweep import first_in_words, lead_in_words, verdict
+from testbed.engines import runtime_estimate
+from testbed.engines.runtime_estimate import Forecast, estimate
+from testbed.node.algorithm_loader import catalogue
+from testbed.record.progress import Progress
+from testbed.runner.comparison import _told
+from testbed.runner.forecast import Countdown, beyond_limit
+from testbed.spec.metric import ACCURACY
+from testbed.spec.run import RunSpec
+from testbed.spec.sweep import Sweep, load_sweep
+from testbed.terminal.console import as_text
+from testbed.terminal.sweep_table import sweep_table
+from tests.support.cli import command
+from tests.unit.commands.test_cli import EXPERIMENT
+
+MATRIX = "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s], workload.lr: [0.1, 0.2, 0.3]}\n"
+
+
+@pytest.fixture
+def sweep(tmp_path: Path) -> Sweep:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT + MATRIX)
+    return load_sweep(tmp_path / "x.yaml", catalogue(), engine="sim")
+
+
+def test_expands_each_combination(sweep: Sweep) -> None:
+    assert sweep.name == "x-sim"
+    assert len(sweep.runs) == 2 * 3 * 2 * 3  # rates, learning rates, algorithms, seeds
+    assert len({(run.title, run.seed) for run in sweep.runs}) == len(sweep.runs)
+    last = sweep.runs[-1]
+    assert last.experiment == "x-sim/rate=50-Mbit-s,lr=0.3"
+    assert (last.workload.lr, last.network.links[0].forward.rate) == (0.3, 50e6)
+
+
+def test_validates_all_combinations_before_running(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT + MATRIX.replace("50 Mbit/s", "50 ms"))
+    process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    assert (process.returncode, process.stdout) == (2, "")
+    assert process.stderr.startswith("x.yaml:8: network.links.rate: ")
+    assert not (tmp_path / "results").exists()
+
+
+def test_forecast_adapts_to_finished_runs(sweep: Sweep) -> None:
+    ssgd, fedavg = (next(run for run in sweep.runs if run.algorithm.name == name) for name in ("ssgd", "fedavg"))
+    forecast = Forecast()
+    assert forecast.seconds(ssgd) == estimate(ssgd)
+    forecast.learn(ssgd, 3 * estimate(ssgd))
+    assert forecast.seconds(ssgd) == pytest.approx(3 * estimate(ssgd))
+    assert forecast.seconds(fedavg) == pytest.approx(3 * estimate(fedavg))  # falls back to the SSGD correction
+    forecast.learn(fedavg, 5 * estimate(fedavg))
+    assert forecast.seconds(fedavg) == pytest.approx(5 * estimate(fedavg))
+    longer = replace(ssgd, horizon=replace(ssgd.horizon, time=100 * ssgd.horizon.time))
+    assert forecast.seconds(longer) > forecast.seconds(ssgd)
+
+
+def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
+    runs = sweep.runs[:3]
+    forecast = Forecast()
+    countdown = Countdown(runs, forecast, at_once=1)
+    report = countdown.before(lambda progress: None)
+    assert countdown.seconds() is None
+    report(Progress(runs[0].title, runs[0].seed, "done", machine_seconds=10.0))
+    estimates = [forecast.seconds(run) for run in runs[1:]]
+    assert countdown.seconds() == pytest.approx(sum(estimates))
+    report(Progress(runs[1].title, runs[1].seed, "training", machine_seconds=4.0))
+    assert countdown.seconds() == pytest.approx(sum(estimates) - 4.0)
+
+
+def test_remaining_time_needs_two_estimates_per_run(sweep: Sweep, monkeypatch: pytest.MonkeyPatch) -> None:
+    estimated: list[RunSpec] = []
+    monkeypatch.setattr(runtime_estimate, "estimate", lambda run: estimated.append(run) or 1.0)
+    countdown = Countdown(sweep.runs, Forecast(), at_once=1)
+    report = countdown.before(lambda progress: None)
+    for run in sweep.runs:
+        report(Progress(run.title, run.seed, "done", machine_seconds=10.0))
+        countdown.seconds()
+    assert len(estimated) == 2 * len(sweep.runs)  # once at the start and once on completion
+
+
+def make_summary(**times: float) -> Summary:
+    """Build a summary with one run per algorithm and the given times to target."""
+    results = [
+        AlgorithmSummary(label, 1, 1, Spread(t, t, t), {1: t}, None, None, None, None, None, None, None, None)
+        for label, t in sorted(times.items(), key=lambda item: item[1])
+    ]
+    return Summary("x", ACCURACY, 0.8, 100.0, 1.0, "", tuple(results), (), (), len(results))
+
+
+def test_reports_winner_counts() -> None:
+    parts = [
+        ({"rate": "1"}, make_summary(a=10.0, b=40.0)),
+        ({"rate": "2"}, make_summary(a=30.0, b=20.0)),
+        ({"rate": "3"}, make_summary(a=5.0, b=math.inf)),
+        ({"rate": "4"}, make_summary(a=math.inf, b=math.inf)),
+        ({"rate": "5"}, make_summary(a=10.0, b=10.9)),  # within the 1 s evaluation interval
+    ]
+    matrix = Swept("x", tuple(parts))
+    wins = "a reaches 80 % first in 2 of 5 combinations, b in 1; 2 are undecided."
+    assert verdict(matrix) == f"{wins} With one seed, the spread is unknown."
+    single = "a reaches 80 % first: 10.0 s, 4.00x faster than b; one seed, so the spread is unknown."
+    assert verdict(Swept("x", tuple(parts[:1]))) == single
+    frame = matrix.frame().set_index(["rate", "algorithm"])
+    assert frame["faster"]["1", "a"] == 4.0
+    assert frame["faster"]["2", "a"] == pytest.approx(2 / 3)
+    assert math.isnan(frame["faster"]["3", "a"])  # undefined for a censored rival
+
+
+def test_describes_winners_and_ties() -> None:
+    """The evaluation interval is 1 s, so algorithms within 1 s of the fastest are tied."""
+    fillers = {f"x{index}": 50.0 + 5 * index for index in range(9)}
+    single, close, censored = (
+        make_summary(a=10.0, b=40.0, **fillers),
+        make_summary(a=10.0, b=10.5, c=10.9, d=10.9, **fillers),
+        make_summary(**dict.fromkeys(fillers, math.inf)),
+    )
+    assert [first_in_words(item) for item in (single, close, censored)] == ["a", "a", "-"]
+    assert lead_in_words(single) == "4x ahead of b"
+    assert lead_in_words(close) == "or b, c and 1 more"
+    assert lead_in_words(censored) == "nobody reaches 80 %"
+    assert [lead_in_words(item, 10) for item in (single, close, censored)] == ["4x ahead", "or 3 more", ""]
+    assert lead_in_words(close, 15) == "or b and 2 more"
+    partial = replace(single.algorithms[1], seeds=3, time=Spread(math.inf, 40.0, math.inf))  # one of three seeds
+    assert lead_in_words(replace(single, algorithms=(single.algorithms[0], partial))) == "others seldom get there"
+    assert Swept("x", (({"rate": "1"}, single),)).crowded
+    assert not Swept("x", (({"rate": "1"}, make_summary(a=10.0, b=40.0)),)).crowded
+    others = ({"rate": "1"}, make_summary(a=10.0, b=40.0)), ({"rate": "2"}, make_summary(a=10.0, c=40.0))
+    assert Swept("x", others).crowded  # no combination has all algorithms
+    assert not Swept("x", (*others, ({"rate": "3"}, make_summary(a=10.0, b=40.0, c=40.0)))).crowded  # missing runs
+
+
+@pytest.mark.parametrize("width", [COLUMN, PAGE])
+def test_winner_grid_labels_do_not_overlap(width: float) -> None:
+    times = {f"long_name_of_algorithm_{letter}": 20.0 for letter in "abcdefghijkl"}
+    sizes = {"network": ["a slow and distant network", "two"], "batch": ["8", "16", "32"], "rate": ["0.1", "0.2"]}
+    cells = [dict(zip(sizes, values, strict=True)) for values in product(*sizes.values())]
+    matrix = Swept("x", tuple((values, make_summary(**times)) for values in cells))
+    figure = Figure(figsize=(width, height(matrix)), layout="constrained")
+    FigureCanvasAgg(figure)
+    winners(figure, matrix)
+    figure.draw_without_rendering()
+    (axes,) = figure.axes
+    texts = [*axes.texts, *axes.get_xticklabels(), *axes.get_yticklabels()]
+    boxes = [text.get_window_extent() for text in texts if text.get_text()]
+    assert len(boxes) >= 12 + 6 + 2  # combinations, rows, columns
+    assert not [item for item, other in combinations(boxes, 2) if item.overlaps(other)]
+
+
+def test_censored_time_shows_actual_limit() -> None:
+    """Runs with a sample limit can end long before the horizon."""
+    summary = make_summary(a=10.0, b=math.inf)
+    summary = replace(summary, algorithms=tuple(replace(item, limit=40.0) for item in summary.algorithms))
+    text = as_text(sweep_table(Swept("x", (({"rate": "1"}, summary),))))
+    assert "> 40 s" in text and "> 100 s" not in text
+
+
+def test_rank_agreement_counts_significant_pairs() -> None:
+    """All three pairs are significant at rate 1, but only two at rate 2, where b and c are 0.5 s apart."""
+    reference = [
+        ({"rate": "1"}, make_summary(a=10.0, b=40.0, c=60.0)),
+        ({"rate": "2"}, make_summary(a=10.0, b=40.0, c=40.5)),
+    ]
+    model = [({"rate": "1"}, make_summary(a=30.0, b=20.0, c=50.0)), ({"rate": "2"}, make_summary(a=8.0, b=41.0, c=40.0))]
+    result = agreement(Swept("x", tuple(reference)), Swept("x-sim", tuple(model)))
+    assert result == Agreement(firsts=2, same_first=1, pairs=5, same_order=4)
+
+
+def test_axis_names_may_collide_with_columns(tmp_path: Path) -> None:
+    """Axes named `lr` and `time` keep their values through running, plotting and loading."""
+    matrix = "matrix: {workload.lr: [0.05, 0.1], horizon.time: [5 s, 10 s]}\n"
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("seeds: 1..3", "seeds: [1]") + matrix)
+    process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    assert process.returncode == 0, process.stderr
+    loaded = testbed.load(tmp_path / "results" / "x-sim")
+    assert loaded.metrics["time_matrix"].unique().tolist() == ["5 s", "10 s"]
+    assert loaded.summary.groupby(["lr_matrix", "time_matrix"]).size().tolist() == [2, 2, 2, 2]
+    assert loaded.summary["lr"].tolist() == [float(lr) for lr in loaded.summary["lr_matrix"]]
+
+
+def test_warns_about_likely_timeout(sweep: Sweep) -> None:
+    forecast = Forecast()
+    for run in sweep.runs:
+        forecast.learn(run, 7000)
+    assert beyond_limit(sweep.runs[:1], forecast, 7001) == ""
+    assert beyond_limit(sweep.runs[:1], forecast, 3600) == (
+        "the run may take up to 1 h 57 min of this machine, and a run that has not ended after 60 min is stopped "
+        "without a result; add --limit 14400"
+    )
+
+
+def test_escapes_spreadsheet_formulas() -> None:
+    names = ["=1+1", "@a", "+x", "-5 ms", "-5", "+1e3", "'=a", "a=b", "'a"]
+    cells = list(as_cells(pd.DataFrame({"rate": names, "runs": range(9)}))["rate"])
+    assert cells == ["'=1+1", "'@a", "'+x", "'-5 ms", "-5", "+1e3", "''=a", "a=b", "'a"]
+    assert [from_cell(cell) for cell in cells] == names
+
+
+def test_replaces_newlines_in_axis_labels(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT + 'matrix: {workload.lr: {"a\\nb": 0.1, c: 0.2}}\n')
+    assert [part.values for part in load_sweep(tmp_path / "x.yaml", catalogue()).parts] == [{"lr": "a b"}, {"lr": "c"}]
+
+
+def test_logs_comparison_progress(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("testbed.runner.comparison.EVERY", -1.0)
+    with caplog.at_level("INFO"):
+        assert "".join(_told("abc", "read")) == "abc"
+    assert caplog.messages == [f"{count} of 3 combinations read" for count in range(3)]

@@ -1,0 +1,110 @@
+"""Tests that degraded runs and scaling errors are reported in every output."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pandas as pd
+import pytest
+from matplotlib.text import Text
+
+from testbed.analysis.exports import export
+from testbed.analysis.measures.sweep import summarise_sweep
+from testbed.analysis.text.caption import format_buffers, warnings
+from testbed.analysis.trace.timeline import write_trace
+from testbed.network.sysctl import sysctls
+from testbed.record.results import load_results
+from testbed.runner.comparison import WholeSweep
+from testbed.runner.loading import read_experiment
+from testbed.runner.scale_check import preview_scale_warning
+from testbed.runner.scale_simulation import compare_messages
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.sweep import Sweep
+from testbed.terminal.sweep_table import sweep_table
+from testbed.trackers.tracked_run import tracked_runs
+from tests.support.cli import command
+from tests.support.result_factory import MadeUp
+
+
+def write_experiment(folder: Path, links: str, scale: str = "1/100", tcp: str = "{}") -> Sweep:
+    (folder / "x.yaml").write_text(
+        f"network: {{preset: star, workers: 2, links: {{{links}}}, tcp: {tcp}}}\n"
+        f"workload: {{data: digits, model: softmax, batch: 8, lr: 0.1, payload: 1 MB, scale: {scale}}}\n"
+        "compute: {step: 1 ms}\nalgorithms: [ssgd]\nhorizon: {rounds: 1, time: 60 s, evaluate_every: 1 s, target: 99 %}"
+    )
+    return read_experiment(folder / "x.yaml")
+
+
+def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
+    """10 kB fit in the initial window: 0.5 round trips. 1 MB need seven windows: 6.5. The error is 0.5 / 6.5 - 1."""
+    write_experiment(tmp_path, "rate: 100 Gbit/s, rtt: 200 ms")
+    expected = "-92 % in transfer time"
+    assert expected in command(tmp_path, "check", "x.yaml").stderr
+    assert not (tmp_path / "results").exists()
+    process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    assert expected in " ".join(process.stderr.split())
+    assert expected in " ".join(process.stdout.split())
+    assert expected in (tmp_path / "results/x-sim/report.html").read_text()
+    (tmp_path / "results/x-sim/scale_error.json").write_text('{"ssgd": 1}')
+    assert any("error of scaling is unknown" in line for line in warnings(load_results(tmp_path / "results", "x-sim")))
+
+
+def test_no_warning_if_serialisation_dominates(tmp_path: Path) -> None:
+    assert not preview_scale_warning(write_experiment(tmp_path, "rate: 1 Mbit/s, rtt: 1 ms", "1/2"), tmp_path)
+
+
+def test_buffer_that_cannot_be_scaled_is_reported(tmp_path: Path) -> None:
+    sweep = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: 100 kB}")
+    assert "tcp.buffer limits the window" in preview_scale_warning(sweep, tmp_path)
+
+
+def test_small_estimate_is_not_trusted_with_large_windows(tmp_path: Path) -> None:
+    """On the virtual engine, this run takes half as long as at full size."""
+    (tmp_path / "x.yaml").write_text(
+        "network: aws10\nworkload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18, scale: 1/10}\n"
+        "compute: {step: 200 ms}\nalgorithms: [dga]\nhorizon: {rounds: 2, time: 1 h, evaluate_every: 1 h, target: 99 %}"
+    )
+    assert "loss recovery" in preview_scale_warning(read_experiment(tmp_path / "x.yaml"), tmp_path)
+
+
+def test_control_messages_and_surplus_messages_are_not_compared() -> None:
+    scaled = [("poll", 48, 0, 1), ("model", 1000, 2, 3), ("model", 1000, 4, 9)]
+    full = [("poll", 48, 0, 1), ("model", 9000, 2, 6)]
+    columns = ("tag", "bytes", "sent", "arrived")
+    error = compare_messages(*([dict(zip(columns, row, strict=True)) for row in rows] for rows in (scaled, full)))
+    assert (error.elapsed, error.transfer) == (3 / 6 - 1, 1 / 4 - 1)
+
+
+def test_default_buffers_are_those_of_linux(tmp_path: Path) -> None:
+    run = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", "1", "{buffer: default}").runs[0]
+    settings = {setting.key: setting.value for setting in sysctls(run.tcp, 1e9)}
+    assert settings["net/ipv4/tcp_rmem"] == "4096 131072 6291456"  # tcp_init() in net/ipv4/tcp.c
+    assert settings["net/ipv4/tcp_wmem"] == "4096 16384 4194304"
+    with pytest.raises(SpecError, match='write "default"'):
+        write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: stock}")
+
+
+@pytest.mark.parametrize(("buffer", "caption"), [("default", "stock Linux buffers"), ("25 MB", "25 MB buffers")])
+def test_caption_names_the_unscaled_buffer(tmp_path: Path, buffer: str, caption: str) -> None:
+    run = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp=f"{{buffer: {buffer}}}").runs[0]
+    assert format_buffers(run) == caption
+
+
+def test_degraded_run_is_marked_in_exports_and_sweeps(tmp_path: Path) -> None:
+    folders = [MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], experiment=name).write(tmp_path) for name in "ab"]
+    (folders[1].path / "fidelity.json").write_text(json.dumps({"degraded": ["TCP memory pressure"]}))
+    parts = [({"case": name}, load_results(tmp_path, name)) for name in "ab"]
+    table, *formatted = export(parts[1][1], tmp_path)
+    assert set(pd.read_csv(table)["degraded"]) == {1}
+    assert all("Degraded: fedavg seed 1: TCP memory pressure" in path.read_text() for path in formatted)
+    (tracked,) = tracked_runs("demo", *parts[1], tmp_path / "figure.png")
+    assert tracked.parameters["degraded"] == "TCP memory pressure"
+    write_trace(folders[1], tmp_path / "trace.json")
+    assert json.loads((tmp_path / "trace.json").read_text())["otherData"]["degraded"] == ["TCP memory pressure"]
+
+    summary = summarise_sweep("demo", parts)
+    expected = "Degraded: case=b, fedavg seed 1: TCP memory pressure"
+    assert summary.frame()["degraded"].tolist() == [0, 1]
+    assert expected in str(sweep_table(summary).caption)
+    assert any(expected in text.get_text() for text in WholeSweep(tmp_path, summary, parts).figure().findobj(Text))

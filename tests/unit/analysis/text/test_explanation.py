@@ -1,0 +1,55 @@
+"""Tests for the explanation of speedups, using synthetic runs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from testbed.analysis.measures.stragglers import Waits
+from testbed.analysis.text.explanation import lead_in_words, pace_in_words, workers_time
+from testbed.record import load_results
+from testbed.runner.comparison import compare_one
+from testbed.terminal.listener import Terminal
+from tests.support.result_factory import three_against_three
+
+
+def test_names_straggler() -> None:
+    computing = {"fast": 0.98, "slow": 0.2, "other": 0.95}
+    text = lead_in_words("fast", "slow", computing, Waits({"w3": 0.5, "w2": 0.1}))
+    assert text == "fast's workers compute 98 % of the time, slow's 20 %, as its rounds wait for w3."
+    assert lead_in_words("fast", "other", computing, Waits({"w3": 0.5})) == ""
+
+
+def test_ignores_minor_straggler() -> None:
+    """Workers are idle 80% of the time: 10% due to w3 and the rest due to transfers."""
+    text = lead_in_words("fast", "slow", {"fast": 0.98, "slow": 0.2}, Waits({"w3": 0.1}))
+    assert text == "fast's workers compute 98 % of the time, slow's 20 %."
+
+
+def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
+    # fedavg: 640 samples in 22 s, ssgd: 960 in 55 s. 55/22 = 2.5 = (29.09/17.45) / (640/960).
+    three_against_three(tmp_path)
+    text = pace_in_words(load_results(tmp_path, "demo"), "fedavg", "ssgd")
+    assert "2.50x as fast as ssgd" in text
+    assert "1.67x as many samples a second (29 against 17)" in text
+    assert "0.67x as many for the target (640 against 960)" in text
+
+
+def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    three_against_three(tmp_path)
+    comparison = compare_one(tmp_path / "demo")
+    assert comparison
+    Terminal().compared(comparison)
+    answer, reason = capsys.readouterr().out.splitlines()[-2:]
+    assert answer.startswith("fedavg reaches 80 % first")
+    assert reason.startswith("fedavg is 2.50x as fast as ssgd: its workers process 1.67x as many samples a second")
+
+
+def test_averages_worker_time_over_seeds(tmp_path: Path) -> None:
+    # w0 computes until 30 s. Its messages at 10 s and 30 s take 1 s each, and the first overlaps computation.
+    three_against_three(tmp_path)
+    (row,) = workers_time(load_results(tmp_path, "demo"), 120.0).to_dict("records")
+    assert (row["algorithm"], row["node"]) == ("fedavg", "w0")
+    assert row["compute"] == pytest.approx(30 / 120)
+    assert row["transfer"] == pytest.approx(1 / 120)
