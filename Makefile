@@ -104,6 +104,7 @@ notebook: environment
 
 # `zensical serve` shows it with its search, which browsers forbid for pages opened from a folder.
 docs: environment
+	@$(BIN)/python docs/generate_api.py
 	@$(BIN)/zensical build --clean --strict
 	@echo 'site/index.html; with the search: $(BIN)/zensical serve'
 

@@ -1,40 +1,20 @@
-# The manual as a website: `make docs`. Zensical reads this format.
+# Zensical configuration for `make docs`.
 site_name: wan-testbed
-site_description: Which training algorithm reaches the target first on this network, by how much, and why?
+site_description: A WAN emulation testbed for distributed training
 docs_dir: docs
 site_dir: site
-use_directory_urls: false # so that pages open from a folder, too
+use_directory_urls: false # allows browsing over file://
 nav:
-  - Start: index.md
-  - Tutorial: tutorial.md
-  - The default experiment: default-experiment.md
-  - Gallery: gallery.md
-  - Installing: installing.md
-  - Write:
-      - Algorithms: algorithms.md
-      - Experiment files: experiments.md
-      - Networks: networks.md
-      - Data and models: data.md
-      - Sweeps: sweeps.md
-      - Energy: energy.md
-      - Your own program: programs.md
-  - Understand:
-      - Results: results.md
-      - Which algorithm: atlas.md
-      - How fast a link: link-speed.md
-      - Language models: language.md
-      - Engines: engines.md
-      - Emulation fidelity: fidelity.md
-      - Published claims: claims.md
-      - Artefact evaluation: artefact.md
-  - Use:
-      - Commands: commands.md
-      - Python: python.md
-      - Clusters: clusters.md
+  - Overview: index.md
+  - Getting started: [installing.md, tutorial.md, default-experiment.md, gallery.md, troubleshooting.md]
+  - Writing experiments: [experiments.md, networks.md, algorithms.md, data.md, sweeps.md, energy.md, programs.md]
+  - Running and analysing: [commands.md, python.md, api.md, clusters.md, results.md]
+  - Design: [architecture.md, engines.md, fidelity.md]
+  - Studies: [atlas.md, link-speed.md, language.md, claims.md, artefact.md]
 theme:
   name: material
   language: en
-  font: false # no fonts from elsewhere
+  font: false # no external fonts
   features: [navigation.sections, navigation.top, content.code.copy, search.highlight]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, toggle: {icon: lucide/sun, name: Dark}}

@@ -1,13 +1,13 @@
-"""A WAN and heterogeneity testbed for distributed training, on a virtual clock.
+"""A WAN and heterogeneity emulation testbed for distributed training.
 
     import testbed as tb
 
     results = tb.run("experiments/quickstart.yaml", engine="sim")
     print(results.answer)
-    results.metrics                       # pandas frames
-    tb.load("results/quickstart-sim")     # the same, without running anything
+    results.metrics                       # a pandas DataFrame
+    tb.load("results/quickstart-sim")     # load stored results
 
-`tb.Experiment` takes an experiment written in Python, with classes and functions of your own in it.
+Use `tb.Experiment` to define an experiment in Python, with custom classes and functions.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     __version__: str
 
 __all__ = ["Algorithm", "Experiment", "Node", "Results", "UserError", "load", "run"]
-_PLACES = {
+_LAZY_IMPORTS = {
     "Algorithm": "testbed.api", "Node": "testbed.api", "UserError": "testbed.errors",
     "Experiment": "testbed.scripting.experiment", "Results": "testbed.scripting.results",
     "load": "testbed.scripting.run", "run": "testbed.scripting.run",
@@ -34,16 +34,16 @@ compat.install()
 
 
 def __getattr__(name: str) -> Any:
-    """What is meant for users, imported when it is asked for: guests import this package, and have no time for it."""
+    """Import public names lazily, to keep guest startup fast."""
     if name == "__version__":
         from testbed.version import version
 
         return version()
-    if name not in _PLACES:
+    if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from importlib import import_module
 
-    return getattr(import_module(_PLACES[name]), name)
+    return getattr(import_module(_LAZY_IMPORTS[name]), name)
 
 
 def __dir__() -> list[str]:

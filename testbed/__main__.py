@@ -1,4 +1,4 @@
-"""`python -m testbed` is the `testbed` command."""
+"""Entry point for `python -m testbed`."""
 
 from testbed.cli import main
 

@@ -1,4 +1,4 @@
-"""Files that are written whole or not at all."""
+"""Atomic file writes."""
 
 from __future__ import annotations
 
@@ -10,34 +10,37 @@ from pathlib import Path
 
 @contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """Yield the path of a file to write, which takes the place of `path` once the body has ended.
+    """Yield a temporary path that atomically replaces `path` when the block exits.
 
-    If that fails, an earlier version stays as it was. Several processes may write at once. The folder is created if
-    missing. An OSError names `path`, which the system's own does not do for a full disk.
+    On failure, an existing file is left unchanged. Concurrent writers are safe, and missing parent directories are
+    created.
+
+    Raises:
+        OSError: If the file cannot be written. Its `filename` is `path`, even for ENOSPC.
     """
     target = Path(os.path.realpath(path))
-    unfinished = target.with_name(f".{os.urandom(8).hex()}.part{target.suffix}")  # libraries go by the ending
+    temp_path = target.with_name(f".{os.urandom(8).hex()}.part{target.suffix}")  # writers infer the format
 
-    def named(error: OSError) -> OSError:
+    def attach_path(error: OSError) -> OSError:
         return type(error)(error.errno, error.strerror, str(path))
 
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise named(error) from None
+        raise attach_path(error) from None
     try:
-        yield unfinished
-        os.replace(unfinished, target)
+        yield temp_path
+        os.replace(temp_path, target)
     except OSError as error:
-        if error.errno is None or error.filename not in (None, str(unfinished)):
-            raise  # the body has read another file
-        raise named(error) from None
+        if error.errno is None or error.filename not in (None, str(temp_path)):
+            raise  # the error concerns another file
+        raise attach_path(error) from None
     finally:
-        unfinished.unlink(missing_ok=True)
+        temp_path.unlink(missing_ok=True)
 
 
 def write_whole(path: Path, content: str | bytes) -> Path:
-    """Write a file as `replacing` does, and return its path."""
-    with replacing(path) as unfinished:
-        unfinished.write_bytes(content.encode() if isinstance(content, str) else content)
+    """Write `content` to `path` atomically and return the path."""
+    with replacing(path) as temp_path:
+        temp_path.write_bytes(content.encode() if isinstance(content, str) else content)
     return path

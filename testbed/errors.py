@@ -1,4 +1,4 @@
-"""Errors that the user can fix. Commands print the message and exit with code 2; no traceback."""
+"""User-facing errors, which commands print without a traceback."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from contextlib import contextmanager
 
 
 class UserError(Exception):
-    """The input or the machine will not do. The message says where the fault is, what it is, and how to fix it."""
+    """Invalid input or an unmet requirement. The message gives the location, the cause and a fix."""
 
 
 class Unfinished(Exception):
-    """Something broke off in the middle. Finished runs are kept, and the same command goes on from there."""
+    """An experiment stopped before completion. Finished runs are kept, so it can be resumed."""
 
 
 @contextmanager
-def writing(remedy: str = "free that path") -> Iterator[None]:
-    """Raise UserError for a file that the body cannot write."""
+def writing(hint: str = "make the path writable") -> Iterator[None]:
+    """Convert an `OSError` raised in the block to a `UserError` that ends with `hint`."""
     try:
         yield
     except OSError as error:
-        raise UserError(f"{error.filename} cannot be written: {error.strerror}; {remedy}") from None
+        raise UserError(f"{error.filename} cannot be written: {error.strerror}; {hint}") from None

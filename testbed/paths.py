@@ -1,6 +1,6 @@
-"""Where things lie: the project's own files, and the user's cache folder.
+"""Locations of the project's files and the user's cache.
 
-Needs nothing but Python, as the kernel is built where nothing else is installed.
+This module uses only the standard library, because the kernel build imports it before dependencies are installed.
 """
 
 from __future__ import annotations
@@ -13,61 +13,56 @@ from pathlib import Path
 
 PACKAGE = Path(__file__).resolve().parent
 IMPORTED_FROM = PACKAGE.parent
-"""The folder in which Python finds this package: a checkout, or site-packages."""
+"""The directory that contains the package: a checkout or site-packages."""
 SHIPPED = PACKAGE / "shipped"
-"""What an installed package has in the place of a checkout's folders."""
+"""The directory of built-in algorithms, topologies and experiments in an installed package."""
 PROJECT = SHIPPED if SHIPPED.is_dir() else IMPORTED_FROM
-"""The folder that holds the three below."""
+"""The parent directory of `ALGORITHMS`, `NETWORKS` and `EXPERIMENTS`."""
 ALGORITHMS, NETWORKS, EXPERIMENTS = (PROJECT / name for name in ("algorithms", "topologies", "experiments"))
 
 SETUP = "testbed kernel build"
-"""The command that builds the guests' kernel, after installing what that and networks need of the distribution.
-
-It works in any folder, also where there is no Makefile."""
+"""The command that installs the build dependencies and builds the guest kernel. It does not require a checkout."""
 
 
 def cache_folder() -> Path:
-    """`$XDG_CACHE_HOME/wan-testbed`, by default `~/.cache/wan-testbed`, for what can be made again; it may not exist.
+    """Return `$XDG_CACHE_HOME/wan-testbed` (default: `~/.cache/wan-testbed`), which may not exist.
 
-    The variable counts only if it is an absolute path, as its specification says.
+    A relative `XDG_CACHE_HOME` is ignored, as the XDG specification requires.
     """
-    named = os.environ.get("XDG_CACHE_HOME", "")
-    root = Path(named) if os.path.isabs(named) else home() / ".cache"
+    cache_home = os.environ.get("XDG_CACHE_HOME", "")
+    root = Path(cache_home) if os.path.isabs(cache_home) else home() / ".cache"
     return root / "wan-testbed"
 
 
 def home() -> Path:
-    """The home of whoever typed the command, also under `sudo`."""
-    if (number := _caller()) is not None:
+    """Return the home directory of the invoking user, including under `sudo`."""
+    if (uid := _get_sudo_uid()) is not None:
         with suppress(KeyError):
-            return Path(pwd.getpwuid(number).pw_dir)
+            return Path(pwd.getpwuid(uid).pw_dir)
     return Path.home()
 
 
-def _caller() -> int | None:
-    """The user id behind `sudo`; None if this is not root on somebody else's behalf."""
-    number = os.environ.get("SUDO_UID", "")
-    return int(number) if os.geteuid() == 0 and number.isdigit() and number != "0" else None
+def _get_sudo_uid() -> int | None:
+    """Return the UID of the user who invoked `sudo`, or None if not running under `sudo`."""
+    uid = os.environ.get("SUDO_UID", "")
+    return int(uid) if os.geteuid() == 0 and uid.isdigit() and uid != "0" else None
 
 
 @contextmanager
 def owned_by_caller(*folders: Path) -> Iterator[None]:
-    """Under `sudo`, give what the body writes there to the user behind it, who could not go on with it otherwise.
-
-    The same for byte code of the project.
-    """
-    made = [place for folder in folders for place in (folder, *folder.parents) if not place.exists()]
+    """Under `sudo`, chown `folders` and the project's bytecode to the invoking user when the block exits."""
+    missing = [path for folder in folders for path in (folder, *folder.parents) if not path.exists()]
     try:
         yield
     finally:
-        if (owner := _caller()) is not None:
-            code = [place for part in (PACKAGE, ALGORITHMS) for place in part.rglob("__pycache__")]
-            for folder in (*sorted(made, key=lambda place: len(place.parts)), *folders, *code):
-                _give(folder, owner, int(os.environ.get("SUDO_GID", "-1")))
+        if (owner := _get_sudo_uid()) is not None:
+            pycache_dirs = [path for root in (PACKAGE, ALGORITHMS) for path in root.rglob("__pycache__")]
+            for folder in (*sorted(missing, key=lambda path: len(path.parts)), *folders, *pycache_dirs):
+                _chown_tree(folder, owner, int(os.environ.get("SUDO_GID", "-1")))
 
 
-def _give(folder: Path, owner: int, group: int) -> None:
-    """Only what lies in a folder of theirs: elsewhere root may mean what it does."""
+def _chown_tree(folder: Path, owner: int, group: int) -> None:
+    """Recursively chown the root-owned files in `folder`, provided that `owner` owns its parent."""
     if not folder.exists() or folder.absolute().parent.stat().st_uid != owner:
         return
     for path in (folder, *folder.rglob("*")):

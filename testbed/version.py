@@ -1,4 +1,4 @@
-"""The version of this code. It grows with every commit, so that whoever upgrades gets what is new."""
+"""The package version. Its patch number is the commit count, so every commit is an upgrade for pip."""
 
 from __future__ import annotations
 
@@ -10,23 +10,23 @@ from pathlib import Path
 
 SERIES = "0.2"
 NAME = "wan-testbed"
-_FOLDER = Path(__file__).resolve().parents[1]
+_ROOT = Path(__file__).resolve().parents[1]
 
 
 @cache
 def version() -> str:
-    """For example 0.2.1204: the number of commits in a checkout, or what was installed, or what an archive says."""
-    if (_FOLDER / ".git").exists():
-        count = ["git", "-c", "safe.directory=*", "rev-list", "--count", "HEAD"]
+    """Return the version, such as 0.2.1204, from git, the sdist metadata or the installed metadata."""
+    if (_ROOT / ".git").exists():
+        command = ["git", "-c", "safe.directory=*", "rev-list", "--count", "HEAD"]
         try:
-            done = subprocess.run(count, cwd=_FOLDER, capture_output=True, text=True, timeout=10, check=True)
+            result = subprocess.run(command, cwd=_ROOT, capture_output=True, text=True, timeout=10, check=True)
         except (OSError, subprocess.SubprocessError):
-            return f"{SERIES}.0"  # without git there is nobody to count
-        return f"{SERIES}.{int(done.stdout)}"
-    if (archive := _FOLDER / "PKG-INFO").exists() and (
-        found := re.search(r"^Version: (.+)$", archive.read_text(), re.M)
+            return f"{SERIES}.0"  # git is unavailable
+        return f"{SERIES}.{int(result.stdout)}"
+    if (pkg_info := _ROOT / "PKG-INFO").exists() and (
+        match := re.search(r"^Version: (.+)$", pkg_info.read_text(), re.M)
     ):
-        return found[1]
+        return match[1]
     try:
         return metadata.version(NAME)
     except metadata.PackageNotFoundError:

@@ -1,23 +1,36 @@
-"""What notebooks and tests of version 0.1.0 import is still there, and is the same."""
-
-from __future__ import annotations
+"""Old names resolve to their replacements."""
 
 import importlib
+import pkgutil
+import subprocess
+import sys
 
 import pytest
 
-from testbed.compat import FORMER
+from testbed.compat import load_renames
 
 
-@pytest.mark.parametrize(("former", "name"), FORMER.items())
-def test_a_former_name_gives_the_module_itself(former: str, name: str) -> None:
-    assert importlib.import_module(former) is importlib.import_module(name)
-    assert importlib.import_module(name).__name__ == name
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_every_old_name_resolves_to_its_replacement():
+    for old_name, new_name in load_renames().items():
+        resolve = pkgutil.resolve_name if ":" in old_name else importlib.import_module
+        assert resolve(old_name) is resolve(new_name), old_name
+        module = new_name.partition(":")[0]
+        assert importlib.import_module(module).__name__ == module
 
 
-def test_classes_are_the_same_by_both_names() -> None:
-    from testbed.analysis.summary import Summary as Former
+def test_warnings_point_to_the_caller():
+    code = "from testbed.whole_file import write_whole\nimport testbed.browse.digest as module; print(module.__name__)"
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=True)
+    assert result.stdout == "testbed.web.summary\n"
+    assert result.stderr.splitlines()[:2] == [
+        "<string>:1: DeprecationWarning: testbed.whole_file is deprecated; use testbed.atomic_write",
+        "<string>:1: DeprecationWarning: testbed.atomic_write.write_whole is deprecated; "
+        "use testbed.atomic_write.write_atomically",
+    ]
 
-    from testbed.analysis.measures.summary import Summary
 
-    assert Former is Summary
+def test_unknown_names_raise_the_usual_errors():
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("testbed.spec.unknown")
+    assert not hasattr(importlib.import_module("testbed.paths"), "unknown")

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import re
+import runpy
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 from tests.support.orphans import ROOT
+
+
+def test_api_reference_is_up_to_date() -> None:
+    generate = runpy.run_path(str(ROOT / "docs" / "generate_api.py"))["generate"]
+    assert (ROOT / "docs" / "api.md").read_text() == generate(), "run `make docs`"
 
 
 def test_the_site_is_built_without_broken_links_and_needs_nothing_from_elsewhere(tmp_path: Path) -> None:

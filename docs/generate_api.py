@@ -1,0 +1,92 @@
+"""Generate api.md from the docstrings of the public API. `make docs` runs this script."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import griffe
+
+PAGE = Path(__file__).with_name("api.md")
+PUBLIC = {
+    "testbed": ["run", "load", "Experiment", "Results", "UserError"],
+    "testbed.api": None,
+    "testbed.record": None,
+    "testbed.analysis.exports": ["comparison_frame", "export"],
+    "testbed.analysis.figures.timeline": ["timeline"],
+    "testbed.analysis.measures.milestones": ["milestones"],
+    "testbed.engines.sim.trial": ["trial", "Trial"],
+    "testbed.runner.events": ["Listener"],
+}
+"""Public names by module. None selects the module's `__all__`."""
+HEADER = """\
+<!-- Generated from docstrings by docs/generate_api.py. Do not edit. -->
+# API reference
+
+This page defines the public Python API, which remains backward compatible. `testbed.Algorithm` and `testbed.Node` are
+aliases of the classes in `testbed.api`.
+
+Everything else is internal. Renamed internal modules and top-level names can still be imported, with a
+`DeprecationWarning`, but their members and parameter names may change."""
+
+
+def format_docstring(member: Any) -> Iterator[str]:
+    """Yield the sections of a Google-style docstring as Markdown."""
+    for section in member.docstring.parse("google", warnings=False, returns_multiple_items=False):
+        if isinstance(section.value, str):
+            yield section.value
+        elif section.kind.value == "admonition":
+            yield f"**{section.title}**\n\n```text\n{section.value.description}\n```"
+        else:
+            yield f"**{section.kind.value.capitalize()}**"
+            yield "\n".join(
+                format_item(item.annotation if section.kind.value == "raises" else item.name, item.description)
+                for item in section.value
+            )
+
+
+def format_item(name: object, description: str) -> str:
+    """Format one list item."""
+    return f"* {f'`{name}`: ' if name else ''}{' '.join(description.split())}"
+
+
+def format_member(name: str, member: Any, level: int = 3) -> Iterator[str]:
+    """Yield the Markdown blocks for a class, function or attribute.
+
+    Raises:
+        ValueError: If a public name has no docstring.
+    """
+    if not member.docstring:
+        raise ValueError(f"{member.path} is public but has no docstring")
+    yield f"{'#' * level} {name}"
+    if member.is_function:
+        yield f"`{'async ' if 'async' in member.labels else ''}{member.signature()}`"
+    elif member.is_class and "__init__" in member.members and "dataclass" not in member.labels:
+        yield f"`{member.signature()}`"
+    yield from format_docstring(member)
+    if member.is_class:
+        children = [child for child in member.members.values() if not child.name.startswith("_")]
+        if attributes := [child for child in children if child.is_attribute and child.docstring]:
+            yield "**Attributes**"
+            yield "\n".join(format_item(child.name, child.docstring.value) for child in attributes)
+        for child in children:
+            if child.is_function:
+                yield from format_member(f"{name}.{child.name}", child, level + 1)
+
+
+def generate() -> str:
+    """Return the contents of the page."""
+    package = griffe.load("testbed", search_paths=[PAGE.parents[1]])
+    blocks = [HEADER]
+    for path, names in PUBLIC.items():
+        module = package.modules_collection[path]
+        blocks.append(f"## {path}")
+        for name in names or module.exports:
+            member = module.members[name]
+            blocks.extend(format_member(name, member.final_target if member.is_alias else member))
+    return "\n\n".join(blocks) + "\n"
+
+
+if __name__ == "__main__":
+    PAGE.write_text(generate(), encoding="utf-8")
