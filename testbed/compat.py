@@ -1,7 +1,7 @@
 """Import support for renamed modules, functions, classes and constants.
 
 `compat.json` maps each old name to its replacement, as `package.module` or `package.module:attribute`. An old name
-resolves to the same object as the new one and emits a `DeprecationWarning`. The table is read when a lookup first fails.
+resolves to the same object as the new one and emits a `DeprecationWarning`. The table is loaded lazily.
 """
 
 from __future__ import annotations
