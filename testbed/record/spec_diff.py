@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from testbed.record.provenance.user_code import with_paths_of
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
+from testbed.spec.parsing.key_aliases import PREFERRED
 from testbed.spec.run import Fidelity, FlowModel, RunSpec
 from testbed.spec.serialisation import to_plain
 from testbed.spec.throughput import COMPRESSION_METHODS
@@ -165,8 +166,8 @@ def _is_nested(value: Any) -> bool:
 
 
 def _format_key(path: tuple[str, ...]) -> str:
-    """Return the dotted experiment file key, e.g. "network.links.rate"."""
-    first, *rest = path
+    """Return the dotted experiment file key, e.g. "network.links.bandwidth"."""
+    first, *rest = path if "hyper" in path else (PREFERRED.get(name, name) for name in path)
     return ".".join([_SECTIONS.get(first, first), *(name for name in rest if name not in _HIDDEN_LEVELS)])
 
 

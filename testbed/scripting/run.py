@@ -119,5 +119,5 @@ def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | 
     try:
         return read_document(document, Path.cwd() / "experiment.yaml", engine)
     except SpecError as error:  # line numbers are meaningless without a file
-        diagnostics = (item if item.file != document.file else replace(item, line=None) for item in error.faults)
+        diagnostics = (item if item.file != document.file else replace(item, line=None) for item in error.diagnostics)
         raise SpecError(diagnostics) from None

@@ -99,7 +99,7 @@ def training_on(network: str, payload: str, step: str) -> Sections:
     try:
         (run, *_) = _build_sweep({**sections, "algorithms": ["allreduce"]}, source, Path.cwd()).runs
     except SpecError as error:
-        messages = (item.message if item.file == source else str(item) for item in error.faults)
+        messages = (item.message if item.file == source else str(item) for item in error.diagnostics)
         raise UserError("\n".join(messages)) from None
     transfer_times = [
         2 * megabytes * 8e6 / (channel.rate or 1e9) + link.round_trip
@@ -198,7 +198,7 @@ def advise(
     try:
         _build_sweep({**untuned, "algorithms": candidates}, name, folder)
     except SpecError as error:  # the other sections are already validated
-        raise UserError("\n".join(f"--algorithms: {item.message}" for item in error.faults)) from None
+        raise UserError("\n".join(f"--algorithms: {item.message}" for item in error.diagnostics)) from None
     if len(candidates) < 2:
         raise UserError("at least two algorithms are required; add more, or omit --algorithms to compare all")
     log.info("screening %d algorithms on the simulated network", len(candidates))
@@ -255,7 +255,7 @@ def _list_candidates(common: Sections, name: str, folder: Path) -> list[Any]:
     try:
         _build_sweep({**common, "algorithms": entries}, name, folder)
     except SpecError as error:
-        paths = [item.place for item in error.faults]
+        paths = [item.loc for item in error.diagnostics]
         if any(path[:1] != ("algorithms",) or len(path) < 2 for path in paths):
             raise
         invalid = {path[1] for path in paths}

@@ -50,7 +50,7 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     try:
         sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [entry]}), file)
     except SpecError as error:  # the other sections are already validated
-        raise UserError("\n".join(f"--add: {item.message}" for item in error.faults)) from None
+        raise UserError("\n".join(f"--add: {item.message}" for item in error.diagnostics)) from None
     comparison = run_experiment(sweep, results, options, listener).comparison
     if comparison is None:
         raise UserError(f"no run of {algorithm} finished; see {results / name}")

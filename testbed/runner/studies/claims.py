@@ -87,7 +87,7 @@ def judge_claims(file: Path, results: Path, engine: str | None = None) -> Judged
 
 def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
     """Check that the experiment has the combination and the algorithms that a claim refers to."""
-    match = next((part for part in sweep.parts if dict(part.values) == claim.where), None)
+    match = next((part for part in sweep.parts if claim.matches(part.values)), None)
     if match is None:
         example = dict(sweep.parts[0].values)
         raise UserError(f"{file}: {claim.experiment} has no combination {claim.where}; set `where` to e.g. {example}")
@@ -127,7 +127,7 @@ def _require_finalists(required: Iterable[str], summary: Summary, name: str, fil
 
 
 def _get_summary(claim: Claim, swept: Swept) -> Summary:
-    return next(summary for values, summary in swept.parts if dict(values) == claim.where)
+    return next(summary for values, summary in swept.parts if claim.matches(values))
 
 
 def _pair_with_simulated(studies: dict[str, Studied], folder: Path, results: Path) -> list[tuple[Studied, Studied]]:

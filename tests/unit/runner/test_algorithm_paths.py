@@ -82,7 +82,7 @@ def load(folder: Path, entries: str) -> Experiment:
 def get_error(folder: Path, entries: str) -> str:
     with pytest.raises(SpecError) as excinfo:
         load(folder, entries)
-    (diagnostic,) = excinfo.value.faults
+    (diagnostic,) = excinfo.value.diagnostics
     return str(diagnostic)
 
 

@@ -156,7 +156,7 @@ def test_check_warns_about_conflicting_results(project: Path) -> None:
     edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
     result = command(project, "check", "x.yaml")
     assert result.returncode == 0 and "2 runs of mine, ssgd over 1 seed" in result.stdout  # the file is valid
-    assert "(2 in total); network.links.rate: 10 Mbit/s -> 20 Mbit/s; " in result.stderr
+    assert "(2 in total); network.links.bandwidth: 10 Mbit/s -> 20 Mbit/s; " in result.stderr
 
 
 def test_reruns_stale_runs_on_request(project: Path) -> None:

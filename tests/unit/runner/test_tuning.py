@@ -121,7 +121,7 @@ def test_quick_claims_match_full_claims() -> None:
         excluded = {"experiment", "where", "why"}
         assert short.model_dump(exclude=excluded) == full.model_dump(exclude=excluded)
         parts = read_experiment(CLAIMS.parent / full.experiment, None).parts
-        expected = next(part.experiment for part in parts if part.values == full.where)
+        expected = next(part.experiment for part in parts if full.matches(part.values))
         actual = read_experiment(quick.parent / short.experiment, None).first
         assert actual.network.network.links == expected.network.network.links
         for section in ("workload", "compute", "algorithms", "horizon"):
@@ -186,7 +186,7 @@ def test_claims_refer_to_existing_combinations() -> None:
     claims = read_claims(CLAIMS)
     sweeps = {name: read_experiment(CLAIMS.parent / name, None) for name in claims.experiments}
     for claim in claims.claims:
-        part = next(part for part in sweeps[claim.experiment].parts if part.values == claim.where)
+        part = next(part for part in sweeps[claim.experiment].parts if claim.matches(part.values))
         assert {claim.algorithm, *claim.faster_than} <= {choice.label for choice in part.experiment.algorithms}
 
 
