@@ -1,6 +1,6 @@
-"""The `testbed` command: its subcommands and exit codes.
+"""Entry point of the `testbed` command.
 
-Exit codes: 0 all went well, 1 a run failed, 2 the input is wrong and nothing was written, 130 interrupted.
+Exit codes: 0 on success, 1 if a run failed, 2 for invalid input (nothing is written), 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from testbed.commands.serve import serve
 from testbed.commands.trace import trace
 from testbed.commands.watch import watch
 from testbed.errors import Unfinished, UserError
-from testbed.terminal.console import print_log
+from testbed.terminal.console import LogLevel, print_log, set_log_level
 from testbed.terminal.help import Heading, SectionedCommand, SectionedGroup
 
 app = typer.Typer(cls=SectionedGroup, no_args_is_help=True, pretty_exceptions_enable=False, rich_markup_mode=None)
@@ -58,8 +58,8 @@ app.add_typer(data_sets, name="data", rich_help_panel=Heading.LOOK_UP)
 app.add_typer(kernel, name="kernel", rich_help_panel=Heading.MACHINE)
 
 
-def _print_version(wanted: bool) -> None:
-    if wanted:
+def _print_version(requested: bool) -> None:
+    if requested:
         from testbed.version import version
 
         print(f"wan-testbed {version()}")
@@ -71,41 +71,45 @@ def options(
     version: Annotated[
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Print the version and exit.")
     ] = False,
+    log_level: Annotated[
+        LogLevel | None,
+        typer.Option(callback=set_log_level, case_sensitive=False, help="Log to stderr at this level."),
+    ] = None,
 ) -> None:
-    """Distributed training over emulated wide-area networks, on a virtual clock."""
+    """Distributed training over emulated wide-area networks, in virtual time."""
 
 
 def main() -> None:
-    """The `testbed` command."""
-    for number in (signal.SIGTERM, signal.SIGHUP):  # so that guests are stopped and runs are marked as failed
-        if signal.getsignal(number) is signal.SIG_DFL:  # nohup ignores SIGHUP
-            signal.signal(number, _interrupt)
-    # Once the exit code is set, another ^C would only replace it.
+    """Run the command line interface and map exceptions to exit codes."""
+    for signum in (signal.SIGTERM, signal.SIGHUP):  # stop guests and mark runs as failed
+        if signal.getsignal(signum) is signal.SIG_DFL:  # nohup ignores SIGHUP
+            signal.signal(signum, _interrupt)
+    # Prevent a late Ctrl-C from overwriting the exit code.
     atexit.register(signal.signal, signal.SIGINT, signal.SIG_IGN)
-    atexit.register(gc.freeze)  # saves the final garbage collection: a tenth of a second or more
+    atexit.register(gc.freeze)  # skip the final garbage collection, which takes at least 0.1 s
     for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, io.TextIOWrapper):  # names of sites may contain characters that the terminal cannot show
+        if isinstance(stream, io.TextIOWrapper):  # site names may not be encodable in the terminal's charset
             stream.reconfigure(errors="backslashreplace")
     print_log()
     try:
         app()
     except UserError as error:
-        _end(str(error), 2)
-    except PermissionError as error:  # for any folder
-        _end(f"{error.filename}: {error.strerror}; run this as the owner", 2)
+        _exit(str(error), 2)
+    except PermissionError as error:
+        _exit(f"{error.filename}: {error.strerror}; run this as the owner", 2)
     except (IsADirectoryError, NotADirectoryError) as error:
-        _end(f"{error.filename}: {error.strerror}; move it out of the way", 2)
+        _exit(f"{error.filename}: {error.strerror}; move or remove it", 2)
     except Unfinished as error:
-        _end(str(error), 1)
-    except KeyboardInterrupt:  # a second one while the first was being handled
+        _exit(str(error), 1)
+    except KeyboardInterrupt:  # second Ctrl-C during cleanup
         sys.exit(130)
 
 
-def _interrupt(number: int, frame: FrameType | None) -> None:
-    raise KeyboardInterrupt(f"signal {number}")
+def _interrupt(signum: int, frame: FrameType | None) -> None:
+    raise KeyboardInterrupt(f"signal {signum}")
 
 
-def _end(message: str, code: int) -> None:
+def _exit(message: str, code: int) -> None:
     print(message, file=sys.stderr)
     sys.exit(code)
 

@@ -1,1 +1,1 @@
-"""One file for each command: its arguments, its options and what it prints. The work is done elsewhere."""
+"""Subcommands of `testbed`. These modules only parse arguments and print results."""

@@ -1,4 +1,4 @@
-"""`testbed algorithms`: the algorithms and their hyper-parameters."""
+"""`testbed algorithms`: list algorithms and their hyperparameters."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from testbed.terminal.console import show
 def algorithms(
     names: Annotated[
         list[str] | None,
-        typer.Argument(help="Algorithms to show in full, or files (./my_idea.py) to list too.", show_default=False),
+        typer.Argument(help="Algorithms to show in full, or files (./my_idea.py) to include.", show_default=False),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
 ) -> None:
-    """List the algorithms and their hyper-parameters."""
+    """List the algorithms and their hyperparameters."""
     from testbed.node.algorithm_info import describe_algorithms
     from testbed.spec.catalogue import is_path
     from testbed.terminal.algorithm_list import in_full, json_of, listed
 
-    wanted = names or []
-    descriptions = describe_algorithms(wanted)
+    requested = names or []
+    descriptions = describe_algorithms(requested)
     if as_json:
         print(json_of(descriptions))
     else:
-        show(listed(descriptions) if all(map(is_path, wanted)) else in_full(descriptions))
+        show(listed(descriptions) if all(map(is_path, requested)) else in_full(descriptions))

@@ -1,4 +1,4 @@
-"""`testbed atlas`: which algorithm is first on which network, and where another one would stand."""
+"""`testbed atlas`: rank algorithms across networks, or add one to the ranking."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import WHAT, AtOnce, Limit, OtherEngine, ResultsFolder, can_be
+from testbed.commands.options import WHAT, AtOnce, Limit, OtherEngine, OutputPage, ResultsFolder
 from testbed.commands.run import interruptible
 from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS
@@ -18,18 +18,18 @@ def atlas(
     file: Annotated[Path, typer.Argument(help="An experiment file with a matrix.")] = EXPERIMENTS / "atlas.yaml",
     add: Annotated[
         str | None,
-        typer.Option(rich_help_panel=WHAT, metavar="NAME", help="Run this algorithm there: a name, or a file."),
+        typer.Option(rich_help_panel=WHAT, metavar="NAME", help="Name or file of an algorithm to run and rank."),
     ] = None,
     engine: OtherEngine = None,
     results: ResultsFolder = Path("results"),
-    page: Annotated[Path, typer.Option(callback=can_be, help="The page to write, in Markdown.")] = Path("atlas.md"),
-    at_once: AtOnce = None,
-    limit: Limit = 3600,
+    page: OutputPage = Path("atlas.md"),
+    jobs: AtOnce = None,
+    timeout: Limit = 3600,
 ) -> None:
-    """Write a page on who is first on which network.
+    """Write a page that ranks algorithms by network.
 
-    It needs finished runs of the file. With --add, run one more algorithm in every combination instead, and say where
-    it stands.
+    Requires the finished runs of the experiment. With --add, run one more algorithm in every combination and print its
+    rank instead.
     """
     from testbed.runner.experiment import Options
     from testbed.runner.studies.atlas import add_to_atlas, write_atlas
@@ -40,12 +40,12 @@ def atlas(
         say_whole(str(page))
         return
     if not add.strip():
-        raise UserError("--add names no algorithm; write it like my_idea")
+        raise UserError("--add is empty; expected an algorithm such as my_idea")
     if engine:
-        raise UserError("--add is held against runs of the file's own engine; leave out --engine")
-    from testbed.analysis.text.standing import standing_in_words
+        raise UserError("--add always uses the engine in the experiment file; omit --engine")
+    from testbed.analysis.text.sweep import standing_in_words
 
     with interruptible():
-        found = add_to_atlas(add, file, results, Options(at_once, limit), RunsInTerminal())
-    for one in found:
-        say(f"{', '.join(one.values.values())}: {standing_in_words(one)}")
+        standings = add_to_atlas(add, file, results, Options(jobs, timeout), RunsInTerminal())
+    for standing in standings:
+        say(f"{', '.join(standing.values.values())}: {standing_in_words(standing)}")

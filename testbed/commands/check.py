@@ -1,20 +1,21 @@
-"""`testbed check`: read an experiment file without running anything."""
+"""`testbed check`: validate an experiment file."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
-from testbed.commands.options import Engine, File, OtherEngine, ResultsFolder
+from testbed.analysis.text.formatting import format_count
+from testbed.commands.options import File, OtherEngine, ResultsFolder
 from testbed.errors import UserError
-from testbed.terminal.console import say, several
+from testbed.spec.engines import ENGINES
+from testbed.terminal.console import say
 
 
 def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path("results")) -> None:
-    """Check an experiment file, and say what it would run.
+    """Validate an experiment file and summarise its runs.
 
-    Algorithms of your own are tried for a second. Also says whether data are missing, or earlier results in the way.
-    Nothing is written.
+    Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Writes nothing.
     """
     from testbed.engines.preflight import require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
@@ -31,27 +32,28 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     warn_about_ignored_settings(sweep)
     experiment, runs, count = sweep.first, sweep.runs, len(as_many_as_go_on(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
-    clock = "seconds" if experiment.engine == Engine.live else "virtual seconds"
+    unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
     times = " or ".join(dict.fromkeys(f"{part.experiment.horizon.time:g}" for part in sweep.parts))
+    workers = format_count(len(runs[0].network.workers), "worker")
     say(
-        f"{file}: {several(count, 'run')} of {labels} over {several(len(experiment.seeds), 'seed')}, "
-        f"{several(len(runs[0].network.workers), 'worker')}, {times} {clock} each, on the {experiment.engine} engine"
+        f"{file}: {format_count(count, 'run')} of {labels} over {format_count(len(experiment.seeds), 'seed')}, "
+        f"{workers}, {times} {unit} each, on the {experiment.engine} engine"
     )
     if sweep.swept:
         axes = {axis: dict.fromkeys(part.values[axis] for part in sweep.parts) for axis in sweep.parts[0].values}
         values = "; ".join(f"{axis}: {', '.join(values)}" for axis, values in axes.items())
-        say(f"{several(len(sweep.parts), 'experiment')} ({values})")
-    if tries := trials(sweep):
-        before = sum(len(trial.algorithms) * len(trial.seeds) for _, _, trial in tries)
-        purpose = ", which decide who goes on" if count < len(runs) else ""
-        say(f"beforehand {several(before, 'trial')} of learning rates{purpose}")
+        say(f"{format_count(len(sweep.parts), 'experiment')} ({values})")
+    if tuning := trials(sweep):
+        num_trials = sum(len(trial.algorithms) * len(trial.seeds) for _, _, trial in tuning)
+        purpose = ", which select the finalists" if count < len(runs) else ""
+        say(f"preceded by {format_count(num_trials, 'learning rate trial')}{purpose}")
     if runs[0].compute.measured:
-        say("Steps take what they really take on this machine, so no run will repeat.")
+        say("Step times are measured on this machine, so runs are not reproducible.")
     if scaling := preview_scale_warning(sweep, results):
         print(f"{scaling}.", file=sys.stderr)
     try:
         require_workload(runs)
         require_memory(runs)
         missing_runs(with_earlier_rates(sweep, results), results)
-    except UserError as fault:  # the file itself is right
-        print(fault, file=sys.stderr)
+    except UserError as error:  # only a warning: the file itself is valid
+        print(error, file=sys.stderr)

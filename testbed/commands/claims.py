@@ -1,4 +1,4 @@
-"""`testbed claims`: claims of papers about algorithms, checked against finished runs."""
+"""`testbed claims`: check published claims against finished runs."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from testbed.terminal.console import say, say_whole
 
 
 def claims(
-    file: Annotated[Path, typer.Argument(help="A file of claims.")] = EXPERIMENTS / "claims.yaml",
+    file: Annotated[Path, typer.Argument(help="A claims file.")] = EXPERIMENTS / "claims.yaml",
     results: ResultsFolder = Path("results"),
     engine: OtherEngine = None,
 ) -> None:
-    """Check what papers claim against finished runs.
+    """Check published claims against finished runs.
 
-    The page with the verdicts lies beside the results, and is named like the file.
+    Writes the verdicts to a Markdown page in the results directory, named after the claims file.
     """
     from testbed.runner.studies.claims import judge_claims
 
-    judged = judge_claims(file, results, engine)
-    for line in judged.verdicts:
+    evaluation = judge_claims(file, results, engine)
+    for line in evaluation.verdicts:
         say(line)
-    say_whole(str(judged.page))
+    say_whole(str(evaluation.page))

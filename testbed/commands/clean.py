@@ -1,4 +1,4 @@
-"""`testbed clean`: removes what killed commands have left behind on this machine, or superseded runs."""
+"""`testbed clean`: remove orphaned resources or superseded runs."""
 
 from __future__ import annotations
 
@@ -22,42 +22,42 @@ if TYPE_CHECKING:
 def clean(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only list what would be removed.")] = False,
     superseded: Annotated[
-        bool, typer.Option("--superseded", help="Instead, delete runs that were replaced, and failed reruns.")
+        bool, typer.Option("--superseded", help="Remove superseded runs and failed reruns instead.")
     ] = False,
     results: Annotated[
         Path | None,
-        typer.Option(callback=lambda path: path and can_be(path), help="Where --superseded looks; default: results."),
+        typer.Option(callback=lambda path: path and can_be(path), help="Results directory; default: results."),
     ] = None,
 ) -> None:
-    """Remove what killed runs have left behind.
+    """Remove orphaned processes, containers and temporary files.
 
-    That is processes, containers and temporary files. Runs under way are not touched. Every new run does the same
-    before it starts. What was run with sudo is cleaned with sudo. The exit code is 1 if something could not be removed.
+    Active runs are not affected, and every new run performs the same cleanup. Use sudo to clean up after runs started
+    with sudo. --results applies only to --superseded. Exits with 1 if anything could not be removed.
     """
     if results is not None and not superseded:
         raise UserError("--results applies only to superseded runs; add --superseded")
     results = results or Path("results")
-    found, failed = 0, 0
-    for leftover in _find_superseded(results) if superseded else _leftovers():
-        found += 1
+    num_found, num_failed = 0, 0
+    for orphan in _find_superseded(results) if superseded else _find_orphans():
+        num_found += 1
         if dry_run:
-            print(f"would remove {leftover.what}")
+            print(f"would remove {orphan.what}")
         else:
-            failed += not _remove(leftover)
-    if not found:
-        print(f"no superseded runs in {results}" if superseded else "nothing was left behind")
-    if failed:
+            num_failed += not _remove(orphan)
+    if not num_found:
+        print(f"no superseded runs in {results}" if superseded else "nothing to clean up")
+    if num_failed:
         raise typer.Exit(1)
 
 
-def _leftovers() -> Iterator[Leftover]:
+def _find_orphans() -> Iterator[Leftover]:
     from testbed.engines.host.cleanup import leftovers
     from testbed.engines.live.cleanup import NoDocker, left_containers
 
     try:
         yield from left_containers()
-    except NoDocker as reason:
-        typer.echo(f"containers were not checked: {reason}", err=True)
+    except NoDocker as error:
+        typer.echo(f"containers were not checked: {error}", err=True)
     yield from leftovers()
 
 
@@ -68,11 +68,11 @@ def _find_superseded(results: Path) -> Iterator[Leftover]:
     from testbed.record.superseded import find_superseded, is_rerun
 
     if not results.is_dir():
-        raise UserError(f"there is no folder {results}; name the results folder with --results")
+        raise UserError(f"{results}: no such directory; specify the results directory with --results")
     for path in [*find_superseded(results), *filter(is_rerun, run_folders(results, reruns=True))]:
         with ExitStack() as locks:
             try:
-                if experiment := next((up for up in path.resolve().parents if (up / ".lock").is_file()), None):
+                if experiment := next((root for root in path.resolve().parents if (root / ".lock").is_file()), None):
                     locks.enter_context(experiment_lock(experiment))
             except InUse:
                 typer.echo(f"skipped {path}: its experiment is running", err=True)
@@ -81,12 +81,12 @@ def _find_superseded(results: Path) -> Iterator[Leftover]:
                 yield Leftover(str(path), partial(shutil.rmtree, path), f"rm -r {shlex.quote(str(path))}")
 
 
-def _remove(leftover: Leftover) -> bool:
-    """Remove one and print the outcome; return whether it worked."""
+def _remove(orphan: Leftover) -> bool:
+    """Remove a resource, print the outcome, and return whether it succeeded."""
     try:
-        leftover.remove()
+        orphan.remove()
     except OSError as error:
-        print(f"{leftover.what} cannot be removed: {error.strerror or error}\n  -> {leftover.command}")
+        print(f"{orphan.what} cannot be removed: {error.strerror or error}\n  -> {orphan.command}")
         return False
-    print(f"removed {leftover.what}")
+    print(f"removed {orphan.what}")
     return True

@@ -1,70 +1,69 @@
-"""`testbed doctor`: which engines work on this machine, what the others lack, and its capacity."""
+"""`testbed doctor`: check engine requirements and measure the machine's capacity."""
 
 from __future__ import annotations
 
 import json
 from dataclasses import asdict, dataclass, replace
-from textwrap import fill
+from textwrap import fill, indent
 from typing import Annotated
 
 import typer
 from rich.console import Console
 from rich.text import Text
 
-from testbed.engines.examined import ABOUT, needs_of
+from testbed.analysis.text.formatting import format_count, join_names
 from testbed.engines.host.checks import Need, format_needs, unmet_needs
-from testbed.terminal.console import several
+from testbed.engines.registry import check_host
+from testbed.spec.engines import ENGINES
 
-DEFAULT = next(iter(ABOUT))
+DEFAULT = next(iter(ENGINES))
 _INDENT = " " * 9
 
 
 @dataclass(frozen=True)
 class Machine:
-    """The capacity of this machine on the virtual engine; None where it was not measured."""
+    """Capacity of this machine for the virtual engine. Field names are JSON keys; None means not measured."""
 
     cores: int
     free_memory: int | None
-    """bytes"""
+    """Free memory in bytes."""
     runs_at_once: int | None = None
     most_workers: int | None = None
-    """in one run, with a small model."""
+    """Maximum number of workers in one run with a small model."""
     traffic: float | None = None
-    """bytes a second between two hosts of a guest."""
+    """Throughput between two hosts of a guest, in bytes per second."""
 
 
 def doctor(
-    engine: Annotated[
-        str | None, typer.Argument(help=f"Only one engine: {', '.join(ABOUT)}.", show_default=False)
-    ] = None,
+    engine: Annotated[str | None, typer.Argument(help=f"Engine to check: {', '.join(ENGINES)}.")] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
 ) -> None:
-    """Check which engines work here, and what the others need.
+    """Check the requirements of each engine.
 
-    Also says how much this machine can carry. The exit code is 0 if the named engine works, by default the virtual one.
+    Also measures the capacity of this machine. Exits with 0 if the given engine (default: virtual) is available.
     """
     from testbed.spec.parsing.diagnostics import unknown
 
-    if engine is not None and engine not in ABOUT:
-        raise typer.BadParameter(unknown(engine, "an engine", ABOUT))
+    if engine is not None and engine not in ENGINES:
+        raise typer.BadParameter(unknown(engine, "an engine", ENGINES))
     with Console(stderr=True).status("checking this machine"):
-        found = {name: needs_of(name) for name in ([engine] if engine else ABOUT)}
-        machine = _measure(found)
+        by_engine = {name: check_host(name) for name in ([engine] if engine else ENGINES)}
+        machine = _measure(by_engine)
     if as_json:
-        print(json.dumps(_plain(found, machine), indent=2))
+        print(json.dumps(_to_json(by_engine, machine), indent=2))
     else:
-        show(found, machine, Console(highlight=False))
-    if unmet_needs(found[engine or DEFAULT]):
+        show(by_engine, machine, Console(highlight=False))
+    if unmet_needs(by_engine[engine or DEFAULT]):
         raise typer.Exit(1)
 
 
-def _measure(found: dict[str, list[Need]]) -> Machine:
-    """Measure the machine, with a guest's speed if guests can run; one that does not boot is added to `found`."""
+def _measure(by_engine: dict[str, list[Need]]) -> Machine:
+    """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
     from testbed.engines.host.resources import cores, free_memory
 
     machine = Machine(cores(), free_memory())
-    needs = found.get("virtual")
-    if needs is None or unmet_needs(needs):
+    checks = by_engine.get("virtual")
+    if checks is None or unmet_needs(checks):
         return machine
     from testbed.engines.virtual.benchmark import NoGuest, speed
     from testbed.engines.virtual.capacity import max_guests, max_workers, memory_for_guests
@@ -76,71 +75,67 @@ def _measure(found: dict[str, list[Need]]) -> Machine:
     try:
         traffic = speed(kernel)
     except NoGuest as error:
-        needs.append(Need("a guest that boots", False, str(error), kernel_remedy(kernel)))
+        checks.append(Need("guest boot", False, str(error), kernel_remedy(kernel)))
         return machine
     memory = memory_for_guests()
     return replace(machine, runs_at_once=max_guests(memory), most_workers=max_workers(memory), traffic=traffic)
 
 
-def _plain(found: dict[str, list[Need]], machine: Machine) -> dict[str, object]:
+def _to_json(by_engine: dict[str, list[Need]], machine: Machine) -> dict[str, object]:
     engines = {
-        name: {"works": not unmet_needs(needs), "needs": [asdict(need) for need in needs]}
-        for name, needs in found.items()
+        name: {"works": not unmet_needs(checks), "needs": [asdict(check) for check in checks]}
+        for name, checks in by_engine.items()
     }
     return {"engines": engines, "machine": asdict(machine)}
 
 
-def show(found: dict[str, list[Need]], machine: Machine, out: Console) -> None:
-    """Print which engines work, what is missing with its remedy, and the machine's capacity."""
-    for name, needs in found.items():
-        verdict = Text("does not work here", "red") if unmet_needs(needs) else Text("works", "green")
-        out.print(Text.assemble((f"{name:<8} ", "bold"), verdict, f": {ABOUT[name]}"))
-        if there := ", ".join(_briefly(need) for need in needs if need.met):
-            out.print(_indented(f"there: {there}", out.width), markup=False, style="dim")
-    # What only some experiments need is listed once the engine works, or if it was asked about.
-    ready = {name: needs for name, needs in found.items() if len(found) == 1 or not unmet_needs(needs)}
-    _advise("", {name: unmet_needs(needs) for name, needs in found.items()}, out)
-    _advise(" for some experiments", {name: list(filter(_is_extra, needs)) for name, needs in ready.items()}, out)
-    out.print(f"\n{_in_words(machine)}")
+def show(by_engine: dict[str, list[Need]], machine: Machine, out: Console) -> None:
+    """Print the status of each engine, failed checks with hints, and the machine's capacity."""
+    for name, checks in by_engine.items():
+        status = Text("unavailable", "red") if unmet_needs(checks) else Text("available", "green")
+        out.print(Text.assemble((f"{name:<8} ", "bold"), status, f": {ENGINES[name].description}"))
+        if passed := ", ".join(_format_requirement(check) for check in checks if check.met):
+            text = fill(f"found: {passed}", out.width - len(_INDENT), break_on_hyphens=False)
+            out.print(indent(text, _INDENT), markup=False, style="dim")
+    # List optional requirements only for engines that are available or were explicitly requested.
+    ready = {name: checks for name, checks in by_engine.items() if len(by_engine) == 1 or not unmet_needs(checks)}
+    _print_failures("", {name: unmet_needs(checks) for name, checks in by_engine.items()}, out)
+    _print_failures(
+        " for some experiments",
+        {name: list(filter(_is_optional_failure, checks)) for name, checks in ready.items()},
+        out,
+    )
+    out.print(f"\n{_describe_machine(machine)}")
 
 
-def _is_extra(need: Need) -> bool:
-    return need.optional and not need.met
+def _is_optional_failure(check: Need) -> bool:
+    return check.optional and not check.met
 
 
-def _advise(purpose: str, missing: dict[str, list[Need]], out: Console) -> None:
-    """Print what is missing, once for all engines that need it, with the remedies."""
-    needy: dict[Need, list[str]] = {}
-    for name, needs in missing.items():
-        for need in needs:
-            needy.setdefault(need, []).append(name)
-    for engines in dict.fromkeys(map(tuple, needy.values())):
-        out.print(f"\n{_and(engines)} need{'s' * (len(engines) == 1)}{purpose}")
-        theirs = [need for need, names in needy.items() if tuple(names) == engines]
-        out.print(format_needs(theirs), markup=False, soft_wrap=True)  # commands in one piece, to be copied
+def _print_failures(qualifier: str, missing: dict[str, list[Need]], out: Console) -> None:
+    """Print failed checks and their hints, grouped by the engines that they affect."""
+    affected: dict[Need, list[str]] = {}
+    for name, checks in missing.items():
+        for check in checks:
+            affected.setdefault(check, []).append(name)
+    for engines in dict.fromkeys(map(tuple, affected.values())):
+        out.print(f"\n{join_names(engines)} need{'s' * (len(engines) == 1)}{qualifier}")
+        group = [check for check, names in affected.items() if tuple(names) == engines]
+        out.print(format_needs(group), markup=False, soft_wrap=True)  # keep commands copyable
 
 
-def _indented(text: str, width: int) -> str:
-    return fill(text, width, initial_indent=_INDENT, subsequent_indent=_INDENT, break_on_hyphens=False)
+def _format_requirement(check: Need) -> str:
+    """Return the name of a requirement, with its version if known."""
+    return f"{check.name} {check.found}" if check.found[:1].isdigit() else check.name
 
 
-def _briefly(need: Need) -> str:
-    """Return its name, and its version if known."""
-    name = need.what.partition(",")[0]
-    return f"{name} {need.found}" if need.found[:1].isdigit() else name
-
-
-def _and(names: tuple[str, ...]) -> str:
-    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
-
-
-def _in_words(machine: Machine) -> str:
-    words = several(machine.cores, "core")
+def _describe_machine(machine: Machine) -> str:
+    text = format_count(machine.cores, "core")
     if machine.free_memory is not None:
-        words += f", {machine.free_memory / 1e9:.0f} GB of free memory"
+        text += f", {machine.free_memory / 1e9:.0f} GB of free memory"
     if machine.traffic is not None:
         speed = float(f"{machine.traffic / 1e6:.2g}")
-        runs = several(machine.runs_at_once or 1, "run")
-        words += f": {runs} at once, or one of up to {machine.most_workers} workers.\n"
-        words += f"A guest carries {speed:g} MB of emulated traffic a second."
-    return words
+        runs = format_count(machine.runs_at_once or 1, "run")
+        text += f": {runs} in parallel, or one with up to {machine.most_workers} workers.\n"
+        text += f"Emulation throughput: {speed:g} MB/s per guest."
+    return text

@@ -1,4 +1,4 @@
-"""`testbed export`: finished runs for TensorBoard, Weights & Biases or MLflow."""
+"""`testbed export`: export finished runs to TensorBoard, Weights & Biases or MLflow."""
 
 from __future__ import annotations
 
@@ -7,46 +7,40 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from testbed.analysis.text.formatting import format_count
 from testbed.commands.options import OtherEngine, ResultsFolder, can_be, refuse_engine
 from testbed.errors import UserError
-from testbed.terminal.console import say_whole, several
+from testbed.terminal.console import say_whole
 
 if TYPE_CHECKING:
     from testbed.trackers.catalogue import Tracker
 
 
-def _tracker(word: str) -> Tracker:
+def _get_tracker(name: str) -> Tracker:
     from testbed.spec.parsing.diagnostics import unknown
     from testbed.trackers.catalogue import TRACKERS
 
-    if word not in TRACKERS:
-        raise typer.BadParameter(unknown(word, "a tracker", TRACKERS), param_hint="'--to'")
-    return TRACKERS[word]
+    if name not in TRACKERS:
+        raise typer.BadParameter(unknown(name, "a tracker", TRACKERS), param_hint="'--to'")
+    return TRACKERS[name]
 
 
 def export(
     source: Annotated[
-        Path,
-        typer.Argument(
-            metavar="FILE|FOLDER", callback=can_be, help="An experiment file, or its folder of results.",
-            show_default=False,
-        ),
+        Path, typer.Argument(metavar="FILE|DIR", callback=can_be, help="An experiment file or its results directory.")
     ],
-    to: Annotated[
-        str, typer.Option(metavar="[tensorboard|wandb|mlflow]", help="The tracker to export to.", show_default=False)
-    ],
-    into: Annotated[
-        Path | None, typer.Option(help="The folder to write to; default: results/<experiment>/<tracker>.")
+    to: Annotated[str, typer.Option(metavar="[tensorboard|wandb|mlflow]", help="Tracker to export to.")],
+    output: Annotated[
+        Path | None, typer.Option("--output", "--into", help="Directory; default: results/<experiment>/<tracker>.")
     ] = None,
     engine: OtherEngine = None,
     results: ResultsFolder = Path("results"),
-) -> None:  # fmt: skip
+) -> None:
     """Export runs to TensorBoard, Weights & Biases or MLflow.
 
-    Every finished run becomes a run there, with its parameters, curves and results. Exporting again replaces it.
-    Nothing is uploaded.
+    Exports the parameters, curves and results of every finished run, replacing any earlier export. Nothing is uploaded.
     """
-    tracker = _tracker(to)
+    tracker = _get_tracker(to)
     tracker.require_packages()
     from testbed.runner.comparison import compare, compare_folder
     from testbed.runner.experiment import begun
@@ -61,13 +55,13 @@ def export(
         folder = results / sweep.name
         comparison = compare(sweep, results)
     if comparison is None:
-        raise UserError(f"{folder} holds no finished run; run the experiment first")
-    drawn = [folder / name for name in ("time_to_accuracy.png", "sweep.png") if (folder / name).is_file()]
-    figure = next(iter(drawn), folder / "time_to_accuracy.png")
+        raise UserError(f"{folder} contains no finished runs; run the experiment first")
+    figures = [folder / name for name in ("time_to_accuracy.png", "sweep.png") if (folder / name).is_file()]
+    figure = next(iter(figures), folder / "time_to_accuracy.png")
     runs = [
-        run for values, found in comparison.parts for run in tracked_runs(comparison.folder.name, values, found, figure)
+        run for values, part in comparison.parts for run in tracked_runs(comparison.folder.name, values, part, figure)
     ]
-    target = into or folder / tracker.name
+    target = output or folder / tracker.name
     tracker.write(runs, target)
-    say_whole(f"{target}: {several(len(runs), 'run')}")
-    say_whole(f"Show them with: {tracker.view.format(folder=target)}")
+    say_whole(f"{target}: {format_count(len(runs), 'run')}")
+    say_whole(f"View them with: {tracker.view.format(folder=target)}")

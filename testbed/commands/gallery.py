@@ -1,4 +1,4 @@
-"""`testbed gallery`: a page with the figure and the answer of many experiments."""
+"""`testbed gallery`: write a page with the results of several experiments."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import OtherEngine, ResultsFolder, can_be
+from testbed.commands.options import OtherEngine, OutputPage, ResultsFolder
 from testbed.terminal.console import say_whole
 
 
@@ -15,12 +15,12 @@ def gallery(
     files: Annotated[list[Path], typer.Argument(help="Experiment files.", show_default=False, metavar="FILE")],
     results: ResultsFolder = Path("results"),
     engine: OtherEngine = None,
-    page: Annotated[Path, typer.Option(callback=can_be, help="The page to write, in Markdown.")] = Path("gallery.md"),
+    page: OutputPage = Path("gallery.md"),
 ) -> None:
-    """Write a page with the answers and figures of experiments.
+    """Write a page with the results and figures of experiments.
 
-    The question above each answer is the first paragraph of the comment that its file begins with. Chapters that the
-    page has already about other experiments stay.
+    Each section opens with the first paragraph of the experiment file's header comment. Existing sections on other
+    experiments are kept.
     """
     from testbed.runner.studies.gallery import write_gallery
 

@@ -1,4 +1,4 @@
-"""`testbed kernel`: the guests' kernel, which the virtual engine runs."""
+"""`testbed kernel`: build or locate the guest kernel of the virtual engine."""
 
 from __future__ import annotations
 
@@ -9,28 +9,27 @@ import typer
 from testbed.errors import UserError
 from testbed.paths import PACKAGE, SETUP
 
-kernel = typer.Typer(no_args_is_help=True, help="Build the kernel that guests run, or print where it is.")
+kernel = typer.Typer(no_args_is_help=True, help="Build the guest kernel or print its path.")
 
 
 @kernel.command("build")
 def build_kernel() -> None:
-    """Build the guests' kernel, if that is not done yet.
+    """Build the guest kernel if necessary.
 
-    This takes some minutes, once. It first installs missing packages of the distribution. If it is interrupted, the
-    next build goes on from there.
+    Installs missing system packages first. The build takes several minutes, and resumes if it was interrupted.
     """
     from testbed.engines.virtual.kernel.__main__ import main
     from testbed.engines.virtual.kernel.build import find_kernel
 
-    purposes = ["network"] if find_kernel() else ["network", "kernel"]
-    if code := subprocess.run(["sh", str(PACKAGE / "setup" / "packages.sh"), *purposes], check=False).returncode:
+    groups = ["network"] if find_kernel() else ["network", "kernel"]
+    if code := subprocess.run(["sh", str(PACKAGE / "setup" / "packages.sh"), *groups], check=False).returncode:
         raise typer.Exit(code)
     raise typer.Exit(main())
 
 
 @kernel.command("path")
 def kernel_path() -> None:
-    """Print where the kernel is."""
+    """Print the path of the guest kernel."""
     from testbed.engines.virtual.kernel.build import find_kernel
 
     path = find_kernel()

@@ -1,4 +1,4 @@
-"""`testbed measure-step` and `testbed profiles`: how long a mini-batch takes, here and elsewhere."""
+"""`testbed measure-step` and `testbed profiles`: measure step times and list device profiles."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ from testbed.terminal.console import say_whole
 
 
 def measure_step(
-    model: Annotated[str, typer.Argument(help="A model, like mlp.", show_default=False)],
-    data: Annotated[str, typer.Option(help="A data set.")] = "fashion-mnist",
-    batch: Annotated[int, typer.Option(min=1, max=65_536, help="Samples in a mini-batch.")] = 32,
-    write: Annotated[
-        Path | None, typer.Option(help="Measure other sizes too, and write a profile there, like laptop.yaml.")
+    model: Annotated[str, typer.Argument(help="Model name, such as mlp.", show_default=False)],
+    data: Annotated[str, typer.Option("--dataset", "--data", help="Dataset name.")] = "fashion-mnist",
+    batch_size: Annotated[
+        int, typer.Option("--batch-size", "--batch", min=1, max=65_536, help="Mini-batch size.")
+    ] = 32,
+    output: Annotated[
+        Path | None, typer.Option("--output", "--write", help="Measure several batch sizes and write a YAML profile.")
     ] = None,
 ) -> None:
     """Time a training step, compression and aggregation."""
@@ -24,28 +26,29 @@ def measure_step(
     from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
     from testbed.compute.throughput_benchmark import measure_throughputs
 
-    model, data = _resolved(model, data, batch)
-    if write and (fault := path_fault(write)):
-        raise UserError(fault)
+    model, data = _resolve_names(model, data, batch_size)
+    if output and (message := path_fault(output)):
+        raise UserError(message)
     try:
-        steps = measure_steps(model, data, sizes_around(batch) if write else [batch])
-    except Exception as error:  # a model of the user's own may do anything
+        steps = measure_steps(model, data, sizes_around(batch_size) if output else [batch_size])
+    except Exception as error:  # a custom model can raise any exception
         raise UserError(f"{model} cannot be measured with {data}: {' '.join(str(error).split())}") from error
     throughputs = measure_throughputs()
-    *lines, step = steps[batch].report(model, data, batch)
-    lines += [
-        "throughputs on one thread, optional keys of compute:",
-        *(f"  {key}" for key in throughputs.format_keys()),
-    ]
-    lines.append(step)
-    if write:
-        lines += StepProfile(model, data, steps, throughputs).write(write)
+    *lines, step = steps[batch_size].report(model, data, batch_size)
+    keys = [f"  {key}" for key in throughputs.format_keys()]
+    lines += ["single-thread throughputs (optional keys of compute):", *keys, step]
+    if output:
+        lines += StepProfile(model, data, steps, throughputs).write(output)
     for line in lines:
         say_whole(line)
 
 
-def _resolved(model: str, data: str, batch: int) -> tuple[str, str]:
-    """Return the full names of a model and a data set; UserError if the model cannot be trained on it."""
+def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
+    """Resolve the names of a model and a dataset.
+
+    Raises:
+        UserError: If either is unavailable, or they are incompatible.
+    """
     from testbed.spec.user_code import is_user_code, resolved, unknown_name
     from testbed.workload.datasets.registry import DATASETS, source
     from testbed.workload.layout import model_fault
@@ -54,17 +57,17 @@ def _resolved(model: str, data: str, batch: int) -> tuple[str, str]:
     if not is_user_code(model) and model not in MODELS:
         raise UserError(unknown_name(model, "a model", MODELS))
     if not is_user_code(data) and data not in DATASETS:
-        raise UserError(unknown_name(data, "a data set", DATASETS))
+        raise UserError(unknown_name(data, "a dataset", DATASETS))
     model, data = resolved(model, Path.cwd()), resolved(data, Path.cwd())
-    if fault := source(data).missing() or model_fault(model, data, batch):
-        raise UserError(fault)
+    if message := source(data).missing() or model_fault(model, data, batch_size):
+        raise UserError(message)
     return model, data
 
 
 def profiles() -> None:
-    """List devices whose speed or power an experiment can name.
+    """List the built-in device profiles for step time and power.
 
-    An experiment names one like this: compute: {step: p100/resnet-50}, or energy: orange-pi-5.
+    To use one in an experiment, write compute: {step: p100/resnet-50} or energy: orange-pi-5.
     """
     from testbed.spec.sections.profiles import published
     from testbed.terminal.console import show

@@ -1,4 +1,4 @@
-"""`testbed mininet`: Mininet's prompt on an experiment's network."""
+"""`testbed mininet`: open the Mininet CLI on an experiment's network."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from testbed.errors import UserError
 
 
 def mininet(file: File) -> None:
-    """Open Mininet's prompt on an experiment's network.
+    """Open the Mininet CLI on an experiment's network.
 
-    It runs inside a guest. Give programs an end (ping -c 2): the clock jumps from packet to packet, so Ctrl-C may not
-    be delivered.
+    The CLI runs inside a guest. Use commands that terminate (ping -c 2): virtual time jumps from packet to packet, so
+    Ctrl-C may not be delivered.
     """
     from testbed.engines.preflight import require_kernel
     from testbed.engines.virtual.mininet_cli import open_prompt
     from testbed.runner.loading import read_single
 
     if not sys.stdin.isatty():
-        raise UserError("the prompt needs a terminal, and stdin is not one")
+        raise UserError("the Mininet CLI needs a terminal, but stdin is not a TTY")
     _, runs = read_single(file)
     raise typer.Exit(open_prompt(require_kernel(runs), runs[0]))

@@ -1,4 +1,4 @@
-"""`testbed models`: the models, and how many bytes each sends over the network."""
+"""`testbed models`: list the built-in models and their payload sizes."""
 
 from __future__ import annotations
 
@@ -18,39 +18,42 @@ from testbed.errors import UserError
 
 @dataclass(frozen=True)
 class Described:
-    """A model on a data set."""
+    """Size of a model for a given dataset. Field names are JSON keys."""
 
     name: str
     data: str
     parameters: int
     bytes: int
-    """of all parameters as float32: the size of a model or a gradient on the wire."""
+    """Payload size of a model or gradient, in float32."""
     takes: tuple[str, ...]
     about: str
 
 
 def models(
     data: Annotated[
-        str | None, typer.Option(help="A data set; default: the one that each model is usually trained on.")
+        str | None, typer.Option("--dataset", "--data", help="Dataset; default: each model's usual dataset.")
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
 ) -> None:
-    """List the models, with their parameters and size on the wire."""
+    """List the models with their parameter counts and sizes."""
     from testbed.terminal.console import show
 
-    found = described(data)
+    infos = described(data)
     if as_json:
-        print(json.dumps([dataclasses.asdict(one) for one in found], indent=1))
+        print(json.dumps([dataclasses.asdict(info) for info in infos], indent=1))
         return
-    table = listed(found)
-    if left := left_out(found):
-        note = f"\nLeft out, as they cannot be trained on {data}: {', '.join(left)}"
-        table = Group(table, Text(note))
+    table = listed(infos)
+    if omitted := left_out(infos):
+        table = Group(table, Text(f"\nIncompatible with {data}: {', '.join(omitted)}"))
     show(table)
 
 
 def described(data: str | None) -> list[Described]:
-    """Describe every model that fits a data set, or every model on its usual one. UserError for an unknown data set."""
+    """Describe each model that is compatible with `data`, or all models on their default datasets if it is None.
+
+    Raises:
+        UserError: If the dataset is unknown.
+    """
     from testbed.spec.user_code import resolved, unknown_name
     from testbed.workload.datasets.registry import DATASETS, source
     from testbed.workload.layout import dimension, layout_path
@@ -58,40 +61,40 @@ def described(data: str | None) -> list[Described]:
 
     data = data and resolved(data, Path.cwd())
     try:
-        known = source(data) if data else None
+        metadata = source(data) if data else None
     except KeyError:
-        raise UserError(unknown_name(str(data), "a data set", DATASETS)) from None
+        raise UserError(unknown_name(str(data), "a dataset", DATASETS)) from None
     pairs = {name: data or model.usual for name, model in MODELS.items()}
-    if data and known:
-        pairs = {name: data for name in pairs if not MODELS[name].misfit(data, known)}
+    if data and metadata:
+        pairs = {name: data for name in pairs if not MODELS[name].misfit(data, metadata)}
     if not all(layout_path(*pair).exists() for pair in pairs.items()):
-        import torch  # noqa: F401  once for all of them, where each would ask another process
-    sizes = {name: dimension(name, where) for name, where in pairs.items()}
+        import torch  # noqa: F401  avoids starting a subprocess per model
+    sizes = {name: dimension(name, dataset) for name, dataset in pairs.items()}
     return [
         Described(name, pairs[name], size, 4 * size, tuple(MODELS[name].takes), MODELS[name].about)
         for name, size in sizes.items()
     ]
 
 
-def left_out(found: list[Described]) -> list[str]:
-    """Return the names of all models that are not in `found`."""
+def left_out(infos: list[Described]) -> list[str]:
+    """Return the names of the built-in models that are not in `infos`."""
     from testbed.workload.models.registry import MODELS
 
-    return [name for name in MODELS if name not in [one.name for one in found]]
+    return [name for name in MODELS if name not in [info.name for info in infos]]
 
 
-def listed(found: list[Described]) -> RenderableType:
+def listed(infos: list[Described]) -> RenderableType:
     """Return the models as a table."""
     from testbed.spec.parsing.units import SIZE, format_quantity
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
-    for heading in ("name", "data"):
+    for heading in ("name", "dataset"):
         table.add_column(heading, no_wrap=True)
     for heading in ("parameters", "size"):
         table.add_column(heading, justify="right", no_wrap=True)
-    table.add_column("takes", max_width=8)
-    table.add_column("about", ratio=1)
-    for one in found:
-        weight = format_quantity(float(f"{one.bytes:.3g}"), SIZE)
-        table.add_row(one.name, one.data, f"{one.parameters:,}", weight, ", ".join(one.takes), one.about)
+    table.add_column("input", max_width=8)
+    table.add_column("description", ratio=1)
+    for info in infos:
+        size = format_quantity(float(f"{info.bytes:.3g}"), SIZE)
+        table.add_row(info.name, info.data, f"{info.parameters:,}", size, ", ".join(info.takes), info.about)
     return table

@@ -1,4 +1,4 @@
-"""`testbed network`: lists networks, describes and draws one, or checks a file."""
+"""`testbed network`: list, describe and validate networks."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from testbed.spec.network.topology import Topology
 
 MAX_FORMER_NAMES = 30
-"""former names of sites that are printed; none are if there are more."""
+"""Maximum number of legacy site names. Above this, none are printed."""
 
-network = typer.Typer(no_args_is_help=True, help="List networks, draw one, or check your own.")
+network = typer.Typer(no_args_is_help=True, help="List, describe and validate networks.")
 
 
 @network.command("list")
 def list_networks() -> None:
-    """List the networks that an experiment can name."""
+    """List the built-in networks."""
     from testbed.spec.network.topology import load_topology
     from testbed.terminal.network_table import listed
 
@@ -32,46 +32,44 @@ def list_networks() -> None:
 @network.command("show")
 def show_network(
     name: Annotated[
-        str,
-        typer.Argument(
-            help="A name, a file (./mine.yaml, regions.csv, Abilene.gml), or one of topohub (topozoo/Abilene).",
-            show_default=False,
-        ),
+        str, typer.Argument(help="Name, file (./wan.yaml, regions.csv, Abilene.gml) or TopoHub key (topozoo/Abilene).")
     ],
-    output: Annotated[Path, typer.Option(help="The folder to write the drawing to.")] = Path("results/networks"),
+    output: Annotated[Path, typer.Option(help="Output directory for the map.")] = Path("results/networks"),
 ) -> None:
-    """Describe a network, and draw it."""
+    """Describe a network and plot its map."""
     from testbed.analysis.figures.network_map import draw_network
     from testbed.terminal.network_table import summary
 
-    found = _found(name)
-    show(summary(found, out.width))
+    topology = _load_network(name)
+    show(summary(topology, out.width))
     print()
-    if 0 < len(found.former) <= MAX_FORMER_NAMES:
-        names = ", ".join(f"{former} ({site})" for former, site in found.former.items())
-        say(f"Files may also use the names of version 0.1.0: {names}.\n")
+    if 0 < len(topology.former) <= MAX_FORMER_NAMES:
+        names = ", ".join(f"{alias} ({site})" for alias, site in topology.former.items())
+        say(f"Site names from version 0.1.0 are also accepted: {names}.\n")
     try:
-        drawn = draw_network(found, output)
+        paths = draw_network(topology, output)
     except OSError as error:
-        raise UserError(f"{output}: {error.strerror}; use another --output folder") from None
-    for path in drawn:
+        raise UserError(f"{output}: {error.strerror}; use another --output directory") from None
+    for path in paths:
         print(path)
 
 
 @network.command("check")
-def check_network(
-    file: Annotated[Path, typer.Argument(help="A network's file.", show_default=False)],
-) -> None:
-    """Check a network's file, and say what it describes. Nothing is written."""
+def check_network(file: Annotated[Path, typer.Argument(help="A network file.", show_default=False)]) -> None:
+    """Validate and summarise a network file. Writes nothing."""
     from testbed.analysis.text.network import headline
     from testbed.spec.network.topology import load_topology
 
-    found = load_topology(file)
-    print(f"{file}: {headline(found)}" + ("; the experiment must set the rates" if found.lacks_rates else ""))
+    topology = load_topology(file)
+    print(f"{file}: {headline(topology)}" + ("; the experiment must set the bandwidth" if topology.lacks_rates else ""))
 
 
-def _found(name: str) -> Topology:
-    """Return the network of that name; UserError or SpecError if there is none."""
+def _load_network(name: str) -> Topology:
+    """Load a network by name or path.
+
+    Raises:
+        UserError: If the network is unknown or invalid.
+    """
     from pydantic import ValidationError
 
     from testbed.spec.network.topology import is_network_file, load_topology, partial_topology
@@ -82,5 +80,5 @@ def _found(name: str) -> Topology:
     try:
         return partial_topology(name, [NETWORKS])
     except ValidationError as error:
-        faults = faults_of(error, "", lambda place: 1)
-        raise UserError("\n".join(str(fault) if fault.file else fault.message for fault in faults)) from None
+        diagnostics = faults_of(error, "", lambda location: 1)
+        raise UserError("\n".join(str(item) if item.file else item.message for item in diagnostics)) from None

@@ -1,4 +1,4 @@
-"""`testbed new`: files to start from."""
+"""`testbed new`: create an algorithm or experiment from a template."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ import typer
 
 from testbed.terminal.console import say_whole
 
-new = typer.Typer(no_args_is_help=True, help="Write an algorithm or an experiment to start from.")
+new = typer.Typer(no_args_is_help=True, help="Create an algorithm or experiment from a template.")
 
 
 @new.command("algorithm")
 def new_algorithm(
-    name: Annotated[str, typer.Argument(help="Its name, like my_idea.", show_default=False)],
+    name: Annotated[str, typer.Argument(help="Algorithm name, such as my_idea.", show_default=False)],
     folder: Annotated[
         Path | None,
-        typer.Option(help="The folder to write to; default: algorithms/ in the project, or this one."),
+        typer.Option("--directory", "--folder", help="Output directory; default: algorithms/ in a checkout, else ./"),
     ] = None,
 ) -> None:
-    """Write a working algorithm with comments, and its test."""
+    """Create a working, commented algorithm and its test."""
     from testbed.templates.generate import start_algorithm
 
     for line in start_algorithm(name, Path.cwd(), folder).advice():
@@ -30,14 +30,14 @@ def new_algorithm(
 
 @new.command("experiment")
 def new_experiment(
-    file: Annotated[Path, typer.Argument(help="The file to write, like first.yaml.", show_default=False)],
-    like: Annotated[str, typer.Option(help="The experiment of the project to start from.")] = "template",
+    file: Annotated[Path, typer.Argument(help="Output file, such as first.yaml.", show_default=False)],
+    template: Annotated[str, typer.Option("--template", "--like", help="Built-in experiment to copy.")] = "template",
 ) -> None:
-    """Write a working experiment, with comments on its other settings."""
+    """Create a working experiment file with commented settings."""
     from testbed.templates.generate import start_experiment
 
-    path = start_experiment(file, like)
+    path = start_experiment(file, template)
     say_whole(f"wrote {path}")
-    written = shlex.quote(str(path))
-    say_whole(f"on a model of the network, at once:  testbed run {written} --engine sim")
-    say_whole(f"on an emulated one:                  testbed run {written}")
+    quoted = shlex.quote(str(path))
+    say_whole(f"simulate (fast): testbed run {quoted} --engine sim")
+    say_whole(f"emulate:         testbed run {quoted}")

@@ -1,4 +1,4 @@
-"""Arguments and options that several commands take."""
+"""Arguments and options shared by several commands."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ import typer
 
 from testbed.errors import UserError
 
-WHAT, WHERE = "What is run", "Where, and for how long"
-"""Headings in the help of commands with many options."""
+WHAT, WHERE = "Experiment options", "Execution options"
+"""Help section headings for commands with many options."""
 
 
 class Engine(StrEnum):
-    """What runs experiments: real packets in a guest, a model of the network, or real packets in real time."""
+    """Values of `--engine`; see `testbed.spec.engines`."""
 
     virtual = "virtual"
     sim = "sim"
     live = "live"
 
 
-def _engine(word: str) -> Engine:
+def _parse_engine(name: str) -> Engine:
     from testbed.spec.parsing.diagnostics import unknown
 
-    if word not in list(Engine):
-        raise typer.BadParameter(unknown(word, "an engine", Engine))
-    return Engine(word)
+    if name not in list(Engine):
+        raise typer.BadParameter(unknown(name, "an engine", Engine))
+    return Engine(name)
 
 
 def can_be(path: Path) -> Path:
-    """Return the path if it could exist; some names are refused by every file system."""
+    """Return `path`, rejecting names that the file system cannot look up, such as overlong ones."""
     try:
         path.exists()
     except OSError as error:
@@ -43,24 +43,26 @@ File = Annotated[Path, typer.Argument(help="An experiment file.", show_default=F
 
 
 def refuse_engine(folder: Path, engine: Engine | None) -> None:
-    """Raise UserError for another engine than that of finished runs."""
+    """Reject `--engine` when the argument is a results directory."""
     if engine is not None:
-        raise UserError(f"--engine goes with an experiment file; {folder} holds the results of one engine")
+        raise UserError(f"--engine requires an experiment file, but {folder} is a results directory")
 
 
 OtherEngine = Annotated[
     Engine | None,
     typer.Option(
-        "--engine", parser=_engine, metavar=f"[{'|'.join(Engine)}]",
-        rich_help_panel=WHAT, help="Use this engine instead of the file's; results then lie in <experiment>-<engine>.",
+        "--engine", parser=_parse_engine, metavar=f"[{'|'.join(Engine)}]",
+        rich_help_panel=WHAT, help="Override the file's engine; results are stored in <experiment>-<engine>.",
     ),
 ]  # fmt: skip
 ResultsFolder = Annotated[
-    Path, typer.Option("--results", callback=can_be, rich_help_panel=WHERE, help="The folder of all results.")
+    Path, typer.Option("--results", callback=can_be, rich_help_panel=WHERE, help="Results directory.")
 ]
 AtOnce = Annotated[
-    int | None, typer.Option(min=1, rich_help_panel=WHERE, help="Runs in parallel; default: one per core.")
+    int | None,
+    typer.Option("--jobs", "-j", "--at-once", min=1, rich_help_panel=WHERE, help="Parallel runs; default: CPU count."),
 ]
 Limit = Annotated[
-    float, typer.Option(min=1, rich_help_panel=WHERE, help="Seconds of this machine's time that a run may take.")
+    float, typer.Option("--timeout", "--limit", min=1, rich_help_panel=WHERE, help="Wall-clock seconds per run.")
 ]
+OutputPage = Annotated[Path, typer.Option("--output", "--page", callback=can_be, help="Markdown file to write.")]

@@ -1,4 +1,4 @@
-"""`testbed report`: compare runs that are done."""
+"""`testbed report`: compare finished runs."""
 
 from __future__ import annotations
 
@@ -16,36 +16,30 @@ if TYPE_CHECKING:
 
 
 def report(
-    file: Annotated[
-        Path, typer.Argument(callback=can_be, help="An experiment file, or a folder of results.", show_default=False)
-    ],
+    file: Annotated[Path, typer.Argument(callback=can_be, help="An experiment file or its results directory.")],
     results: ResultsFolder = Path("results"),
     engine: OtherEngine = None,
     target: Annotated[
         str | None,
-        typer.Option(
-            metavar="TARGET",
-            show_default=False,
-            help='Another target than the file\'s: "75 %", 0.75, "loss 0.5". The report has a folder of its own.',
-        ),
+        typer.Option(metavar="TARGET", help='Override the target (75%, 0.75, "loss 0.5"); writes to a subdirectory.'),
     ] = None,
-    paper: Annotated[bool, typer.Option("--paper", help="Write tables and figures for a paper, too.")] = False,
+    paper: Annotated[bool, typer.Option("--paper", help="Also write publication tables and figures.")] = False,
 ) -> None:
     """Compare the finished runs of an experiment."""
     if target is not None and not target.strip():
-        raise UserError('--target is empty; write it like "80 %", or leave it out for the file\'s own')
+        raise UserError("--target is empty; pass a value such as 80%, or omit it to use the experiment's target")
     if file.is_dir():
-        comparison = _of_folder(file, engine, target or "")
+        comparison = _report_directory(file, engine, target or "")
     elif not file.suffix and not file.exists():
-        raise UserError(f"there are no results in {file}; run the experiment first, or give its file")
+        raise UserError(f"no results in {file}; run the experiment first, or pass its file")
     else:
-        comparison = _of_experiment(file, results, engine, target or "")
+        comparison = _report_experiment(file, results, engine, target or "")
     if paper:
         folder, count = comparison.write_paper()
         say_whole(f"{folder}: {count} files")
 
 
-def _of_experiment(file: Path, results: Path, engine: Engine | None, target: str) -> Comparison:
+def _report_experiment(file: Path, results: Path, engine: Engine | None, target: str) -> Comparison:
     from testbed.runner.experiment import begun, conclude
     from testbed.runner.loading import run_command
     from testbed.terminal.listener import Terminal
@@ -54,23 +48,23 @@ def _of_experiment(file: Path, results: Path, engine: Engine | None, target: str
     comparison = conclude(sweep, results, Terminal(), target)
     if comparison is None:
         command = run_command(file, engine, results)
-        raise UserError(f"{results / sweep.name} holds no finished run; run the experiment again: {command}")
+        raise UserError(f"{results / sweep.name} contains no finished runs; run the experiment again: {command}")
     return comparison
 
 
-def _of_folder(given: Path, engine: Engine | None, target: str) -> Comparison:
+def _report_directory(source: Path, engine: Engine | None, target: str) -> Comparison:
     from testbed.runner.comparison import compare_one
     from testbed.runner.experiment import tell
     from testbed.terminal.listener import Terminal
 
-    folder = given.resolve()  # "." has no name
-    refuse_engine(given, engine)
+    folder = source.resolve()  # "." has no name
+    refuse_engine(source, engine)
     if not any(folder.glob("*/seed=*")):
-        one = next((path.parents[1] for path in sorted(folder.glob("*/*/seed=*"))), None)
-        if one is None:
-            raise UserError(f"{given} holds no runs; give an experiment's own folder")
-        raise UserError(f"{given} holds several experiments; give one of them, like {given / one.name}, or its file")
+        part = next((path.parents[1] for path in sorted(folder.glob("*/*/seed=*"))), None)
+        if part is None:
+            raise UserError(f"{source} contains no runs; pass the results directory of an experiment")
+        raise UserError(f"{source} contains several experiments; pass one, such as {source / part.name}, or its file")
     comparison = compare_one(folder)
     if comparison is None:
-        raise UserError(f"{given} holds no finished run that can be read; run the experiment again")
+        raise UserError(f"{source} contains no readable finished runs; run the experiment again")
     return tell(comparison, Terminal(), target)

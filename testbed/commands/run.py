@@ -1,4 +1,4 @@
-"""`testbed run`: carry out an experiment and compare its runs."""
+"""`testbed run`: run an experiment and compare the results."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from testbed.analysis.text.formatting import format_count
 from testbed.commands.options import WHAT, WHERE, AtOnce, File, Limit, OtherEngine, ResultsFolder
-from testbed.terminal.console import say, say_whole, several
+from testbed.terminal.console import say, say_whole
 
 if TYPE_CHECKING:
     from testbed.runner.experiment import Options
@@ -20,41 +21,41 @@ if TYPE_CHECKING:
 def run(
     file: File,
     engine: OtherEngine = None,
-    again: Annotated[
-        bool, typer.Option("--again", rich_help_panel=WHAT, help="Repeat finished runs that other code has made.")
+    rerun_stale: Annotated[
+        bool, typer.Option("--rerun-stale", "--again", rich_help_panel=WHAT, help="Repeat runs of other revisions.")
     ] = False,
     keep_going: Annotated[
         bool,
         typer.Option(
             "--keep-going", rich_help_panel=WHAT,
-            help="Train even if the emulated network measures outside its tolerance; such runs are marked.",
+            help="Continue if the network fails its fidelity check, and mark the run as degraded.",
         ),
     ] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", rich_help_panel=WHAT, help="Only list the runs, and how long they may take.")
+        bool, typer.Option("--dry-run", rich_help_panel=WHAT, help="Only list the runs and time estimates.")
     ] = False,
     results: ResultsFolder = Path("results"),
-    at_once: AtOnce = None,
-    limit: Limit = 3600,
+    jobs: AtOnce = None,
+    timeout: Limit = 3600,
     cluster: Annotated[
         str,
         typer.Option(
             envvar="TESTBED_CLUSTER", metavar="ADDRESS", rich_help_panel=WHERE,
-            help="The Dask scheduler whose workers carry out the runs.",
+            help="Dask scheduler to submit the runs to.",
         ),
     ] = "",
 ) -> None:  # fmt: skip
-    """Run an experiment's algorithms and seeds, then compare them.
+    """Run an experiment and compare its algorithms.
 
-    Finished runs are repeated if you have changed their algorithm, model, data or image, or if new seeds would be
-    pooled with runs of another revision. Replaced runs are kept until `testbed clean --superseded`.
+    Finished runs are repeated if their custom algorithm, model, dataset or image has changed, or if new seeds would be
+    pooled with runs of another revision. Superseded runs are kept until `testbed clean --superseded`.
     """
     from testbed.runner.experiment import Options, run_experiment
     from testbed.runner.loading import read_experiment
     from testbed.terminal.listener import Terminal
 
     sweep = read_experiment(file, engine)
-    options = Options(at_once, limit, keep_going, again, cluster)
+    options = Options(jobs, timeout, keep_going, rerun_stale, cluster)
     if dry_run:
         _list_runs(sweep, results, options)
         return
@@ -66,16 +67,16 @@ def run(
 
 @contextmanager
 def interruptible() -> Iterator[None]:
-    """End the command on ^C, and say that finished runs are kept."""
+    """Handle Ctrl-C by printing how to resume and exiting with code 130."""
     try:
         yield
     except KeyboardInterrupt:
-        typer.echo("interrupted; finished runs are kept, the same command goes on from here", err=True)
+        typer.echo("interrupted; finished runs are kept. Rerun the command to resume", err=True)
         raise typer.Exit(130) from None
 
 
 def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
-    """Print how long each run may take on this machine, longest first, and all of them together."""
+    """Print the estimated wall-clock time of each run, longest first, and the total."""
     from testbed.analysis.durations import in_words
     from testbed.runner.executor import ThisMachine
     from testbed.runner.experiment import plan
@@ -84,16 +85,16 @@ def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
     planned = plan(sweep, results, options)
     runs = planned.specs
     if planned.trials and any(part.experiment.tune and part.experiment.tune.finalists for part in sweep.parts):
-        say("trials decide which algorithms go on; until then the first ones stand for them")
+        say("tuning has not selected the finalists yet; the estimate assumes the first algorithms listed")
     forecast = forecast_of(sweep.runs, results)
     runs.sort(key=forecast.seconds, reverse=True)
     for run in runs:
         say_whole(f"{in_words(forecast.seconds(run)):>8}  {run.title} seed {run.seed}")
-    parallel = ThisMachine(None, options.at_once, options.limit).side_by_side(sweep.first.engine)
-    total = in_words(forecast.makespan(runs, parallel))
-    doubt = "" if forecast.learnt else "; a guess, as no similar run has finished yet"
-    say(f"{several(len(runs), 'run')}, about {total} with {parallel} in parallel{doubt}")
+    jobs = ThisMachine(None, options.at_once, options.limit).side_by_side(sweep.first.engine)
+    total = in_words(forecast.makespan(runs, jobs))
+    caveat = "" if forecast.learnt else "; a rough estimate, as no similar run has finished yet"
+    say(f"{format_count(len(runs), 'run')}, about {total} with {jobs} in parallel{caveat}")
     if warning := beyond_limit(runs, forecast, options.limit):
         say(warning)
     if options.cluster:
-        say(f"that is on this machine; {options.cluster} was not asked")
+        say(f"the estimate is for this machine; {options.cluster} was not contacted")

@@ -1,4 +1,4 @@
-"""`testbed serve`: all results in a browser."""
+"""`testbed serve`: browse results in a web interface."""
 
 from __future__ import annotations
 
@@ -17,56 +17,57 @@ from testbed.commands.options import can_be
 from testbed.errors import UserError
 
 USUAL = Path("results")
-"""Where commands write to that are told nothing else."""
 GRACE = 3
-"""Seconds that answers may still take when the server is told to end."""
+"""Seconds to wait for pending requests at shutdown."""
 
 
 def serve(
-    results: Annotated[Path, typer.Argument(callback=can_be, help="Results; one experiment's are enough.")] = USUAL,
+    results: Annotated[Path, typer.Argument(callback=can_be, help="Results directory.")] = USUAL,
     host: Annotated[str, typer.Option(help="The address to listen on.")] = "127.0.0.1",
-    port: Annotated[int, typer.Option(min=0, max=65535, help="The port to listen on; 0 takes a free one.")] = 8000,
+    port: Annotated[int, typer.Option(min=0, max=65535, help="The port to listen on; 0 picks a free port.")] = 8000,
     allow_host: Annotated[
-        list[str] | None, typer.Option(metavar="NAME", help="Also answer to this host name; can be repeated.")
+        list[str] | None, typer.Option(metavar="NAME", help="Additional host name to accept; can be repeated.")
     ] = None,
 ) -> None:
-    """Show all results in a browser, also while runs go on. ^C ends it."""
+    """Browse results and active runs in a web interface."""
     if not results.is_dir():
-        raise UserError(f"{results} is no folder of results; run an experiment first, or name the folder it wrote to")
+        raise UserError(f"{results} is not a directory; run an experiment first, or pass its results directory")
     for name in allow_host or ():
         if not re.fullmatch(r"[\w.*-]+", name):
-            raise UserError(f'--allow-host: "{name}" is not a host name; omit scheme and port, like "lab.example.org"')
-    with _listener(host, port) as listener:
+            raise UserError(f'--allow-host: "{name}" is not a host name; omit scheme and port, as in "lab.example.org"')
+    with _listen(host, port) as listener:
         from uvicorn import Config, Server
 
         from testbed.web.host_check import ANY_ADDRESS
         from testbed.web.server import LOOPBACK, application
 
-        address, number = listener.getsockname()[:2]
-        own = ip_address(address).is_loopback
-        shown = "localhost" if own or ip_address(address).is_unspecified else f"[{host}]" if ":" in host else host
-        typer.echo(f"http://{shown}:{number} shows all results in {results}; ^C ends it")
-        external = [] if own else [ANY_ADDRESS, gethostname(), f"{gethostname()}.local", getfqdn()]
-        pages = application(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])
-        config = Config(pages, log_level="warning", access_log=False, timeout_graceful_shutdown=GRACE)
+        address, bound_port = listener.getsockname()[:2]
+        loopback = ip_address(address).is_loopback
+        url_host = (
+            "localhost" if loopback or ip_address(address).is_unspecified else f"[{host}]" if ":" in host else host
+        )
+        typer.echo(f"http://{url_host}:{bound_port} is serving {results}; press Ctrl-C to stop")
+        external = [] if loopback else [ANY_ADDRESS, gethostname(), f"{gethostname()}.local", getfqdn()]
+        app = application(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])
+        config = Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=GRACE)
         try:
             Server(config).run([listener])
         except KeyboardInterrupt:
             raise typer.Exit(130) from None
 
 
-def _listener(host: str, port: int) -> socket:
-    if not host:  # which would be every address of this machine
-        raise UserError('--host is empty; write an address of this machine, like "127.0.0.1", or leave it out')
+def _listen(host: str, port: int) -> socket:
+    if not host:  # an empty host would bind to all interfaces
+        raise UserError('--host is empty; pass a local address such as "127.0.0.1", or omit it')
     try:
         return create_server((host, port), family=AF_INET6 if ":" in host else AF_INET)
     except OSError as error:
-        number = error.errno or 0  # negative where the name cannot be resolved
-    except TypeError:  # no host can have this name
-        number = -1
-    why = os.strerror(number) if number > 0 else "there is no such host"
-    other = "--port" if number in (EADDRINUSE, EACCES) else "--host"
-    raise UserError(f"cannot listen on {host}, port {port}: {why}; take another {other}")
+        errno = error.errno or 0  # negative if name resolution failed
+    except TypeError:  # the name cannot be IDNA-encoded
+        errno = -1
+    cause = os.strerror(errno) if errno > 0 else "unknown host"
+    option = "--port" if errno in (EADDRINUSE, EACCES) else "--host"
+    raise UserError(f"cannot listen on {host}, port {port}: {cause}; use another {option}")
 
 
 if __name__ == "__main__":

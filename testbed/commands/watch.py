@@ -1,4 +1,4 @@
-"""`testbed watch`: the progress of runs that another command carries out."""
+"""`testbed watch`: follow the progress of runs started by another process."""
 
 from __future__ import annotations
 
@@ -22,77 +22,75 @@ if TYPE_CHECKING:
     from testbed.terminal.watch import Watched
 
 EVERY = 1.0
-"""seconds between updates."""
-PATIENCE = 60.0
-"""seconds to wait for the first run without a terminal, where nobody could press ^C."""
+"""Seconds between updates."""
+START_TIMEOUT = 60.0
+"""Seconds to wait for the first run when stdout is not a terminal."""
 BETWEEN = 30.0
-"""seconds to wait for further runs of a command whose runs so far are done, such as those after trials."""
+"""Seconds to wait for a command's next batch of runs, for example after its tuning trials."""
 USUAL = Path("results")
-"""The default folder of results, which may not exist before the first run."""
+"""Default results directory. It may not exist before the first run."""
 
 
-def watch(
-    folder: Annotated[Path, typer.Argument(help="The folder of results, or of one experiment.")] = USUAL,
-) -> None:
-    """Follow the runs of another command until all have ended.
+def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment directory.")] = USUAL) -> None:
+    """Follow the progress of active runs until they finish.
 
-    If none is under way, wait for the first one. ^C ends only the watching.
+    Waits for a run to start if none is active. Ctrl-C stops watching without affecting the runs.
     """
     from testbed.analysis.measures.run_status import outcome
 
-    if folder != USUAL and not os.path.isdir(folder):  # unlike that of Path, it accepts any name
-        raise UserError(f"{folder} is not a folder of results; name the one that the runs are written to")
-    shown: list[Watched] = []
+    if folder != USUAL and not os.path.isdir(folder):  # Path.is_dir raises on overlong names
+        raise UserError(f"{folder} is not a directory; pass the directory that the runs are written to")
+    statuses: list[Watched] = []
     try:
-        _wait_for_a_run(folder)
+        _wait_for_run(folder)
         with _Screen() as screen:
-            for shown in _observe(folder):
-                screen.show(shown)
+            for statuses in _poll(folder):
+                screen.show(statuses)
     except KeyboardInterrupt:
         raise typer.Exit(130) from None
-    if not shown:
-        say(f"no run is under way below {folder}")
-    if any(outcome(one.state, one.detail)[0] == "failed" for watched in shown for one in watched.progress):
+    if not statuses:
+        say(f"no active runs in {folder}")
+    if any(outcome(run.state, run.detail)[0] == "failed" for status in statuses for run in status.progress):
         raise typer.Exit(1)
 
 
-def _wait_for_a_run(folder: Path) -> None:
-    """Return once a run is under way, or was killed; without a terminal after PATIENCE at the latest."""
+def _wait_for_run(folder: Path) -> None:
+    """Block until there is an active or killed run. Without a terminal, give up after `START_TIMEOUT`."""
     from testbed.terminal.watch import look
 
-    until = math.inf if out.is_terminal else time.monotonic() + PATIENCE
+    deadline = math.inf if out.is_terminal else time.monotonic() + START_TIMEOUT
     announced = False
-    while time.monotonic() < until and not any(one.going or one.killed for one in look(folder)):
+    while time.monotonic() < deadline and not any(status.going or status.killed for status in look(folder)):
         if not announced:
-            say_whole(f"waiting for a run to begin below {folder}")
+            say_whole(f"waiting for a run to start in {folder}")
             announced = True
         time.sleep(EVERY)
 
 
-def _observe(folder: Path) -> Iterator[list[Watched]]:
-    """Yield the commands under way about once a second, until all have ended.
+def _poll(folder: Path) -> Iterator[list[Watched]]:
+    """Yield the status of the active commands at every poll, until all have finished.
 
-    If none is under way at first, yield those that were killed and never continued.
+    If none is active initially, yield the commands that were killed and not resumed.
     """
     from testbed.terminal.watch import look
 
     followed: set[Command] = set()
-    busy = time.monotonic()
+    last_active = time.monotonic()
     while True:
-        found = look(folder)
-        followed |= {one.command for one in found if one.going}
-        followed = followed or {one.command for one in found if one.killed}
-        shown = [one for one in found if one.command in followed]
-        yield shown
-        if any(one.going for one in shown):
-            busy = time.monotonic()
-        elif time.monotonic() > busy + BETWEEN or not any(_may_go_on(one) for one in shown):
+        scanned = look(folder)
+        followed |= {status.command for status in scanned if status.going}
+        followed = followed or {status.command for status in scanned if status.killed}
+        statuses = [status for status in scanned if status.command in followed]
+        yield statuses
+        if any(status.going for status in statuses):
+            last_active = time.monotonic()
+        elif time.monotonic() > last_active + BETWEEN or not any(_may_continue(status) for status in statuses):
             return
         time.sleep(EVERY)
 
 
-def _may_go_on(watched: Watched) -> bool:
-    return watched.lives and all(one.state == "done" for one in watched.progress)
+def _may_continue(status: Watched) -> bool:
+    return status.lives and all(run.state == "done" for run in status.progress)
 
 
 class _Screen:
@@ -111,24 +109,27 @@ class _Screen:
         if self._live:
             self._live.stop()
 
-    def show(self, watched: list[Watched]) -> None:
+    def show(self, statuses: list[Watched]) -> None:
         if self._live:
-            height = out.height // max(1, len(watched))
-            self._live.update(Group(*(one.shown(out, height) for one in watched)), refresh=True)
+            height = out.height // max(1, len(statuses))
+            self._live.update(Group(*(status.shown(out, height) for status in statuses)), refresh=True)
             return
-        for one in watched:
-            for report in one.reports:
-                self._print(one.experiment, report)
+        for status in statuses:
+            for report in status.reports:
+                self._print(status.experiment, report)
 
     def _print(self, experiment: str, report: Report) -> None:
-        """Print a line for every change of state, and one every few seconds in between."""
+        """Print a run when it is first seen, when its state changes, and periodically in between."""
         from testbed.spec.metric import METRICS
         from testbed.terminal.progress import PLAIN_EVERY, plain_line
 
-        now = report.progress
-        before = self._printed.get((experiment, now.label, now.seed))
-        if before and before.state == now.state and now.machine_seconds - before.machine_seconds < PLAIN_EVERY:
+        current = report.progress
+        previous = self._printed.get((experiment, current.label, current.seed))
+        if (
+            previous
+            and previous.state == current.state
+            and current.machine_seconds - previous.machine_seconds < PLAIN_EVERY
+        ):
             return
-        self._printed[experiment, now.label, now.seed] = now
-        line = f"{experiment}: {plain_line(now, report.horizon, METRICS[report.metric])}"
-        say_whole(line)
+        self._printed[experiment, current.label, current.seed] = current
+        say_whole(f"{experiment}: {plain_line(current, report.horizon, METRICS[report.metric])}")

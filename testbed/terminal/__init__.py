@@ -1,1 +1,1 @@
-"""Output on a terminal: the progress of runs, tables, and messages of the log."""
+"""Terminal output: progress displays, tables and logging."""

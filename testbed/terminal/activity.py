@@ -1,6 +1,6 @@
-"""The activity of workers and links in a run under way, a line each.
+"""One-line summaries of worker and link activity in an active run.
 
-It must not import pandas or torch, like `testbed.terminal.progress`.
+Like `testbed.terminal.progress`, this module must not import pandas or torch.
 """
 
 from __future__ import annotations
@@ -16,85 +16,85 @@ from rich.text import Text
 from testbed.record.progress import Progress
 
 LINES = 3
-"""lines of a run: samples, computing, links."""
+"""Number of lines per run, one for each heading."""
 ALIKE, DIFFERENT = 2, 25
-"""Percentage points: neighbours within the first are always grouped, those further apart than the second never."""
+"""Thresholds in percentage points: adjacent workers are always grouped within the first, never beyond the second."""
 HEADS = {"samples": "samples %", "computing": "computing %", "fullest": "links %"}
-"""Headings of the lines, by field of `Progress`. Samples are relative to those of the fastest worker."""
+"""Line heading for each `Progress` field. Sample counts are relative to the fastest worker."""
 
 
 def doing(progress: Progress, width: int) -> list[Text]:
-    """Return `LINES` lines; none before the first worker has computed."""
+    """Render the activity of a run in `NUM_LINES` lines, or none before the first training step."""
     fastest = max(progress.samples.values(), default=0)
     if progress.state != "training" or not fastest:
         return []
     name = f"{progress.label} {progress.seed}"
-    wide = max(map(len, HEADS.values()))
-    room = width - len(name) - wide - 4
+    heading_width = max(map(len, HEADS.values()))
+    max_width = width - len(name) - heading_width - 4
     samples = {worker: count / fastest for worker, count in progress.samples.items()}
-    facts = {
-        "samples": folded(samples, progress.dead, room),
-        "computing": folded(progress.computing, progress.dead, room),
-        "fullest": ", ".join(f"{port} {min(100, _percent(used))}" for port, used in progress.fullest.items()),
+    fields = {
+        "samples": folded(samples, progress.dead, max_width),
+        "computing": folded(progress.computing, progress.dead, max_width),
+        "fullest": ", ".join(f"{port} {min(100, _to_percent(load))}" for port, load in progress.fullest.items()),
     }
     lines = []
-    for number, (what, words) in enumerate(facts.items()):
-        line = Text(f"{'' if number else name:<{len(name)}}", no_wrap=True, overflow="ellipsis")
-        line.append(f"  {HEADS[what]:<{wide}}  ", style="dim").append(words or "-")
+    for index, (key, text) in enumerate(fields.items()):
+        line = Text(f"{'' if index else name:<{len(name)}}", no_wrap=True, overflow="ellipsis")
+        line.append(f"  {HEADS[key]:<{heading_width}}  ", style="dim").append(text or "-")
         line.highlight_words(["dead"], "bold red")
         lines.append(line)
     return lines
 
 
 class _Group(NamedTuple):
-    """Neighbouring workers that are shown together; either all of them are dead or none."""
+    """A range of adjacent workers that are either all alive or all dead."""
 
     first: str
     last: str
-    least: int
-    most: int
+    low: int
+    high: int
     dead: bool
 
-    def with_next(self, other: _Group) -> _Group:
-        return _Group(self.first, other.last, min(self.least, other.least), max(self.most, other.most), self.dead)
+    def merge(self, other: _Group) -> _Group:
+        return _Group(self.first, other.last, min(self.low, other.low), max(self.high, other.high), self.dead)
 
-    def apart(self, other: _Group) -> float:
-        """Return the difference of the two that differ most, in percentage points."""
-        both = self.with_next(other)
-        return both.most - both.least if self.dead == other.dead else math.inf
+    def measure_spread(self, other: _Group) -> float:
+        """Return the spread of the merged group in percentage points, or infinity if the groups cannot be merged."""
+        merged = self.merge(other)
+        return merged.high - merged.low if self.dead == other.dead else math.inf
 
     def __str__(self) -> str:
         names = self.first if self.first == self.last else f"{self.first}..{self.last}"
         if self.dead:
             return f"{names} dead"
-        return f"{names} {self.least}" + (f" to {self.most}" if self.least < self.most else "")
+        return f"{names} {self.low}" + (f" to {self.high}" if self.low < self.high else "")
 
 
-def folded(shares: Mapping[str, float], dead: Collection[str], room: int) -> str:
-    """Return percentages on one line, like "w1 100, w2..w4 60 to 65, w5 dead".
+def folded(fractions: Mapping[str, float], dead: Collection[str], max_width: int) -> str:
+    """Format per-worker percentages on one line, such as "w1 100, w2..w4 60 to 65, w5 dead".
 
-    The most similar neighbours are grouped until the line fits. If they differ too much for that, it has the lowest,
-    the highest and the median.
+    Merges the most similar neighbours until the line fits in `max_width`. If they differ too much, falls back to the
+    minimum, maximum and median.
     """
-    percents = {worker: 0 if worker in dead else _percent(share) for worker, share in shares.items()}
+    percents = {worker: 0 if worker in dead else _to_percent(fraction) for worker, fraction in fractions.items()}
     groups = [_Group(worker, worker, percent, percent, worker in dead) for worker, percent in percents.items()]
     while True:
-        apart = [one.apart(other) for one, other in pairwise(groups)]
-        closest = min(apart, default=math.inf)
+        spreads = [group.measure_spread(other) for group, other in pairwise(groups)]
+        closest = min(spreads, default=math.inf)
         line = ", ".join(map(str, groups))
-        if closest > ALIKE and len(line) <= room:
+        if closest > ALIKE and len(line) <= max_width:
             return line
         if closest > DIFFERENT:
             break
-        place = apart.index(closest)
-        groups[place : place + 2] = [groups[place].with_next(groups[place + 1])]
-    living = sorted((percent, worker) for worker, percent in percents.items() if worker not in dead)
-    if not living:
+        index = spreads.index(closest)
+        groups[index : index + 2] = [groups[index].merge(groups[index + 1])]
+    alive = sorted((percent, worker) for worker, percent in percents.items() if worker not in dead)
+    if not alive:
         return "all dead"
-    (least, last), (most, first) = living[0], living[-1]
-    line = f"{last} {least} to {first} {most}, median {median(percent for percent, _ in living):.0f}"
-    return line + (f", {len(percents) - len(living)} dead" if len(living) < len(percents) else "")
+    (low, last), (high, first) = alive[0], alive[-1]
+    line = f"{last} {low} to {first} {high}, median {median(percent for percent, _ in alive):.0f}"
+    return line + (f", {len(percents) - len(alive)} dead" if len(alive) < len(percents) else "")
 
 
-def _percent(share: float) -> int:
-    return round(100 * share)
+def _to_percent(fraction: float) -> int:
+    return round(100 * fraction)

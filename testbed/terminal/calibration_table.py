@@ -1,4 +1,4 @@
-"""The times of the same runs on two engines, as a table."""
+"""Table comparing simulated and emulated times."""
 
 from __future__ import annotations
 
@@ -10,43 +10,40 @@ from testbed.analysis.measures.sim_caveats import signed
 from testbed.record.calibration import Calibration, Compared
 
 TOLERANCE = 0.10
-"""share of the emulated time; with a larger error, times of a simulated curve should not be trusted."""
+"""Relative timing error above which simulated times are considered unreliable."""
 
 
 def calibration_table(calibration: Calibration) -> Table:
-    """Return every time on both engines; errors above the tolerance are highlighted."""
-    whole = Table(
-        title=Text(f"{calibration.experiment}: the sim engine against the virtual one, seed {calibration.seed}"),
-        caption=Text(
-            "A worker's time: the end of its last step that it took on both engines. A probe's: the arrival of "
-            "the sender's last message."
-        ),
+    """Build a table of the times on both engines, highlighting errors above `TOLERANCE`."""
+    table = Table(
+        title=Text(f"{calibration.experiment}: sim vs virtual engine, seed {calibration.seed}"),
+        caption=Text("Workers: end of the last step completed on both engines. Probes: arrival of the last message."),
         caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0),
     )  # fmt: skip
-    for heading in ("", "what"):
-        whole.add_column(Text(heading))
+    for heading in ("", "measurement"):
+        table.add_column(Text(heading))
     for heading in ("sim", "virtual", "error"):
-        whole.add_column(Text(heading), justify="right", no_wrap=True)
-    last = ""
+        table.add_column(Text(heading), justify="right", no_wrap=True)
+    previous = ""
     for row in calibration.rows:
-        if last not in ("", row.label):
-            whole.add_section()
-        whole.add_row(*_cells(row, calibration.goal, first=row.label != last))
-        last = row.label
-    return whole
+        if previous not in ("", row.label):
+            table.add_section()
+        table.add_row(*_format_row(row, calibration.goal, first=row.label != previous))
+        previous = row.label
+    return table
 
 
-def _cells(row: Compared, goal: str, *, first: bool) -> list[Text]:
+def _format_row(row: Compared, goal: str, *, first: bool) -> list[Text]:
     if row.kind == "target":
-        what = f"time to {goal}"
+        description = f"time to {goal}"
     else:
-        each = "step" if row.kind == "worker" else "message"
-        what = f"{row.who}: {row.count} {each}{'s' if row.count != 1 else ''}"
+        unit = "step" if row.kind == "worker" else "message"
+        description = f"{row.who}: {row.count} {unit}{'s' if row.count != 1 else ''}"
     times = ["never" if time is None else f"{time:.2f} s" for time in (row.sim, row.virtual)]
-    return [Text(row.label if first else "", style="bold"), Text(what), *map(Text, times), _error(row)]
+    return [Text(row.label if first else "", style="bold"), Text(description), *map(Text, times), _format_error(row)]
 
 
-def _error(row: Compared) -> Text:
+def _format_error(row: Compared) -> Text:
     if row.error is None:
         return Text("-" if row.sim == row.virtual else "!", style="" if row.sim == row.virtual else "bold red")
     return Text(signed(row.error), style="bold red" if abs(row.error) > TOLERANCE else "")

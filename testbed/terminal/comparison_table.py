@@ -1,4 +1,4 @@
-"""The comparison as a table, in colour or as plain text."""
+"""The result table of an experiment."""
 
 from __future__ import annotations
 
@@ -23,40 +23,41 @@ from testbed.record.scale_error import format_scale_warning
 from testbed.spec.metric import ACCURACY
 
 WHOLE_NAME = 20
-"""Characters of an algorithm's name that are never broken. Where a terminal is narrow, ranges over seeds are."""
+"""Algorithm names up to this length are never wrapped; on a narrow terminal, ranges wrap instead."""
 
 
 def table(summary: Summary) -> Table:
-    """Return the comparison, fastest first, with notes on lost and degraded runs below it.
+    """Build the result table, fastest algorithm first, with a legend and warnings below it.
 
-    Every row has a second line with details of the first, so that it fits a narrow terminal.
+    Details go on the second line of each row so that the table fits a narrow terminal.
     """
-    whole = Table(
-        title=Text(f"{summary.experiment}: time to {summary.goal}{_of_what(summary)}"),
-        caption=Text("\n".join(_notes(summary))),
+    suffix = " test accuracy" if summary.metric is ACCURACY else ""  # other targets already name their metric
+    grid = Table(
+        title=Text(f"{summary.experiment}: time to {summary.goal}{suffix}"),
+        caption=Text("\n".join(_list_notes(summary))),
         caption_justify="left",
         box=SIMPLE_HEAD,
         padding=0,
         pad_edge=False,
         leading=1,
     )
-    longest = max((len(one.algorithm) for one in summary.algorithms), default=0)
-    whole.add_column(Text("algorithm"), overflow="fold", no_wrap=longest <= WHOLE_NAME, min_width=10)
+    longest = max((len(row.algorithm) for row in summary.algorithms), default=0)
+    grid.add_column(Text("algorithm"), overflow="fold", no_wrap=longest <= WHOLE_NAME, min_width=10)
     time, final = f"time\nto {summary.short_goal}", f"final\n{summary.metric.name}"
-    sent = "MB sent" + ",\nenergy" * _tells_energy(summary)
-    epoch = ["s per\nepoch"] * _tells_epochs(summary)
-    for heading in (time, *epoch, "speed-up", sent, "rounds,\nsamples", final, "compute/\ntransfer/\nwait"):
-        ranges = heading in (time, final)
-        whole.add_column(
-            Text(heading), justify="right", overflow="fold", no_wrap=not ranges, min_width=8 if ranges else None
+    sent = "MB sent" + ",\nenergy" * _has_energy(summary)
+    epoch = ["s per\nepoch"] * _has_epochs(summary)
+    for heading in (time, *epoch, "speedup", sent, "rounds,\nsamples", final, "compute/\ntransfer/\nwait"):
+        has_range = heading in (time, final)
+        grid.add_column(
+            Text(heading), justify="right", overflow="fold", no_wrap=not has_range, min_width=8 if has_range else None
         )
-    for one in summary.algorithms:
-        whole.add_row(*_row(one, summary))
-    return whole
+    for row in summary.algorithms:
+        grid.add_row(*_format_row(row, summary))
+    return grid
 
 
 def score_table(summary: Summary) -> Table | None:
-    """Return both scores of the decentralised methods; None if there are none."""
+    """Build the table of consensus and per-worker scores, or return None without decentralised methods."""
     if not (rows := format_score_table(summary)):
         return None
     scores = Table(caption=Text(format_score_note(summary)), caption_justify="left", box=SIMPLE_HEAD, pad_edge=False)
@@ -68,85 +69,64 @@ def score_table(summary: Summary) -> Table | None:
     return scores
 
 
-def _tells_energy(summary: Summary) -> bool:
-    return any(one.energy for one in summary.algorithms)
+def _has_energy(summary: Summary) -> bool:
+    return any(row.energy for row in summary.algorithms)
 
 
-def _tells_epochs(summary: Summary) -> bool:
-    return any(one.epoch for one in summary.algorithms)
+def _has_epochs(summary: Summary) -> bool:
+    return any(row.epoch for row in summary.algorithms)
 
 
-def _of_what(summary: Summary) -> str:
-    """Return what a percentage refers to; other metrics are named by the target itself."""
-    return " test accuracy" if summary.metric is ACCURACY else ""
-
-
-def _row(one: AlgorithmSummary, summary: Summary) -> list[Text]:
+def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     """Return one algorithm's cells, in the order of the headings."""
-    metric, final, shares = summary.metric, one.final, one.shares
-    end = [NOTHING] if final is None else [metric.shown(final.middle, 1), *score_notes(metric, final, one.seeds)]
-    if one.replicas is not None:
-        end += [f"worst {metric.shown(one.replicas.worst, 1).removesuffix(' %')}", f"apart {one.replicas.distance:.2g}"]
-    energy = [] if one.energy is None else [joules(one.energy.to_target.middle), f"of {joules(one.energy.whole)}"]
+    metric, final, phases = summary.metric, row.final, row.shares
+    scores = [NOTHING] if final is None else [metric.shown(final.middle, 1), *score_notes(metric, final, row.seeds)]
+    if row.replicas is not None:
+        scores += [f"worst {metric.shown(row.replicas.worst, 1).rstrip(' %')}", f"dist. {row.replicas.distance:.2g}"]
+    energy = [] if row.energy is None else [joules(row.energy.to_target.middle), f"of {joules(row.energy.whole)}"]
     return [
-        _cell(Text(one.algorithm, style="bold"), f"{one.seeds} seed{'s' if one.seeds != 1 else ''}"),
-        _cell(Text(seconds(one.time.middle, one.limit), style="bold"), *time_notes(one)),
-        *[_cell(Text(NOTHING if one.epoch is None else three_digits(one.epoch.middle)))] * _tells_epochs(summary),
-        _cell(Text("control" if one.control else short_factor(one.speedup))),
-        _cell(Text(megabytes(one.payload_to_target)), "" if one.control else f"of {megabytes(one.payload)}", *energy),
-        _cell(Text(_count(one.rounds)), _count(one.samples)),
-        _cell(Text(end[0]), *end[1:]),
-        _cell(Text(NOTHING if shares is None else "/".join(f"{100 * s:.0f}" for s in shares.values()) + " %")),
+        _stack(Text(row.algorithm, style="bold"), f"{row.seeds} seed{'s' if row.seeds != 1 else ''}"),
+        _stack(Text(seconds(row.time.middle, row.limit), style="bold"), *time_notes(row)),
+        *[_stack(Text(NOTHING if row.epoch is None else three_digits(row.epoch.middle)))] * _has_epochs(summary),
+        _stack(Text("control" if row.control else short_factor(row.speedup))),
+        _stack(Text(megabytes(row.payload_to_target)), "" if row.control else f"of {megabytes(row.payload)}", *energy),
+        _stack(Text(_format_integer(row.rounds)), _format_integer(row.samples)),
+        _stack(Text(scores[0]), *scores[1:]),
+        _stack(Text(NOTHING if phases is None else "/".join(f"{100 * s:.0f}" for s in phases.values()) + "%")),
     ]
 
 
-def _cell(first: Text, *more: str) -> Text:
-    """Return a cell whose further lines are dimmed."""
-    for line in more:
-        first = Text.assemble(first, ("\n" + line, "not bold dim"))
-    return first
+def _stack(cell: Text, *details: str) -> Text:
+    """Build a cell with dimmed detail lines below the value."""
+    for line in details:
+        cell = Text.assemble(cell, ("\n" + line, "not bold dim"))
+    return cell
 
 
-def _count(value: float | None) -> str:
+def _format_integer(value: float | None) -> str:
     return NOTHING if value is None else f"{value:,.0f}"
 
 
-def _speedups_in_words(summary: Summary) -> list[str]:
-    """Say what speed-ups refer to, and what the answer below the table has in brackets."""
-    if len(summary.ranked) < 2:
-        return []
-    slowest = ", the slowest" if summary.baseline == summary.ranked[-1].algorithm else ""
-    known = any(one.speedup is not None and one.speedup.interval for one in summary.algorithms)
-    brackets = "; [in brackets] its 95 % confidence interval" if known else ""
-    return [f"Speed-up: over {summary.baseline}{slowest}{brackets}."]
+def _format_legend(summary: Summary) -> str:
+    """Explain the parts of the table that its headings do not."""
+    seeds = max((row.seeds for row in summary.algorithms), default=1)
+    has_interval = any(row.speedup and row.speedup.interval for row in summary.algorithms)
+    notes = {
+        f"Medians (last two columns: means) with {interval_name(seeds)}.": seeds > 1,
+        f"Speedup over {summary.baseline}{'; [95% confidence interval]' if has_interval else ''}.": len(summary.ranked)
+        > 1,
+        'Counts are up to the target ("of": whole run).': True,
+        f"The target must hold for {summary.sustain} consecutive evaluations.": summary.sustain > 1,
+        "worst: worst worker's model; dist.: consensus distance.": any(row.replicas for row in summary.algorithms),
+    }
+    return " ".join(note for note, applies in notes.items() if applies)
 
 
-def _notes(summary: Summary) -> list[str]:
-    """Return the notes below the table."""
-    seeds = max((one.seeds for one in summary.algorithms), default=1)
-    notes = [
-        "Time: until the first evaluated model reaches the target"
-        + (f" and it holds for {summary.sustain} consecutive evaluations" if summary.sustain > 1 else "")
-        + (f"; median and {interval_name(seeds)}" if seeds > 1 else "")
-        + ". "
-        + (
-            f"Models are evaluated every {summary.resolution:g} s or every round, whichever is longer."
-            if summary.resolution
-            else "Programs report when they evaluate one."
-        ),
-        *["Epoch: all workers together process as many samples as there are."] * _tells_epochs(summary),
-        *_speedups_in_words(summary),
-        "MB sent: by all nodes until the target, and in the whole run.",
-        "Rounds, samples: until the target; each algorithm counts its own rounds.",
-        *["Energy: what the devices use until the target, and in the whole run."] * _tells_energy(summary),
-        "Compute/transfer/wait: time that workers compute; else have a message of theirs under way; else wait for "
-        "others.",
-        *["Final results and workers' time are means over seeds, the rest are medians."] * (seeds > 1),
-    ]
+def _list_notes(summary: Summary) -> list[str]:
+    """Return the legend, followed by one line per warning."""
+    notes = [_format_legend(summary)]
     if summary.ends:
-        notes.append("Runs end before the horizon, so the end and the whole are not the same for all.")
-    if any(one.replicas for one in summary.algorithms):
-        notes.append("Worst: the score of the worst worker's own model. Apart: the consensus distance.")
+        notes.append("Runs stop early, so final scores and totals cover different durations.")
     if summary.truth:
         notes.append(f"Simulated times. {summary.truth}.")
     notes += summary.unlike

@@ -1,18 +1,20 @@
-"""Printing: the output of commands, and the messages of the log "testbed"."""
+"""Console output and configuration of the `testbed` logger."""
 
 from __future__ import annotations
 
 import logging
 import sys
 from io import StringIO
+from typing import Literal
 
 from rich.console import Console, RenderableType
 
 out = Console()
+LogLevel = Literal["debug", "info", "warning", "error"]
 
 
 def say(text: str) -> None:
-    """Print prose, wrapped between words on a terminal, and on one line elsewhere."""
+    """Print text, word-wrapped if stdout is a terminal."""
     out.print(text, markup=False, highlight=False, soft_wrap=not out.is_terminal)
 
 
@@ -22,8 +24,8 @@ def say_whole(text: str) -> None:
 
 
 def show(content: RenderableType) -> None:
-    """Print a table or a text; without a terminal there are no colours, and no spaces at the ends of lines."""
-    console = Console()  # as wide as the terminal is now
+    """Print a Rich renderable, as plain text if stdout is not a terminal."""
+    console = Console()  # picks up the current terminal width
     if console.is_terminal:
         console.print(content, highlight=False)
     else:
@@ -31,28 +33,32 @@ def show(content: RenderableType) -> None:
 
 
 def as_text(content: RenderableType, width: int = 100) -> str:
-    """Return a table or a text as plain lines of at most `width` characters, without spaces at their ends."""
+    """Render content as plain text of at most `width` columns, without trailing whitespace."""
     stream = StringIO()
     Console(file=stream, width=width, color_system=None, force_terminal=False).print(content, highlight=False)
     return "\n".join(line.rstrip() for line in stream.getvalue().splitlines())
 
 
-def several(count: int, what: str) -> str:
-    """Return a count with its noun, like "1 run" or "3 runs"."""
-    return f"{count:,} {what}" + ("" if count == 1 else "s")
-
-
-class _Printed(logging.Handler):
-    """Prints warnings to stderr, and the rest to stdout."""
+class _ConsoleHandler(logging.Handler):
+    """Default log handler: plain messages, with warnings and errors on stderr and the rest on stdout."""
 
     def emit(self, record: logging.LogRecord) -> None:
         print(record.getMessage(), file=sys.stderr if record.levelno >= logging.WARNING else sys.stdout, flush=True)
 
 
 def print_log() -> None:
-    """Start printing the log "testbed"."""
+    """Install the default handler on the `testbed` logger."""
     log = logging.getLogger("testbed")
-    if not any(isinstance(handler, _Printed) for handler in log.handlers):
-        log.addHandler(_Printed())
+    if not any(isinstance(handler, _ConsoleHandler) for handler in log.handlers):
+        log.addHandler(_ConsoleHandler())
         log.setLevel(logging.INFO)
         log.propagate = False
+
+
+def set_log_level(level: LogLevel | None) -> None:
+    """Send timestamped log records of at least `level` to stderr. None keeps the current configuration."""
+    if level:
+        log, handler = logging.getLogger("testbed"), logging.StreamHandler()
+        handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+        log.handlers = [handler]
+        log.setLevel(level.upper())

@@ -1,31 +1,40 @@
-"""`--help` in sections: commands and options under the heading (`rich_help_panel`) that they are declared with."""
+"""Typer classes that group `--help` output by `rich_help_panel` and share global options with subcommands."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from copy import copy
 from enum import StrEnum
 from typing import Any
 
 from typer.core import TyperCommand, TyperGroup
 
 UNCUT = 1000
-"""characters of a description; lines are wrapped, so nothing has to be cut."""
-MANY = 8
-"""parameters of a command whose options are listed in sections."""
+"""Length limit for command summaries, high enough to disable truncation."""
+MANY = 9
+"""Minimum number of parameters for which a command's options are grouped into sections."""
 
 
 class Heading(StrEnum):
-    """The sections of `testbed --help`, in their order."""
+    """Sections of `testbed --help`, in display order."""
 
     RUN = "Run and compare"
-    WRITE = "Write your own"
-    LOOK_UP = "Look up"
-    VALIDATE = "Check against papers and engines"
-    MACHINE = "This machine"
+    WRITE = "Create"
+    LOOK_UP = "Inspect"
+    VALIDATE = "Validate"
+    MACHINE = "System"
 
 
 class SectionedGroup(TyperGroup):
-    """Lists its commands in sections."""
+    """Root command group. Lists commands by section and accepts `--log-level` after any of them."""
+
+    def __init__(self, **kwargs: Any) -> None:
+        super().__init__(**kwargs)
+        option = copy(next(param for param in self.params if param.name == "log_level"))
+        option.expose_value = False
+        for command in self.commands.values():
+            for target in (command, *getattr(command, "commands", {}).values()):
+                target.params.append(option)
 
     def list_commands(self, ctx: Any) -> list[str]:
         """Return the names of all commands, sorted by section."""
@@ -44,7 +53,7 @@ class SectionedGroup(TyperGroup):
 
 
 class SectionedCommand(TyperCommand):
-    """Lists its options in sections if it has many, in the order in which these are first used."""
+    """Command that groups a long list of options into sections, in order of first use."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the lists of arguments and options."""
@@ -54,13 +63,13 @@ class SectionedCommand(TyperCommand):
         rows = []
         for parameter in self.get_params(ctx):
             if (record := parameter.get_help_record(ctx)) is not None:
-                usual = "Arguments" if parameter.param_type_name == "argument" else "Options"
-                rows.append((getattr(parameter, "rich_help_panel", None) or usual, *record))
+                default = "Arguments" if parameter.param_type_name == "argument" else "Options"
+                rows.append((getattr(parameter, "rich_help_panel", None) or default, *record))
         _write_sections(rows, formatter)
 
 
 def _write_sections(rows: Iterable[tuple[str, str, str]], formatter: Any) -> None:
-    """Write rows of heading, name and description; descriptions start in the same column in all sections."""
+    """Write (heading, name, description) rows, aligning the descriptions across sections."""
     sections: dict[str, list[tuple[str, str]]] = {}
     for heading, name, description in rows:
         sections.setdefault(heading, []).append((name, description))

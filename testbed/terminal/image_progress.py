@@ -1,4 +1,4 @@
-"""Unpacking an image, with its progress."""
+"""Progress display for unpacking container images."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from testbed.images.image import unpacked
 
 
 def unpack_image(name: str) -> None:
-    """Unpack an image if that has not been done yet."""
+    """Unpack an image unless it is cached, showing progress on stderr."""
     with Console(stderr=True).status("") as status:
-        unpacked(name, lambda done: status.update(f"unpacking {name}: {done:.0%}"))
+        unpacked(name, lambda fraction: status.update(f"unpacking {name}: {fraction:.0%}"))

@@ -1,4 +1,4 @@
-"""The progress and the outcome of an experiment, in a terminal."""
+"""Listeners that print the progress and results of an experiment."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from rich.table import Table
 
 from testbed.runner.comparison import OneExperiment, WholeSweep
 from testbed.runner.events import Batch, Listener, Show
+from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.terminal.console import out, say, say_whole, show
 from testbed.terminal.progress import LiveView
@@ -21,14 +22,14 @@ if TYPE_CHECKING:
 
 
 def view_of(batch: Batch, console: Console) -> LiveView:
-    """Return the live table for a batch of runs."""
-    longest, first = max(run.horizon.time for run in batch.runs), batch.runs[0]
-    metric, real = METRICS[first.horizon.metric], first.engine == "live"
-    return LiveView(longest, len(batch.runs), console, metric=metric, real=real, left=batch.seconds_left)
+    """Create the progress display for a batch of runs."""
+    horizon, first = max(run.horizon.time for run in batch.runs), batch.runs[0]
+    metric, real_time = METRICS[first.horizon.metric], ENGINES[first.engine].real_time
+    return LiveView(horizon, len(batch.runs), console, metric=metric, real_time=real_time, eta=batch.seconds_left)
 
 
 def table_of(comparison: Comparison) -> Table:
-    """Return the comparison as a table: a row for each algorithm, or for each combination of a matrix."""
+    """Build the result table, with one row per algorithm or per combination of a sweep."""
     if isinstance(comparison, WholeSweep):
         from testbed.terminal.sweep_table import sweep_table
 
@@ -39,7 +40,7 @@ def table_of(comparison: Comparison) -> Table:
 
 
 def format_tables(comparison: Comparison) -> Group:
-    """Return the comparison table, followed by both scores of the decentralised methods."""
+    """Return the result table, followed by the score table of any decentralised methods."""
     from testbed.terminal.comparison_table import score_table
 
     scores = score_table(comparison.summary) if isinstance(comparison, OneExperiment) else None
@@ -47,7 +48,7 @@ def format_tables(comparison: Comparison) -> Group:
 
 
 class RunsInTerminal(Listener):
-    """Shows the progress of runs."""
+    """Listener that displays the progress of runs."""
 
     def __init__(self, console: Console = out) -> None:
         self._console = console
@@ -59,7 +60,7 @@ class RunsInTerminal(Listener):
 
 
 class Terminal(RunsInTerminal):
-    """Shows the progress of runs, then the comparison, then the paths of its files."""
+    """Listener that also prints the results and the paths of the output files."""
 
     def compared(self, comparison: Comparison) -> None:
         show(format_tables(comparison))

@@ -1,4 +1,4 @@
-"""Networks in a terminal: sites, links, and round trips and rates between sites."""
+"""Tables of a network's sites and links, and its RTT and bandwidth matrices."""
 
 from __future__ import annotations
 
@@ -17,127 +17,125 @@ from testbed.network.model import Channel, Network, Site
 from testbed.spec.network.topology import Topology
 
 MOST_ROWS = 30
-"""sites and links that are listed at most."""
+"""Maximum number of sites or links listed."""
 NOTHING = "\N{MIDDLE DOT}"
 
 
 def summary(topology: Topology, width: int) -> RenderableType:
-    """Return the description of a network, at most `width` columns wide."""
+    """Render a description of a network in at most `width` columns."""
     network = topology.network
     parts: list[RenderableType] = [Text(headline(topology), style="bold")]
     if topology.source:
         parts.append(Text(f"Source: {topology.source}"))
     if topology.lacks_rates:
-        parts.append(Text("The links have no rates; set them in the experiment, like rate: 100 Mbit/s"))
+        parts.append(Text("No link bandwidth is set; add one to the experiment (bandwidth: 100 Mbit/s)."))
     if topology.events:
         parts.append(Text("Links change during a run; the values below are the initial ones."))
-    parts += [Text(), _sites(network)]
-    joined = len(network.sites) * (len(network.sites) - 1) // 2
-    if 0 < len(network.links) <= MOST_ROWS and len(network.links) < max(joined, 4):  # else the matrices show it
-        parts += [Text(), _links(network)]
-    return Group(*parts, *_matrices(network, width))
+    parts += [Text(), _render_sites(network)]
+    num_pairs = len(network.sites) * (len(network.sites) - 1) // 2
+    if 0 < len(network.links) <= MOST_ROWS and len(network.links) < max(num_pairs, 4):  # the matrices cover full meshes
+        parts += [Text(), _render_links(network)]
+    return Group(*parts, *_render_matrices(network, width))
 
 
 def listed(topologies: Iterable[Topology]) -> RenderableType:
-    """Return a table with a line for each network."""
-    table = _grid("name", "sites", "links", "workers", "source")
-    for found in topologies:
-        network = found.network
+    """Build a table with one row per network."""
+    table = _create_grid("name", "sites", "links", "workers", "source")
+    for topology in topologies:
+        network = topology.network
         counts = (len(network.sites), len(network.links), len(network.workers))
-        table.add_row(network.name, *map(str, counts), found.source or "made up")
+        table.add_row(network.name, *map(str, counts), topology.source or "synthetic")
     return table
 
 
-def _sites(network: Network) -> RenderableType:
-    """Return the sites with their hosts and local networks."""
-    table = _grid("site", "hosts", "each host's link to its site")
-    inhabited = [site for site in network.sites if site.hosts]
-    for site in inhabited[:MOST_ROWS]:
-        lan = "no limit" if site.lan == Channel() else channel_in_words(site.lan)
+def _render_sites(network: Network) -> RenderableType:
+    """Build a table of the sites with their hosts and LANs."""
+    table = _create_grid("site", "hosts", "LAN link per host")
+    host_sites = [site for site in network.sites if site.hosts]
+    for site in host_sites[:MOST_ROWS]:
+        lan = "unlimited" if site.lan == Channel() else channel_in_words(site.lan)
         table.add_row(site.name, hosts_in_words(site), lan)
-    rest = [(len(inhabited) - MOST_ROWS, "more with hosts"), (len(network.sites) - len(inhabited), "without hosts")]
-    for number, what in rest:
-        if number > 0:
-            table.add_row(f"{number} {what}")
+    omitted = [
+        (len(host_sites) - MOST_ROWS, "more with hosts"),
+        (len(network.sites) - len(host_sites), "without hosts"),
+    ]
+    for count, label in omitted:
+        if count > 0:
+            table.add_row(f"{count} {label}")
     return table
 
 
-def _links(network: Network) -> RenderableType:
-    table = _grid("link", "there (one way)", "back")
+def _render_links(network: Network) -> RenderableType:
+    table = _create_grid("link", "forward (one-way)", "reverse")
     for link in network.links:
-        back = "the same" if link.backward == link.forward else channel_in_words(link.backward)
-        table.add_row(f"{link.a} > {link.b}", channel_in_words(link.forward), back)
+        reverse = "same" if link.backward == link.forward else channel_in_words(link.backward)
+        table.add_row(f"{link.a} > {link.b}", channel_in_words(link.forward), reverse)
     return table
 
 
-def _grid(*heads: str) -> Table:
+def _create_grid(*headings: str) -> Table:
     table = Table.grid(padding=(0, 2, 0, 0))
-    for _ in heads:
+    for _ in headings:
         table.add_column(overflow="fold")
-    table.add_row(*(Text(head, style="dim") for head in heads))
+    table.add_row(*(Text(heading, style="dim") for heading in headings))
     return table
 
 
-def _matrices(network: Network, width: int) -> list[RenderableType]:
-    """Return round trips and bottleneck rates between the first hosts of each two sites."""
+def _render_matrices(network: Network, width: int) -> list[RenderableType]:
+    """Render the RTT and bottleneck bandwidth between the first hosts of each pair of sites."""
     sites = [site for site in network.sites if site.hosts]
-    pairs = [_ends(a, b) for a in sites[:MOST_ROWS] for b in sites[:MOST_ROWS]]
-    known = [pair for pair in pairs if pair]
-    if not known:
+    pairs = [_pick_hosts(a, b) for a in sites[:MOST_ROWS] for b in sites[:MOST_ROWS]]
+    endpoints = [pair for pair in pairs if pair]
+    if not endpoints:
         return []
-    found: list[RenderableType] = []
+    parts: list[RenderableType] = []
     if len(sites) > MOST_ROWS:
-        found += [Text(), Text(f"Between the first {MOST_ROWS} of the {len(sites)} sites with hosts:")]
+        parts += [Text(), Text(f"Between the first {MOST_ROWS} of the {len(sites)} sites with hosts:")]
         sites = sites[:MOST_ROWS]
-
-    def trip(a: str, b: str) -> float:
-        return 1e3 * routes.round_trip(network, a, b)
-
-    found += _matrix("Round trip in ms", sites, trip, width)
-    rates = [rate for a, b in known if (rate := routes.bottleneck(network, a, b)) is not None]
+    parts += _render_matrix("RTT in ms", sites, lambda a, b: 1e3 * routes.round_trip(network, a, b), width)
+    rates = [rate for a, b in endpoints if (rate := routes.bottleneck(network, a, b)) is not None]
     if any(link.lacks_rate for link in network.links):
-        return found
-    if len(set(rates)) == 1 and len(rates) == len(known):
-        found += [Text(), Text(f"Slowest rate on the way: {rate_in_words(rates[0])} between any two.", style="bold")]
+        return parts
+    if len(set(rates)) == 1 and len(rates) == len(endpoints):
+        parts += [Text(), Text(f"Bottleneck bandwidth: {rate_in_words(rates[0])} for all pairs.", style="bold")]
     elif rates:
         size, unit = unit_of(min(rates))
 
-        def slowest(a: str, b: str) -> float | None:
+        def compute_bandwidth(a: str, b: str) -> float | None:
             rate = routes.bottleneck(network, a, b)
             return None if rate is None else rate / size
 
-        found += _matrix(f"Slowest rate on the way in {unit}, from row to column", sites, slowest, width)
-    return found
+        parts += _render_matrix(f"Bottleneck bandwidth in {unit}, from row to column", sites, compute_bandwidth, width)
+    return parts
 
 
-def _ends(a: Site, b: Site) -> tuple[str, str] | None:
-    """Return a host of each site, or two of the same one; None if it has only one, or nothing between them."""
+def _pick_hosts(a: Site, b: Site) -> tuple[str, str] | None:
+    """Pick one host from each site. Within a site, return None unless it has two hosts and a shaped LAN."""
     if a != b:
         return a.hosts[0], b.hosts[0]
     return (a.hosts[0], a.hosts[1]) if len(a.hosts) > 1 and a.lan != Channel() else None
 
 
-def _matrix(
-    title: str, sites: Sequence[Site], value: Callable[[str, str], float | None], width: int
+def _render_matrix(
+    title: str, sites: Sequence[Site], measure: Callable[[str, str], float | None], width: int
 ) -> Iterable[RenderableType]:
     """Yield a square matrix with numbered columns, split if it is wider than the terminal."""
     cells = []
     for a in sites:
-        ends = [_ends(a, b) for b in sites]
-        values = [value(*pair) if pair else None for pair in ends]
+        ends = [_pick_hosts(a, b) for b in sites]
+        values = [measure(*pair) if pair else None for pair in ends]
         cells.append([NOTHING if number is None else span([number]) for number in values])
     names = [f"{number} {site.name}" for number, site in enumerate(sites, 1)]
-    first = max(map(cell_len, names))
+    name_width = max(map(cell_len, names))
     widest = max(len(cell) for row in cells for cell in row)
-    column = widest + (2 if first + len(sites) * (widest + 2) <= width else 1)
-    parts = math.ceil(len(sites) / max(1, (width - first) // column))
-    at_once = math.ceil(len(sites) / parts)
+    column = widest + (2 if name_width + len(sites) * (widest + 2) <= width else 1)
+    num_chunks = math.ceil(len(sites) / max(1, (width - name_width) // column))
+    chunk_size = math.ceil(len(sites) / num_chunks)
     yield Text()
     yield Text(title, style="bold")
-    for start in range(0, len(sites), at_once):
-        numbers = range(start, min(start + at_once, len(sites)))
-        yield Text(" " * first + "".join(f"{number + 1:>{column}}" for number in numbers), style="dim")
+    for start in range(0, len(sites), chunk_size):
+        numbers = range(start, min(start + chunk_size, len(sites)))
+        yield Text(" " * name_width + "".join(f"{number + 1:>{column}}" for number in numbers), style="dim")
         for name, row in zip(names, cells, strict=True):
-            yield Text(
-                name + " " * (first - cell_len(name)) + "".join(f"{row[number]:>{column}}" for number in numbers)
-            )
+            padding = " " * (name_width - cell_len(name))
+            yield Text(name + padding + "".join(f"{row[number]:>{column}}" for number in numbers))

@@ -1,4 +1,4 @@
-"""`testbed profiles`: the devices whose speed or power an experiment can name."""
+"""Table of device profiles for `testbed profiles`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from testbed.spec.sections.profiles import Profile
 
 
 def listed(profiles: Mapping[str, Profile]) -> RenderableType:
-    """What a mini-batch takes on each or what it uses, and what was published, below the source that says so."""
+    """Render the step time, power and published throughput of each profile, grouped by source."""
     groups = groupby(profiles.items(), key=lambda entry: entry[1].source)
-    return Group(*(_group(source, dict(entries)) for source, entries in groups))
+    return Group(*(_render_group(source, dict(entries)) for source, entries in groups))
 
 
-def _group(source: str, profiles: Mapping[str, Profile]) -> RenderableType:
+def _render_group(source: str, profiles: Mapping[str, Profile]) -> RenderableType:
     rows = Table.grid(padding=(0, 2, 0, 0))
     for name, profile in profiles.items():
         published = ", ".join(f"{rate:g}/s at {batch}" for batch, rate in (profile.samples_per_s or {}).items())
-        takes = [str(profile.per_sample)] if profile.tells_time else []
+        costs = [str(profile.per_sample)] if profile.tells_time else []
         if profile.energy is not None:
-            takes.append(f"{profile.energy.computing:g} W computing, {profile.energy.waiting:g} W otherwise")
-        rows.add_row(Text(name, style="bold"), "; ".join(takes), Text(published, style="dim"))
+            costs.append(f"{profile.energy.computing:g} W computing, {profile.energy.waiting:g} W idle")
+        rows.add_row(Text(name, style="bold"), "; ".join(costs), Text(published, style="dim"))
     return Group(Text(source), Padding(rows, (0, 0, 1, 2)))

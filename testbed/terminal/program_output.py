@@ -1,4 +1,4 @@
-"""What programs on the hosts of a network write, and how they ended."""
+"""Output and exit status of the programs started by `testbed exec`."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from testbed.terminal.console import several
+from testbed.analysis.text.formatting import format_count
 
 if TYPE_CHECKING:
     from testbed.engines.programs.supervisor import Line, Outcome
 
 
 def printer(names: Sequence[str]) -> Callable[[Line], None]:
-    """Return a function that prints a line, after its process's name if there are several."""
+    """Return a function that prints output lines, prefixed with the process name if there are several processes."""
     width = max(map(len, names)) if len(names) > 1 else 0
 
     def show(line: Line) -> None:
@@ -25,21 +25,20 @@ def printer(names: Sequence[str]) -> Callable[[Line], None]:
 
 
 def ending(outcome: Outcome) -> str:
-    """Say how the programs ended, and after how much virtual time."""
-    failed = [f"{name} ({_cause(code)})" for name, code in outcome.codes.items() if code]
+    """Summarise the exit status, virtual time and traffic of the programs."""
+    failed = [f"{name} ({_format_exit_code(code)})" for name, code in outcome.codes.items() if code]
     parts = [f"failed: {', '.join(failed)}"] if failed else []
     if outcome.running:
         parts.append(f"still running: {', '.join(outcome.running)}" + (f"; {outcome.fault}" if outcome.fault else ""))
     elif outcome.fault:
         parts.append(outcome.fault)
     if not parts:
-        parts = [
-            f"{several(len(outcome.codes), 'program')} ended after {max(outcome.times.values()):.6g} s of virtual time"
-        ]
+        elapsed = max(outcome.times.values())
+        parts = [f"{format_count(len(outcome.codes), 'program')} ended after {elapsed:.6g} s of virtual time"]
     if outcome.sent is not None:
         parts.append(f"{outcome.sent / 1e6:.3g} MB crossed the links between sites")
     return "; ".join(parts)
 
 
-def _cause(code: int) -> str:
+def _format_exit_code(code: int) -> str:
     return signal.Signals(-code).name if code < 0 else f"exit code {code}"

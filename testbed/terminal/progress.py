@@ -1,6 +1,6 @@
-"""The progress of runs: a live table, or plain lines without a terminal.
+"""Progress display: a live table on a terminal, or plain lines otherwise.
 
-It is imported before runs start, so it must not import pandas or torch.
+This module is imported before runs start, so it must not import pandas or torch.
 """
 
 from __future__ import annotations
@@ -8,7 +8,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from threading import Lock
-from types import TracebackType
 
 from rich.box import SIMPLE_HEAD
 from rich.console import Console
@@ -21,59 +20,67 @@ from testbed.analysis.measures.run_status import outcome
 from testbed.record.progress import Progress
 from testbed.spec.metric import ACCURACY, Metric
 
+FINAL_STATES = ("done", "failed")
 COLOURS = {"done": "green", "failed": "bold red", "training": "cyan", "evaluating": "cyan"}
 DROPPED_FIRST = {"failed": 1, "done": 2}
-"""Which states lose their row first if there are too many runs: those with the highest number."""
-PLAIN_EVERY = 5.0
-"""seconds of this machine between two plain lines of a run whose state does not change."""
+"""Priority for hiding rows when the table does not fit. The highest value is hidden first."""
+PLAIN_EVERY = 30.0
+"""Wall-clock seconds between periodic status lines when there is no terminal."""
 REASONS = 3
-"""newest failures whose reason is shown below the table."""
+"""Number of recent failures explained below the table."""
 FRAME = 6 + REASONS
-"""lines of the terminal that are not rows: the table's frame and caption, and the prompt."""
+"""Terminal lines reserved for the table's frame and caption, and for the prompt."""
 
 
 def time_passed(progress: Progress, horizon: float) -> str:
-    """Return the time of a run and its share of the horizon, like "23.4 s (20 %)"."""
-    return f"{progress.time:.1f} s ({100 * progress.time / horizon:.0f} %)" if horizon > 0 else "-"
+    """Format the elapsed time of a run and its fraction of the horizon, such as "23.4 s (20%)"."""
+    return f"{progress.time:.1f} s ({100 * progress.time / horizon:.0f}%)" if horizon > 0 else "-"
 
 
 def score(progress: Progress, metric: Metric) -> str:
-    """Return the score of the latest model."""
+    """Format the most recent score."""
     return "-" if progress.score is None else metric.shown(progress.score, 1)
 
 
 def speed(progress: Progress) -> str:
-    """Return emulated seconds per second of this machine; "-" at the start."""
+    """Format the ratio of virtual time to wall-clock time, or "-" before the run starts."""
     if progress.machine_seconds <= 0 or progress.time <= 0:
         return "-"
     return f"{progress.time / progress.machine_seconds:.1f}x"
 
 
 def plain_line(progress: Progress, horizon: float, metric: Metric = ACCURACY) -> str:
-    """Return the progress of a run on one line."""
+    """Format the progress of a run on one line."""
     state, detail = outcome(progress.state, progress.detail)
-    facts = [
+    fields = [
         f"{progress.label} seed {progress.seed}: {state}",
         time_passed(progress, horizon),
         f"{metric.name} {score(progress, metric)}",
         f"{progress.sent_bytes / 1e6:.1f} MB on links",
-        f"{progress.machine_seconds:.1f} s of machine",
+        f"{progress.machine_seconds:.1f} s wall-clock",
         speed(progress),
     ]
-    return ", ".join(facts) + (f" - {_on_one_line(detail)}" if detail else "")
+    return ", ".join(fields) + (f" - {_join_lines(detail)}" if detail else "")
 
 
-def _on_one_line(detail: str) -> str:
-    """Join the lines of a reason."""
+def _join_lines(detail: str) -> str:
     return " ".join(detail.split())
 
 
 class LiveView:
-    """Shows runs from the `Progress` that `update` is given, from any thread.
+    """Thread-safe progress display for a batch of runs.
 
-    `horizon` is in seconds of the run, virtual ones unless `real`; `total` is how many runs there will be, if known.
-    On a terminal there is one table, redrawn a few times a second; elsewhere one line per change of state, and one
-    every five machine seconds per run in between.
+    On a terminal, a table is redrawn several times per second. Otherwise, one line is printed per finished run, plus a
+    summary every `STATUS_INTERVAL` seconds.
+
+    Args:
+        horizon: Duration of a run in seconds.
+        total: Number of runs, if known.
+        console: Output console.
+        clock: Source of wall-clock time.
+        metric: Metric of the displayed score.
+        real_time: Whether runs execute in real time instead of virtual time.
+        eta: Function that estimates the remaining wall-clock seconds.
     """
 
     def __init__(
@@ -84,17 +91,16 @@ class LiveView:
         clock: Callable[[], float] = time.monotonic,
         metric: Metric = ACCURACY,
         *,
-        real: bool = False,
-        left: Callable[[], float | None] = lambda: None,
+        real_time: bool = False,
+        eta: Callable[[], float | None] = lambda: None,
     ) -> None:
-        """`left` returns how many seconds it may still take."""
-        self._horizon, self._metric, self._time = horizon, metric, "time" if real else "virtual time"
-        self._total, self._left = total, left
+        self._horizon, self._metric, self._time_heading = horizon, metric, "time" if real_time else "virtual time"
+        self._total, self._estimate_remaining = total, eta
         self._console = console or Console()
         self._clock = clock
         self._lock = Lock()
-        self._newest: dict[tuple[str, int], Progress] = {}
-        self._printed: dict[tuple[str, int], float] = {}
+        self._latest: dict[tuple[str, int], Progress] = {}
+        self._last_summary = clock()
         self._live: Live | None = None
 
     def __enter__(self) -> LiveView:
@@ -103,71 +109,70 @@ class LiveView:
             self._live.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self._live is not None:
             self._live.stop()  # draws the final state
             self._live = None
 
     def update(self, progress: Progress) -> None:
-        """Take the latest progress of a run."""
+        """Record the latest progress of a run."""
         with self._lock:
             run = (progress.label, progress.seed)
-            before = self._newest.get(run)
-            self._newest[run] = progress
+            previous = self._latest.get(run)
+            self._latest[run] = progress
             if self._console.is_terminal:
-                return  # the table is redrawn by a thread of its own
-            now = self._clock()
-            changed = before is None or before.state != progress.state
-            if changed or now - self._printed[run] >= PLAIN_EVERY:
-                self._printed[run] = now
-                line = plain_line(progress, self._horizon, self._metric)
-                self._console.print(line, markup=False, highlight=False, soft_wrap=True)
+                return  # redrawn by Rich's refresh thread
+            if progress.state in FINAL_STATES and (previous is None or previous.state != progress.state):
+                self._console.out(plain_line(progress, self._horizon, self._metric), highlight=False)
+            if (now := self._clock()) - self._last_summary >= PLAIN_EVERY:
+                self._last_summary = now
+                self._console.out(
+                    self._format_status(list(self._latest.values()), len(self._latest))[0], highlight=False
+                )
 
     def render(self) -> Table:
-        """Return the current table. If the terminal is too low for it, runs that have ended are left out first."""
+        """Render the table, hiding finished runs first if the terminal is too short."""
         with self._lock:
-            newest = list(self._newest.values())
-        shown = visible(newest, max(1, self._console.size.height - FRAME))
-        whole = Table(box=SIMPLE_HEAD, padding=(0, 1, 0, 0), caption_justify="left")
-        whole.caption = Text("\n".join(self._captions(newest, len(shown))), overflow="ellipsis", no_wrap=True)
-        whole.add_column("algorithm", style="bold")
-        whole.add_column("seed", justify="right")
-        whole.add_column("state", min_width=10)
-        for heading in (self._time, self._metric.name, "MB on links", "machine", "speed"):
-            whole.add_column(heading, justify="right", no_wrap=True)
-        for one in shown:
-            called, detail = outcome(one.state, one.detail)
-            state = Text(called, style=COLOURS.get(called, "yellow"), no_wrap=True, overflow="ellipsis")
-            if detail and called not in ("failed", "stopped"):
-                state.append(f" {_on_one_line(detail)}", style="dim")
-            whole.add_row(
-                Text(one.label),
-                str(one.seed),
+            runs = list(self._latest.values())
+        shown = visible(runs, max(1, self._console.size.height - FRAME))
+        table = Table(box=SIMPLE_HEAD, padding=(0, 1, 0, 0), caption_justify="left")
+        table.caption = Text("\n".join(self._format_status(runs, len(shown))), overflow="ellipsis", no_wrap=True)
+        table.add_column("algorithm", style="bold")
+        table.add_column("seed", justify="right")
+        table.add_column("state", min_width=10)
+        for heading in (self._time_heading, self._metric.name, "MB on links", "elapsed", "speed"):
+            table.add_column(heading, justify="right", no_wrap=True)
+        for run in shown:
+            status, detail = outcome(run.state, run.detail)
+            state = Text(status, style=COLOURS.get(status, "yellow"), no_wrap=True, overflow="ellipsis")
+            if detail and status not in ("failed", "stopped"):
+                state.append(f" {_join_lines(detail)}", style="dim")
+            table.add_row(
+                Text(run.label),
+                str(run.seed),
                 state,
-                time_passed(one, self._horizon),
-                score(one, self._metric),
-                f"{one.sent_bytes / 1e6:.1f}",
-                f"{one.machine_seconds:.1f} s",
-                speed(one),
+                time_passed(run, self._horizon),
+                score(run, self._metric),
+                f"{run.sent_bytes / 1e6:.1f}",
+                f"{run.machine_seconds:.1f} s",
+                speed(run),
             )
-        return whole
+        return table
 
-    def _captions(self, newest: list[Progress], shown: int) -> list[str]:
-        """Return lines like "5 of 12 runs done, 1 failed, 3 not shown", and the reasons of the latest failures."""
-        states = [outcome(one.state, one.detail)[0] for one in newest]
-        of = "" if self._total is None else f" of {self._total}"
-        words = f"{states.count('done')}{of} runs done"
-        words += "".join(f", {count} {state}" for state in ("failed", "stopped") if (count := states.count(state)))
-        words += f", {len(newest) - shown} not shown" if shown < len(newest) else ""
-        left = self._left()
-        words += f", about {in_words(left)} left" if left else ""
-        failed = [one for one, state in zip(newest, states, strict=True) if state == "failed"][-REASONS:]
-        return [words, *(f"{one.label} seed {one.seed}: {_on_one_line(one.detail)}" for one in failed)]
+    def _format_status(self, runs: list[Progress], num_shown: int) -> list[str]:
+        """Return a summary such as "5 of 12 runs done, 1 failed, 3 not shown", followed by the latest failures."""
+        states = [outcome(run.state, run.detail)[0] for run in runs]
+        total = "" if self._total is None else f" of {self._total}"
+        text = f"{states.count('done')}{total} runs done"
+        text += "".join(f", {count} {state}" for state in ("failed", "stopped") if (count := states.count(state)))
+        text += f", {len(runs) - num_shown} not shown" if num_shown < len(runs) else ""
+        remaining = self._estimate_remaining()
+        text += f", about {in_words(remaining)} left" if remaining else ""
+        failed = [run for run, state in zip(runs, states, strict=True) if state == "failed"][-REASONS:]
+        return [text, *(f"{run.label} seed {run.seed}: {_join_lines(run.detail)}" for run in failed)]
 
 
-def visible(newest: list[Progress], rows: int) -> list[Progress]:
-    """Return at most `rows` runs in their order, those under way before failed ones, and these before finished ones."""
-    order = sorted(range(len(newest)), key=lambda i: DROPPED_FIRST.get(newest[i].state, 0))
-    return [newest[i] for i in sorted(order[:rows])]
+def visible(runs: list[Progress], rows: int) -> list[Progress]:
+    """Select at most `rows` runs, preserving their order. Prefer active runs, then failed runs."""
+    order = sorted(range(len(runs)), key=lambda i: DROPPED_FIRST.get(runs[i].state, 0))
+    return [runs[i] for i in sorted(order[:rows])]

@@ -1,4 +1,4 @@
-"""A curve in a line of text."""
+"""Unicode sparklines."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ BARS = "▁▂▃▄▅▆▇█"
 def sparkline(
     curves: Sequence[Sequence[tuple[float, float]]], until: float, width: int, low: float, high: float
 ) -> str:
-    """The mean of several curves of (time, value) from 0 to `until`, in `width` columns.
+    """Render the mean of several (time, value) step functions from 0 to `until`, in `width` columns.
 
-    A value holds until the next one, and a curve counts as far as it goes: one that has only begun does not pull the
-    others down. `low` is the lowest bar, `high` the highest.
+    Each curve contributes only up to its last point, so a run that has just started does not bias later columns. `low`
+    and `high` are the values of the shortest and tallest bar.
     """
-    known = [[(when, value) for when, value in curve if math.isfinite(value)] for curve in curves]
+    finite = [[(time, value) for time, value in curve if math.isfinite(value)] for curve in curves]
     bars = []
     for column in range(width):
         begin, end = until * column / width, until * (column + 1) / width
-        reaching = [curve for curve in known if curve and curve[0][0] <= end and curve[-1][0] >= begin]
-        values = [max((when, value) for when, value in curve if when <= end)[1] for curve in reaching]
+        overlapping = [curve for curve in finite if curve and curve[0][0] <= end and curve[-1][0] >= begin]
+        values = [max((time, value) for time, value in curve if time <= end)[1] for curve in overlapping]
         if not values:
             bars.append(" ")
             continue
-        share = (sum(values) / len(values) - low) / (high - low) if high > low else 1.0
-        bars.append(BARS[min(len(BARS) - 1, max(0, int(share * len(BARS))))])
+        fraction = (sum(values) / len(values) - low) / (high - low) if high > low else 1.0
+        bars.append(BARS[min(len(BARS) - 1, max(0, int(fraction * len(BARS))))])
     return "".join(bars)

@@ -1,4 +1,4 @@
-"""The comparison over all combinations of a matrix, as a table."""
+"""The result table of a sweep."""
 
 from __future__ import annotations
 
@@ -11,73 +11,72 @@ from rich.text import Text
 from testbed.analysis.measures.link_speed import SHARES
 from testbed.analysis.measures.sweep import Swept, winner
 from testbed.analysis.text.headline import NOTHING, seconds, three_digits
-from testbed.analysis.text.leaders import first_in_words, lead_in_words
 from testbed.analysis.text.link_speed import FORMULA, MEASURED, needed_speeds, speed_notes
+from testbed.analysis.text.sweep import first_in_words, lead_in_words
 
 NARROW = 80
-"""columns of a usual terminal."""
+"""Table width in columns above which cells may wrap."""
 
 
-def sweep_table(swept: Swept) -> Table:
-    """Return a row for each combination and a column for each algorithm; a clear winner is bold."""
-    if swept.speeds:
-        return _speeds_table(swept)
-    goal = swept.goal
-    whole = Table(
-        title=Text(f"{swept.name}: time to {goal}"), caption=Text(" ".join(_notes(swept))),
+def sweep_table(sweep: Swept) -> Table:
+    """Build a table with one row per combination and one column per algorithm. Clear winners are bold."""
+    if sweep.speeds:
+        return _build_bandwidth_table(sweep)
+    table = Table(
+        title=Text(f"{sweep.name}: time to {sweep.goal}"), caption=Text(" ".join(_list_notes(sweep))),
         caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False,
     )  # fmt: skip
-    for axis in swept.axes:
-        whole.add_column(Text(axis), overflow="fold")
-    if swept.crowded:
-        for heading in ("first", "time", ""):
-            whole.add_column(Text(heading), overflow="fold")
-        for values, summary in swept.parts:
+    for axis in sweep.axes:
+        table.add_column(Text(axis), overflow="fold")
+    if sweep.crowded:
+        for heading in ("fastest", "time", ""):
+            table.add_column(Text(heading), overflow="fold")
+        for values, summary in sweep.parts:
             time = seconds(summary.algorithms[0].time.middle, summary.algorithms[0].limit)
-            whole.add_row(*map(Text, [*values.values(), first_in_words(summary), time, lead_in_words(summary)]))
-        return whole
-    for label in swept.algorithms:
-        whole.add_column(Text(label), justify="right", overflow="fold")
-    for values, summary in swept.parts:
-        times = {one.algorithm: seconds(one.time.middle, one.limit) for one in summary.algorithms}
-        first = winner(summary)
-        paces = {one.algorithm: f"\n{three_digits(one.epoch.middle)} s" for one in summary.algorithms if one.epoch}
+            table.add_row(*map(Text, [*values.values(), first_in_words(summary), time, lead_in_words(summary)]))
+        return table
+    for label in sweep.algorithms:
+        table.add_column(Text(label), justify="right", overflow="fold")
+    for values, summary in sweep.parts:
+        times = {row.algorithm: seconds(row.time.middle, row.limit) for row in summary.algorithms}
+        fastest = winner(summary)
+        epochs = {row.algorithm: f"\n{three_digits(row.epoch.middle)} s" for row in summary.algorithms if row.epoch}
         cells = [
             Text.assemble(
-                (times.get(label, NOTHING), "bold" if label == first else ""), (paces.get(label, ""), "not bold dim")
+                (times.get(label, NOTHING), "bold" if label == fastest else ""), (epochs.get(label, ""), "not bold dim")
             )
-            for label in swept.algorithms
+            for label in sweep.algorithms
         ]
-        whole.add_row(*map(Text, values.values()), *cells)
-    return whole
+        table.add_row(*map(Text, values.values()), *cells)
+    return table
 
 
-def _speeds_table(swept: Swept) -> Table:
-    """Return the speeds that links need, with those of the formula first for each algorithm."""
-    headings, *rows = needed_speeds(swept.speeds)
-    whole = Table(
-        title=Text(f"{swept.name}: slowest links on which workers compute for that share of their time"),
-        caption=Text(" ".join([*speed_notes(swept.speeds), *_list_caveats(swept)])),
+def _build_bandwidth_table(sweep: Swept) -> Table:
+    """Build the table of required bandwidths, predicted and measured."""
+    headings, *rows = needed_speeds(sweep.speeds)
+    table = Table(
+        title=Text(f"{sweep.name}: bandwidth required for each compute utilisation"),
+        caption=Text(" ".join([*speed_notes(sweep.speeds), *_list_caveats(sweep)])),
         caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False,
     )  # fmt: skip
-    crowded = sum(1 + max(map(len, cells)) for cells in zip(headings, *rows, strict=True)) > NARROW
-    for number, heading in enumerate(headings):
-        where = 0 < number < len(headings) - len(SHARES)
-        justify: Literal["left", "right"] = "left" if where or not number else "right"
-        whole.add_column(
-            Text(heading), justify=justify, overflow="fold", no_wrap=not (where or crowded),
-            min_width=len(MEASURED if where else FORMULA),
+    too_wide = sum(1 + max(map(len, cells)) for cells in zip(headings, *rows, strict=True)) > NARROW
+    for index, heading in enumerate(headings):
+        is_axis = 0 < index < len(headings) - len(SHARES)
+        justify: Literal["left", "right"] = "left" if is_axis or not index else "right"
+        table.add_column(
+            Text(heading), justify=justify, overflow="fold", no_wrap=not (is_axis or too_wide),
+            min_width=len(MEASURED if is_axis else FORMULA),
         )  # fmt: skip
     for row in rows:
-        whole.add_row(*map(Text, row), style="dim" if FORMULA in row else "")
-    return whole
+        table.add_row(*map(Text, row), style="dim" if FORMULA in row else "")
+    return table
 
 
-def _notes(swept: Swept) -> list[str]:
+def _list_notes(sweep: Swept) -> list[str]:
     """Return the notes below the table."""
-    epochs = not swept.crowded and any(one.epoch for _, summary in swept.parts for one in summary.algorithms)
-    return ["Below each: time per epoch."] * epochs + _list_caveats(swept)
+    epochs = not sweep.crowded and any(row.epoch for _, summary in sweep.parts for row in summary.algorithms)
+    return ["Second line: time per epoch."] * epochs + _list_caveats(sweep)
 
 
-def _list_caveats(swept: Swept) -> list[str]:
-    return [f"{line}." for line in (swept.truth, *swept.caveats) if line]
+def _list_caveats(sweep: Swept) -> list[str]:
+    return [f"{line}." for line in (sweep.truth, *sweep.caveats) if line]

@@ -1,1 +1,1 @@
-"""The pages of `testbed serve`: all results of a folder in a browser."""
+"""The web interface of `testbed serve`."""

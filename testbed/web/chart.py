@@ -1,4 +1,4 @@
-"""Curves as SVG that a page stretches to any size: coordinates are shares of the plot, in thousandths."""
+"""Scalable SVG line charts. Path coordinates are in thousandths of the plot area."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from testbed.web.summary import Curve
 
 FULL = 1000
 DASHES = {"-": "", "--": "6 4", "-.": "9 3 2 3", ":": "2 3"}
-"""The figures' dashes as SVG has them, in pixels."""
+"""SVG dash array in pixels for each Matplotlib line style."""
 
 
 @dataclass(frozen=True)
 class Stroke:
-    """How a line is drawn, and its name in the legend."""
+    """Line style and legend label."""
 
     name: str
     colour: str
@@ -34,111 +34,106 @@ class Line:
     stroke: Stroke
     path: str
     band: str
-    """outline of the range over seeds; empty without one."""
+    """SVG path of the range over seeds; empty for a single seed."""
 
 
 @dataclass(frozen=True)
 class Tick:
-    """A value on an axis."""
+    """An axis tick."""
 
-    at: float
-    """percent of the plot, from the left or from the top."""
+    position: float
+    """Offset from the left or top edge, in percent."""
     text: str
 
 
 @dataclass(frozen=True)
 class Chart:
-    """Scores over time."""
+    """A chart of scores over time."""
 
     title: str
     lines: tuple[Line, ...]
-    goals: tuple[Tick, ...]
-    """the targets."""
+    targets: tuple[Tick, ...]
     times: tuple[Tick, ...]
     scores: tuple[Tick, ...]
 
     @property
     def legend(self) -> list[Stroke]:
-        """Every stroke once."""
+        """Distinct line styles."""
         return list(dict.fromkeys(line.stroke for line in self.lines))
 
 
 def strokes(labels: Iterable[str], controls: Collection[str] = ()) -> dict[str, Stroke]:
-    """A stroke for each algorithm, the same as in the figures of an experiment with these algorithms."""
+    """Assign each algorithm the line style that it has in the Matplotlib figures."""
     styles = styles_of(sorted(set(labels)), controls)
     return {label: Stroke(label, style.colour, DASHES[style.dash]) for label, style in styles.items()}
 
 
 def draw(
-    title: str,
-    curves: Sequence[tuple[Stroke, Curve]],
-    metric: Metric,
-    targets: Iterable[float],
-    horizon: float,
+    title: str, curves: Sequence[tuple[Stroke, Curve]], metric: Metric, targets: Iterable[float], horizon: float
 ) -> Chart:
-    """Draw curves on common axes. Scores far worse than most, as those of the first models, are cut off."""
+    """Plot curves on shared axes, clipping outliers such as the initial scores."""
     goals = sorted(set(targets))
-    horizon = horizon or 1.0  # if there are only initial models
+    horizon = horizon or 1.0  # zero if only the initial models were evaluated
     controls = [curve.scores[-1] for stroke, curve in curves if stroke.colour == CONTROL_GREY]
-    low, high = _limits([curve.scores for _, curve in curves], metric, goals, controls)
+    low, high = _compute_limits([curve.scores for _, curve in curves], metric, goals, controls)
 
-    def x(time: float) -> int:
+    def to_x(time: float) -> int:
         return round(FULL * min(1.0, time / horizon))
 
-    def y(score: float) -> int:
-        share = (high - score) / (high - low) if math.isfinite(score) else math.copysign(2.0, -score)
-        return round(FULL * min(2.0, max(-1.0, share)))  # lines leave the plot instead of running along its edge
+    def to_y(score: float) -> int:
+        fraction = (high - score) / (high - low) if math.isfinite(score) else math.copysign(2.0, -score)
+        return round(FULL * min(2.0, max(-1.0, fraction)))  # clamp outside the plot, so lines do not run along its edge
 
     lines = []
     for stroke, curve in curves:
-        at = [x(time) for time in curve.times]
+        xs = [to_x(time) for time in curve.times]
         band = ""
         if curve.range is not None:
-            lower, upper = (_steps(at, [y(score) for score in edge]) for edge in curve.range)
-            band = _path([*upper, *reversed(lower)]) + "Z"
-        lines.append(Line(stroke, _path(_steps(at, [y(score) for score in curve.scores])), band))
+            lower, upper = (_find_corners(xs, [to_y(score) for score in edge]) for edge in curve.range)
+            band = _format_path([*upper, *reversed(lower)]) + "Z"
+        lines.append(Line(stroke, _format_path(_find_corners(xs, [to_y(score) for score in curve.scores])), band))
     return Chart(
         title,
         tuple(lines),
-        tuple(Tick(y(goal) / 10, metric.goal(goal)) for goal in goals),
-        tuple(Tick(x(time) / 10, f"{time:g}") for time in _round_values(0.0, horizon)),
-        tuple(Tick(y(score) / 10, metric.shown(score)) for score in _round_values(low, high)),
+        tuple(Tick(to_y(goal) / 10, metric.goal(goal)) for goal in goals),
+        tuple(Tick(to_x(time) / 10, f"{time:g}") for time in _choose_ticks(0.0, horizon)),
+        tuple(Tick(to_y(score) / 10, metric.shown(score)) for score in _choose_ticks(low, high)),
     )
 
 
-def _limits(
+def _compute_limits(
     scores: Sequence[Sequence[float]], metric: Metric, goals: Sequence[float], controls: Sequence[float] = ()
 ) -> tuple[float, float]:
-    """Return the lowest and the highest score to show, as figures do for each of the targets."""
-    known = [finite for curve in scores if (finite := [score for score in curve if math.isfinite(score)])]
-    if not known:
+    """Return y-axis limits that cover those of the Matplotlib figure for each target."""
+    curves = [finite for curve in scores if (finite := [score for score in curve if math.isfinite(score)])]
+    if not curves:
         return 0.0, 1.0
-    best, worst = (pick(map(pick, known)) for pick in ((max, min) if metric.rises else (min, max)))
-    finals = [curve[-1] for curve in known]
+    best, worst = (pick(map(pick, curves)) for pick in ((max, min) if metric.rises else (min, max)))
+    finals = [curve[-1] for curve in curves]
     lows, highs = zip(*(limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]), strict=True)
     return min(lows), max(highs)
 
 
-def _round_values(low: float, high: float) -> list[float]:
+def _choose_ticks(low: float, high: float) -> list[float]:
     values = MaxNLocator(nbins=5, steps=[1, 2, 2.5, 5, 10]).tick_values(low, high)
     return [round(float(value), 10) for value in values if low <= value <= high]
 
 
-def _steps(at: Sequence[int], heights: Sequence[int]) -> list[tuple[int, int]]:
-    """The corners of a step function; points that change nothing are left out."""
+def _find_corners(xs: Sequence[int], ys: Sequence[int]) -> list[tuple[int, int]]:
+    """Return the corners of a step function, omitting redundant points."""
     corners: list[tuple[int, int]] = []
-    for x, y in zip(at, heights, strict=True):
+    for x, y in zip(xs, ys, strict=True):
         if corners and corners[-1][1] != y:
             corners.append((x, corners[-1][1]))
         if not corners or corners[-1][1] != y:
             corners.append((x, y))
-    return [*corners, (at[-1], heights[-1])] if at else []
+    return [*corners, (xs[-1], ys[-1])] if xs else []
 
 
-def _path(corners: Sequence[tuple[int, int]]) -> str:
+def _format_path(corners: Sequence[tuple[int, int]]) -> str:
     return "M" + "L".join(f"{x} {y}" for x, y in corners) if corners else ""
 
 
 def legend_of(charts: Iterable[Chart]) -> Mapping[str, Stroke]:
-    """The strokes of several charts by name."""
+    """Merge the legends of several charts, keyed by label."""
     return {stroke.name: stroke for chart in charts for stroke in chart.legend}

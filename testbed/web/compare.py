@@ -1,4 +1,4 @@
-"""Experiments next to each other: their curves on the same axes, one table, and the settings that differ."""
+"""Comparison of experiments: overlaid curves, a combined table and a diff of their settings."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from testbed.web.runs import Run
 from testbed.web.summary import Curve, Digest
 
 DASHES = ("", "6 4", "2 3", "12 3 2 3", "14 5", "6 3 2 3 2 3", "1 5", "3 8")
-"""of the first experiments' lines, in pixels."""
+"""SVG dash arrays in pixels, assigned to experiments in order."""
 MOST_VALUES = 4
-"""that a cell lists of a setting with many, such as links' rates."""
+"""Maximum number of values listed for a multi-valued setting, such as link bandwidths."""
 _LINK_KEYS = ("network.links", "network.sites.lan")
 _ALGORITHM_KEYS = ("workload", "horizon.evaluate_every")
 """Settings that do not apply to programs, whose specs hold placeholders for them."""
@@ -32,60 +32,60 @@ _ALGORITHM_KEYS = ("workload", "horizon.evaluate_every")
 
 @dataclass(frozen=True)
 class Experiment:
-    """One of those compared."""
+    """An experiment on the comparison page."""
 
     path: str
-    """of its folder, below the served one; empty for that itself."""
+    """Directory relative to the served root; empty for the root itself."""
     name: str
     runs: tuple[Run, ...]
     digest: Digest
     curves: tuple[Curve, ...]
-    """of its records, or as far as its runs have come."""
+    """Curves from the recorded metrics, or from progress files while runs are active."""
     spec: RunSpec | None
-    """of any of its runs."""
-    under_way: tuple[str, ...]
-    """how far commands are that carry out runs of it."""
+    """Spec of a representative run."""
+    status_lines: tuple[str, ...]
+    """Status line of each command that is running the experiment."""
     report: str
-    """its file; empty while there is none."""
+    """File name of the report; empty if there is none yet."""
 
     @property
     def algorithms(self) -> list[str]:
-        """The fastest first, then those without a finished run."""
-        ranked = [one.algorithm for one in self.digest.summary.algorithms] if self.digest.summary else []
+        """Algorithm labels, fastest first, followed by those without a finished run."""
+        ranked = [result.algorithm for result in self.digest.summary.algorithms] if self.digest.summary else []
         return list(dict.fromkeys([*ranked, *(run.folder.parent.name for run in self.runs)]))
 
 
 Cell: TypeAlias = tuple[str, str]
-"""A number, and the range that goes on a second line."""
+"""A value and its range, which is shown on a second line."""
 
 
 def charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
-    """All curves on the same axes, of one algorithm or of all; a chart for each metric.
+    """Overlay the curves of all algorithms, or of `only`, in one chart per metric.
 
     Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify
     experiments only if these have a single algorithm, or if one is selected and the dash patterns run out.
     """
-    by_label, by_experiment = _assign_strokes(experiments), strokes(one.name for one in experiments)
+    by_label, by_experiment = _merge_strokes(experiments), strokes(entry.name for entry in experiments)
     labels = {label for label in by_label if only in ("", label)}
     colour_experiments = len(by_label) == 1 or (len(labels) == 1 and len(experiments) > len(DASHES))
-    drawn: dict[str, list[tuple[Stroke, Curve]]] = defaultdict(list)
-    goals: dict[str, set[float]] = defaultdict(set)
-    for one, dashes in zip(experiments, cycle(DASHES), strict=False):
-        for curve in one.curves:
-            if curve.label in labels and one.spec is not None:
-                stroke = by_label[curve.label]
+    by_metric: dict[str, list[tuple[Stroke, Curve]]] = defaultdict(list)
+    targets: dict[str, set[float]] = defaultdict(set)
+    for entry, dashes in zip(experiments, cycle(DASHES), strict=False):
+        for curve in entry.curves:
+            if curve.label in labels and entry.spec is not None:
+                stroke = replace(by_label[curve.label], name=curve.name or curve.label)
                 if len(experiments) > 1:
-                    apart = by_experiment[one.name] if colour_experiments else replace(stroke, dashes=dashes)
-                    stroke = replace(apart, name=f"{curve.label}, {one.name}")
-                drawn[one.spec.horizon.metric].append((stroke, curve))
-                goals[one.spec.horizon.metric].add(one.spec.horizon.target)
+                    style = by_experiment[entry.name] if colour_experiments else replace(stroke, dashes=dashes)
+                    stroke = replace(style, name=f"{stroke.name}, {entry.name}")
+                by_metric[entry.spec.horizon.metric].append((stroke, curve))
+                targets[entry.spec.horizon.metric].add(entry.spec.horizon.target)
     return [
-        draw(METRICS[name].words, curves, METRICS[name], goals[name], max(curve.times[-1] for _, curve in curves))
-        for name, curves in drawn.items()
+        draw(METRICS[name].words, curves, METRICS[name], targets[name], max(curve.times[-1] for _, curve in curves))
+        for name, curves in by_metric.items()
     ]
 
 
-def _assign_strokes(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
+def _merge_strokes(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
     """Give each algorithm its colour from the first experiment that has it, or a free one if that is taken."""
     assigned: dict[str, Stroke] = {}
     for experiment in experiments:
@@ -107,121 +107,115 @@ def describe_workload(spec: RunSpec) -> str:
     return "custom programs" if spec.algorithm.programs else f"{spec.workload.model} on {spec.workload.data}"
 
 
-def headings(one: Experiment) -> tuple[str, ...]:
-    """Of an experiment's columns in the table."""
-    if one.digest.summary is None:
-        return ("time to target", "time per epoch", "at the end", "runs")
-    goal, metric = one.digest.summary.goal, one.digest.summary.metric
-    return (f"time to {goal}", "time per epoch", f"final {metric.name}", "runs that reach it")
+def headings(experiment: Experiment) -> tuple[str, ...]:
+    """Return the column headings of one experiment."""
+    if experiment.digest.summary is None:
+        return ("time to target", "time per epoch", "final score", "runs")
+    goal, metric = experiment.digest.summary.goal, experiment.digest.summary.metric
+    return (f"time to {goal}", "time per epoch", f"final {metric.name}", "runs reaching target")
 
 
 def table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
-    """A row for each algorithm, in the first experiment's order, with the cells of all experiments."""
-    labels = dict.fromkeys(label for one in experiments for label in one.algorithms)
-    return {label: [cell for one in experiments for cell in _numbers(one.digest, label)] for label in labels}
+    """Return the cells of all experiments for each algorithm, ordered as in the first experiment."""
+    labels = dict.fromkeys(label for entry in experiments for label in entry.algorithms)
+    return {label: [cell for entry in experiments for cell in _format_cells(entry.digest, label)] for label in labels}
 
 
 def describe_intervals(experiments: Sequence[Experiment]) -> str:
     """Return the note that explains the second lines of the table; empty if no algorithm has several seeds."""
-    summaries = [one.digest.summary for one in experiments if one.digest.summary]
-    seeds = max((one.seeds for summary in summaries for one in summary.algorithms), default=0)
+    summaries = [entry.digest.summary for entry in experiments if entry.digest.summary]
+    seeds = max((entry.seeds for summary in summaries for entry in summary.algorithms), default=0)
     return f"Median times and mean scores, with {interval_name(seeds)}." if seeds > 1 else ""
 
 
-def _numbers(digest: Digest, label: str) -> list[Cell]:
+def _format_cells(digest: Digest, label: str) -> list[Cell]:
     summary = digest.summary
-    found = [one for one in summary.algorithms if one.algorithm == label] if summary is not None else []
-    if summary is None or not found:
+    matches = [result for result in summary.algorithms if result.algorithm == label] if summary is not None else []
+    if summary is None or not matches:
         return [(NOTHING, "")] * 4
-    one, metric, final = found[0], summary.metric, found[0].final
+    result, metric, final = matches[0], summary.metric, matches[0].final
     return [
-        (seconds(one.time.middle, one.limit), "; ".join(time_notes(one))),
-        (f"{three_digits(one.epoch.middle)} s" if one.epoch else NOTHING, ""),
-        (metric.shown(final.middle, 1), "".join(score_notes(metric, final, one.seeds))) if final else (NOTHING, ""),
-        (f"{one.reached} of {one.seeds}", ""),
+        (seconds(result.time.middle, result.limit), "; ".join(time_notes(result))),
+        (f"{three_digits(result.epoch.middle)} s" if result.epoch else NOTHING, ""),
+        (metric.shown(final.middle, 1), "".join(score_notes(metric, final, result.seeds))) if final else (NOTHING, ""),
+        (f"{result.reached} of {result.seeds}", ""),
     ]
 
 
 def settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:
-    """The settings that differ, as experiment files name them, with each experiment's value."""
+    """Return each experiment's value for every setting that differs, keyed by its YAML name."""
     first, *others = experiments
-    changed = [_changed(first, other) for other in others]
+    diffs = [_diff_experiments(first, other) for other in others]
     rows = {}
-    for name in dict.fromkeys(name for its in changed for name in its):
-        own = next(its[name][0] for its in changed if name in its)
-        rows[name] = [own, *(its[name][1] if name in its else own for its in changed)]
+    for name in dict.fromkeys(name for diff in diffs for name in diff):
+        base = next(diff[name][0] for diff in diffs if name in diff)
+        rows[name] = [base, *(diff[name][1] if name in diff else base for diff in diffs)]
         for column, experiment in enumerate(experiments):
             if name != "workload" and name.startswith(_ALGORITHM_KEYS) and _runs_only_programs(experiment):
                 rows[name][column] = NOTHING
-    specs = [one.spec for one in experiments if one.spec is not None]
+    specs = [entry.spec for entry in experiments if entry.spec is not None]
     if len(specs) == len(experiments):
         rows = {name: cells for name, cells in rows.items() if not name.startswith(_LINK_KEYS)} | diff_links(specs)
     return rows
 
 
-def _changed(first: Experiment, other: Experiment) -> dict[str, tuple[str, str]]:
-    """Both values of each setting that differs, by its name."""
-    found: dict[str, tuple[str, str]] = {}
-    for name, of in (
-        ("algorithms", lambda one: ", ".join(sorted(one.algorithms))),
-        ("seeds", _seeds),
-        ("target", _target),
-    ):
-        if of(first) != of(other):
-            found[name] = of(first), of(other)
-    specs, theirs = first.digest.specs, other.digest.specs
-    shared = [label for label in specs if label in theirs]
-    pairs = [(label, specs[label], theirs[label]) for label in shared]
+def _diff_experiments(first: Experiment, other: Experiment) -> dict[str, tuple[str, str]]:
+    """Return both values of each setting that differs between two experiments."""
+    before, after = _describe_scope(first), _describe_scope(other)
+    changes = {name: (before[name], after[name]) for name in before if before[name] != after[name]}
+    specs, other_specs = first.digest.specs, other.digest.specs
+    shared = [label for label in specs if label in other_specs]
+    pairs = [(label, specs[label], other_specs[label]) for label in shared]
     if not pairs and first.spec is not None and other.spec is not None:
         pairs = [("", first.spec, replace(other.spec, algorithm=first.spec.algorithm))]
-    by_label = {label: dict(_settings(old, replace(new, seed=old.seed))) for label, old, new in pairs}
-    for label, its in by_label.items():
-        for name, values in its.items():
-            everywhere = all(one.get(name) == values for one in by_label.values())
-            found[name if everywhere else f"{name} ({label})"] = values
+    by_label = {label: dict(_diff_specs(old, replace(new, seed=old.seed))) for label, old, new in pairs}
+    for label, diff in by_label.items():
+        for name, values in diff.items():
+            common = all(entry.get(name) == values for entry in by_label.values())
+            changes[name if common else f"{name} ({label})"] = values
     if first.spec and other.spec and (_runs_only_programs(first) or _runs_only_programs(other)):
-        found = {name: values for name, values in found.items() if not name.startswith(_ALGORITHM_KEYS)}
+        changes = {name: values for name, values in changes.items() if not name.startswith(_ALGORITHM_KEYS)}
         if describe_workload(first.spec) != describe_workload(other.spec):
-            found["workload"] = describe_workload(first.spec), describe_workload(other.spec)
-    return found
+            changes["workload"] = describe_workload(first.spec), describe_workload(other.spec)
+    return changes
 
 
 def _runs_only_programs(experiment: Experiment) -> bool:
     return all(spec.algorithm.programs for spec in (experiment.spec, *experiment.digest.specs.values()) if spec)
 
 
-def _settings(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, str]]]:
+def _diff_specs(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, str]]]:
     by_name: dict[str, list[tuple[str, str]]] = {}
     for change in changed_settings(old, new):
         pair = (change.old, change.new) if change.old or change.new else ("from a file", "from a different file")
         by_name.setdefault(change.name, []).append(pair)
     for name, values in by_name.items():
         before, after = (list(dict.fromkeys(side)) for side in zip(*values, strict=True))
-        yield name, (_listed(before), _listed(after))
+        yield name, (_join_values(before), _join_values(after))
 
 
-def _listed(values: Sequence[str]) -> str:
+def _join_values(values: Sequence[str]) -> str:
     return ", ".join(values[:MOST_VALUES]) + (", ..." if len(values) > MOST_VALUES else "")
 
 
-def _seeds(one: Experiment) -> str:
-    return ", ".join(map(str, sorted({int(run.folder.name.partition("=")[2]) for run in one.runs})))
-
-
-def _target(one: Experiment) -> str:
-    return "" if one.spec is None else METRICS[one.spec.horizon.metric].goal(one.spec.horizon.target)
+def _describe_scope(experiment: Experiment) -> dict[str, str]:
+    """Format the algorithms, seeds and target, which the diff of run specs does not cover."""
+    spec, labels = experiment.spec, sorted(experiment.algorithms)
+    seeds = sorted({int(run.folder.name.partition("=")[2]) for run in experiment.runs})
+    target = METRICS[spec.horizon.metric].goal(spec.horizon.target) if spec else ""
+    return {"algorithms": ", ".join(labels), "seeds": ", ".join(map(str, seeds)), "target": target}
 
 
 def other_code(experiments: Sequence[Experiment]) -> list[str]:
-    """A line for each experiment whose latest run was made by other code than the first one's."""
-    made = {}
-    for one in experiments:
-        done = [run for run in one.runs if run.ended]
-        if done and one.spec is not None:
-            made[one.name] = RunFolder(max(done, key=lambda run: run.changed).folder).provenance(one.spec)
+    """Return a warning for each experiment whose latest run differs in provenance from the first experiment."""
+    provenances = {}
+    for entry in experiments:
+        done = [run for run in entry.runs if run.ended]
+        if done and entry.spec is not None:
+            provenances[entry.name] = RunFolder(max(done, key=lambda run: run.mtime_ns).folder).provenance(entry.spec)
     lines = []
-    for path, provenance in list(made.items())[1:]:
-        first = next(iter(made))
-        if changes := provenance_differences(made[first], provenance):
-            lines.append(f"{path} was made by other code than {first}: {summary(changes)}")
+    for path, provenance in list(provenances.items())[1:]:
+        first = next(iter(provenances))
+        if changes := provenance_differences(provenances[first], provenance):
+            lines.append(f"{path} and {first} were produced by different versions: {summary(changes)}")
     return lines

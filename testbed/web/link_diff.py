@@ -1,4 +1,4 @@
-"""The links that differ between experiments, whatever their topologies."""
+"""Comparison of link settings between experiments, which may have different topologies."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from testbed.spec.parsing.units import DURATION, RATE, SHARE, SIZE, format_quant
 from testbed.spec.run import RunSpec
 
 MAX_ROWS = 50
-"""Individual links to list; the rest are counted."""
+"""Maximum number of rows; further links are only counted."""
 _QUANTITIES = {"rate": RATE, "delay": DURATION, "queue": SIZE, "loss": SHARE, "jitter": DURATION}
 _FIELDS = (*_QUANTITIES, "discipline")
 
@@ -27,17 +27,17 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
     links = [_index_links(network) for network in networks]
     rows, varying = {}, []
     for field in _FIELDS:
-        values = [{_format(channel, field) for pair in each.values() for channel in pair} for each in links]
-        if any(len(each) > 1 for each in values):
+        values = [{_format(channel, field) for pair in index.values() for channel in pair} for index in links]
+        if any(len(distinct) > 1 for distinct in values):
             varying.append(field)
         else:
-            rows[f"network.links.{field}"] = [min(each, default=NOTHING) for each in values]
-    for ends in dict.fromkeys(ends for each in links for ends in each):
-        cells = [_describe(each[ends], varying) if ends in each else NOTHING for each in links]
+            rows[f"network.links.{field}"] = [min(distinct, default=NOTHING) for distinct in values]
+    for ends in dict.fromkeys(ends for index in links for ends in index):
+        cells = [_describe(index[ends], varying) if ends in index else NOTHING for index in links]
         rows[f"link {ends[0]} to {ends[1]}"] = cells
     lans = [{site.name: site.lan for site in network.sites if site.lan != Channel()} for network in networks]
-    for site in dict.fromkeys(site for each in lans for site in each):
-        rows[f"LAN of {site}"] = [_describe([each[site]], _FIELDS) if site in each else NOTHING for each in lans]
+    for site in dict.fromkeys(site for index in lans for site in index):
+        rows[f"LAN of {site}"] = [_describe([index[site]], _FIELDS) if site in index else NOTHING for index in lans]
     differing = [(name, cells) for name, cells in rows.items() if len(set(cells)) > 1]
     if len(differing) > MAX_ROWS:
         differing[MAX_ROWS:] = [(f"{len(differing) - MAX_ROWS} more links", ["see spec.yaml"] * len(specs))]
@@ -55,12 +55,12 @@ def _index_links(network: Network) -> dict[tuple[str, str], tuple[Channel, Chann
 
 
 def _describe(directions: Sequence[Channel], fields: Sequence[str]) -> str:
-    """Format the `fields` that are set, such as "rate 5 Mbit/s (back: 50 Mbit/s), delay 10 ms"."""
+    """Format the `fields` that are set, such as "rate 5 Mbit/s (reverse: 50 Mbit/s), delay 10 ms"."""
     parts = []
     for field in fields:
         forward, backward = _format(directions[0], field), _format(directions[-1], field)
         if forward != backward:
-            parts.append(f"{field} {forward} (back: {backward})")
+            parts.append(f"{field} {forward} (reverse: {backward})")
         elif forward != _format(Channel(), field):
             parts.append(f"{field} {forward}")
     return ", ".join(parts) or "present"

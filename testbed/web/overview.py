@@ -1,4 +1,4 @@
-"""The experiments of a folder as cards: answer, thumbnail, how runs go, and what to filter them by."""
+"""The overview page: one card per experiment, with its headline, thumbnail and run status."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 
+from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import Swept, Values
 from testbed.analysis.text.caption import network_in_words
@@ -26,173 +27,171 @@ from testbed.web.summary import Curve, Digest, Digests
 
 REPORTS = ("report.html", "sweep.png")
 MOST_PANELS = 12
-"""of a sweep's thumbnail."""
+"""Maximum number of panels in the thumbnail of a sweep."""
 PATIENCE = 0.5
-"""Seconds that a page waits for answers that are being made."""
+"""Seconds that a request waits for summaries that are still loading."""
 
 
 @dataclass(frozen=True)
 class Card:
-    """An experiment, or all combinations of a sweep."""
+    """Overview of one experiment or sweep."""
 
     path: str
-    """of its folder, below the served one."""
+    """Directory relative to the served root."""
     name: str
-    answer: str
-    """empty while runs go on, or their records are being read."""
+    headline: str
+    """Headline result; empty while runs are active or results are loading."""
     caption: str
-    """what was run."""
-    under_way: tuple[str, ...]
-    """how far commands are that carry out runs of it."""
+    """Description of the network and workload."""
+    status_lines: tuple[str, ...]
+    """Status line of each command that is running the experiment."""
     runs: tuple[str, ...]
-    """a line for each."""
+    """Status line of each run."""
     outcomes: Mapping[str, int]
-    """how many of them are done, failed, ..."""
+    """Number of runs by outcome."""
     charts: tuple[Chart, ...]
     report: str
-    """its file, or a sweep's figure; empty while there is none."""
+    """File name of the report or sweep figure; empty if there is none yet."""
     networks: frozenset[str]
     algorithms: frozenset[str]
-    is_read: bool
+    loaded: bool
 
     @property
     def legend(self) -> list[Stroke]:
-        """The lines in its charts."""
+        """Line styles used in the card's charts."""
         return list(legend_of(self.charts).values())
 
-    def matches(self, network: str, algorithm: str, words: str) -> bool:
-        """Whether it passes these filters, each of which may be empty."""
+    def matches(self, network: str, algorithm: str, query: str) -> bool:
+        """Return whether the card matches all non-empty filters."""
         return (
             (not network or network in self.networks)
             and (not algorithm or algorithm in self.algorithms)
-            and all(word in f"{self.path} {self.name}".lower() for word in words.lower().split())
+            and all(word in f"{self.path} {self.name}".lower() for word in query.lower().split())
         )
 
 
 class Library:
-    """All results below a folder."""
+    """Cached index of all results under a directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root.resolve()
         self._runs, self._digests = Runs(), Digests()
-        self._drawn: dict[Path, tuple[tuple[tuple[Path, int], ...], Card]] = {}
+        self._cards: dict[Path, tuple[tuple[tuple[Path, int], ...], Card]] = {}
 
     def close(self) -> None:
-        """Read no further records."""
+        """Stop loading results in the background."""
         self._digests.close()
 
     def experiments(self, folder: Path) -> dict[Path, Found]:
-        """The folders at or below `folder` that hold experiments, with their runs."""
+        """Find the experiment directories under `folder`, inclusive, and their runs."""
         return self._runs.below(folder)
 
     def cards(self, folder: Path) -> list[Card]:
-        """The experiments below `folder`, the latest first. Those in one folder, as of a sweep, share a card."""
-        together: dict[Path, dict[Path, Found]] = {}
-        for experiment, found in self.experiments(folder).items():
-            if experiment != folder:  # which has trials at most, or its page would be another
+        """Build a card for each experiment under `folder`, newest first. The combinations of a sweep share a card."""
+        groups: dict[Path, dict[Path, Found]] = {}
+        for experiment, part in self.experiments(folder).items():
+            if experiment != folder:  # `folder` itself can only contain tuning trials here
                 entry = folder / experiment.relative_to(folder).parts[0]
-                together.setdefault(entry, {})[experiment] = found
-        digests = {entry: self._start(parts) for entry, parts in _latest_first(together)}
-        self._digests.wait([one for its in digests.values() for one in its.values()], PATIENCE)
-        return [self._card(entry, together[entry], its) for entry, its in digests.items()]
+                groups.setdefault(entry, {})[experiment] = part
+        entries = sorted(groups, key=lambda entry: -_get_latest_mtime(groups[entry]))
+        digests = {entry: self._start_loading(groups[entry]) for entry in entries}
+        self._digests.wait([future for futures in digests.values() for future in futures.values()], PATIENCE)
+        return [self._get_card(entry, groups[entry], futures) for entry, futures in digests.items()]
 
-    def _start(self, parts: Mapping[Path, Found]) -> dict[Path, Future[Digest]]:
-        """Have the records read of all that has ended; what goes on is shown by its reports."""
-        ended = {folder: found.runs for folder, found in parts.items() if found.runs and not _goes_on(found.runs)}
+    def _start_loading(self, parts: Mapping[Path, Found]) -> dict[Path, Future[Digest]]:
+        """Start loading the finished experiments. Active experiments are shown from their progress files."""
+        ended = {folder: part.runs for folder, part in parts.items() if part.runs and not _any_active(part.runs)}
         return {folder: self._digests.of(folder, runs) for folder, runs in ended.items()}
 
-    def _card(self, entry: Path, parts: Mapping[Path, Found], futures: Mapping[Path, Future[Digest]]) -> Card:
-        """A card as it was drawn before, but for the report, unless anything has changed since."""
-        digests = {path: one.result() for path, one in futures.items() if one.done() and not one.cancelled()}
-        settled = len(digests) == sum(bool(found.runs) for found in parts.values())
-        state = tuple((run.folder, run.changed) for found in parts.values() for run in [*found.runs, *found.trials])
-        known, card = self._drawn.get(entry, (None, None))
-        if card is None or known != state or not settled:
-            card = _draw_card(entry, parts, digests, len(digests) == len(futures))
-            if settled and not card.under_way:
-                self._drawn[entry] = state, card
-        return replace(card, path=entry.relative_to(self.root).as_posix(), report=_report(entry))
+    def _get_card(self, entry: Path, parts: Mapping[Path, Found], futures: Mapping[Path, Future[Digest]]) -> Card:
+        """Return the cached card, rebuilding it if any run has changed. The report link is always refreshed."""
+        digests = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
+        complete = len(digests) == sum(bool(part.runs) for part in parts.values())
+        state = tuple((run.folder, run.mtime_ns) for part in parts.values() for run in [*part.runs, *part.trials])
+        cached_state, card = self._cards.get(entry, (None, None))
+        if card is None or cached_state != state or not complete:
+            card = _build_card(entry, parts, digests, len(digests) == len(futures))
+            if complete and not card.status_lines:
+                self._cards[entry] = state, card
+        return replace(card, path=entry.relative_to(self.root).as_posix(), report=_find_report(entry))
 
     def read(self, folder: Path) -> Iterator[Experiment]:
-        """The experiment in a folder; nothing where there is none, and each combination of a sweep."""
-        for experiment, found in self.experiments(folder).items():
-            if found.runs:
-                goes_on, name = _goes_on(found.runs), experiment.relative_to(self.root).as_posix()
-                digest = None if goes_on else self._digests.at_once(experiment, found.runs)
+        """Yield the experiment in `folder`, if any, or each combination of a sweep."""
+        for experiment, part in self.experiments(folder).items():
+            if part.runs:
+                active, name = _any_active(part.runs), experiment.relative_to(self.root).as_posix()
+                digest = None if active else self._digests.at_once(experiment, part.runs)
                 yield Experiment(
                     "" if experiment == self.root else name,
                     experiment.name if experiment == self.root else name,
-                    tuple(found.runs),
+                    tuple(part.runs),
                     digest or Digest(""),
-                    (digest.curves if digest else ()) or live_curves(found.runs),
-                    next(iter(digest.specs.values()), None) if digest else spec_of(found.runs),
-                    tuple(commands_under_way([*found.runs, *found.trials])) if goes_on else (),
-                    _report(experiment),
+                    (digest.curves if digest else ()) or live_curves(part.runs),
+                    next(iter(digest.specs.values()), None) if digest else spec_of(part.runs),
+                    tuple(commands_under_way([*part.runs, *part.trials])) if active else (),
+                    _find_report(experiment),
                 )
 
 
-def _report(folder: Path) -> str:
+def _find_report(folder: Path) -> str:
     return next((name for name in REPORTS if (folder / name).exists()), "")
 
 
-def _draw_card(entry: Path, parts: Mapping[Path, Found], digests: Mapping[Path, Digest], is_read: bool) -> Card:
-    runs = [run for found in parts.values() for run in found.runs]
-    trials = [run for found in parts.values() for run in found.trials]
-    under_way = tuple(commands_under_way([*runs, *trials]))
-    specs = [spec for one in digests.values() for spec in one.specs.values()]
-    specs += filter(None, (spec_of(found.runs) for found in parts.values() if _goes_on(found.runs)))
+def _build_card(entry: Path, parts: Mapping[Path, Found], digests: Mapping[Path, Digest], loaded: bool) -> Card:
+    runs = [run for part in parts.values() for run in part.runs]
+    trials = [run for part in parts.values() for run in part.trials]
+    status_lines = tuple(commands_under_way([*runs, *trials]))
+    specs = [spec for item in digests.values() for spec in item.specs.values()]
+    specs += filter(None, (spec_of(part.runs) for part in parts.values() if _any_active(part.runs)))
     labels = {run.folder.parent.name for run in runs}
     outcomes = [run.outcome for run in runs]
-    panels = [thumbnail(path.name, found.runs, digests.get(path), labels) for path, found in parts.items()]
+    panels = [thumbnail(path.name, part.runs, digests.get(path), labels) for path, part in parts.items()]
     return Card(
         path="",
         name=entry.name,
-        answer="" if under_way or not is_read else _answer(entry, digests),
-        caption=_caption(specs),
-        under_way=under_way,
-        runs=tuple(run.in_words() for run in [*runs, *(run for run in trials if run.goes_on)]),
-        outcomes={word: outcomes.count(word) for word in dict.fromkeys(outcomes)},
+        headline="" if status_lines or not loaded else _format_headline(entry, digests),
+        caption=_format_caption(specs),
+        status_lines=status_lines,
+        runs=tuple(run.describe() for run in [*runs, *(run for run in trials if run.active)]),
+        outcomes={outcome: outcomes.count(outcome) for outcome in dict.fromkeys(outcomes)},
         charts=tuple(filter(None, panels))[:MOST_PANELS],
         report="",
         networks=frozenset(spec.network.name for spec in specs),
         algorithms=frozenset(labels),
-        is_read=is_read,
+        loaded=loaded,
     )
 
 
-def _latest_first(together: Mapping[Path, Mapping[Path, Found]]) -> list[tuple[Path, Mapping[Path, Found]]]:
-    def latest(parts: Mapping[Path, Found]) -> int:
-        return max((run.changed for found in parts.values() for run in [*found.runs, *found.trials]), default=0)
-
-    return sorted(together.items(), key=lambda item: -latest(item[1]))
+def _get_latest_mtime(parts: Mapping[Path, Found]) -> int:
+    return max((run.mtime_ns for part in parts.values() for run in [*part.runs, *part.trials]), default=0)
 
 
-def _goes_on(runs: Iterable[Run]) -> bool:
-    return any(run.goes_on for run in runs)
+def _any_active(runs: Iterable[Run]) -> bool:
+    return any(run.active for run in runs)
 
 
-def _answer(entry: Path, digests: Mapping[Path, Digest]) -> str:
+def _format_headline(entry: Path, digests: Mapping[Path, Digest]) -> str:
     if entry in digests and len(digests) == 1:
-        return digests[entry].answer
-    compared: list[tuple[Values, Summary]] = [({}, one.summary) for one in digests.values() if one.summary]
-    if not compared:
-        return f"No run of {entry.name} is done."
-    if (entry / TABLE).is_file():  # its runs ended before anybody could reach a target
-        return f"How fast links have to be: see {TABLE}."
-    return verdict(Swept(entry.name, tuple(compared)))
+        return digests[entry].headline
+    parts: list[tuple[Values, Summary]] = [({}, item.summary) for item in digests.values() if item.summary]
+    if not parts:
+        return f"No run of {entry.name} has finished."
+    if (entry / TABLE).is_file():  # bandwidth sweeps stop before reaching a target
+        return f"Required bandwidth: see {TABLE}."
+    return verdict(Swept(entry.name, tuple(parts)))
 
 
-def _caption(specs: list[RunSpec]) -> str:
+def _format_caption(specs: list[RunSpec]) -> str:
     distinct = dict.fromkeys((spec.network, spec.workload.scale) for spec in specs)
     networks = list(dict.fromkeys(network_in_words(scaled_network(network, 1 / scale)) for network, scale in distinct))
-    work = list(dict.fromkeys(map(describe_workload, specs)))
+    workloads = list(dict.fromkeys(map(describe_workload, specs)))
     if len(networks) > 1:
         networks = [f"{len(networks)} networks"]
-    return "; ".join([*networks, *work[:2]])
+    return "; ".join([*networks, *workloads[:2]])
 
 
 def spec_of(runs: Iterable[Run]) -> RunSpec | None:
-    """The first spec that can be read: all runs of an experiment share network and workload."""
+    """Return the first readable spec. All runs of an experiment share the network and workload."""
     for run in runs:
         with suppress(OSError, ValueError, SpecError):
             return _read_spec(run.folder / "spec.yaml")
@@ -205,21 +204,27 @@ def _read_spec(path: Path) -> RunSpec:
 
 
 def live_curves(runs: Iterable[Run]) -> tuple[Curve, ...]:
-    """A curve for each run, as far as it has come."""
-    reports = [(run.folder.parent.name, run.report) for run in runs if run.report is not None and run.report.curve]
-    return tuple(Curve(label, *zip(*report.curve, strict=True)) for label, report in reports)
+    """Return the partial curve of each run from its progress file."""
+    curves = []
+    for run in runs:
+        if run.report is not None and run.report.curve:
+            label, spec = run.folder.parent.name, spec_of([run])
+            builtin = spec and spec.algorithm.name == label and not (spec.algorithm.file or spec.algorithm.programs)
+            times, scores = zip(*run.report.curve, strict=True)
+            curves.append(Curve(label, times, scores, name=PUBLISHED_NAMES.get(label, "") if builtin else ""))
+    return tuple(curves)
 
 
 def thumbnail(title: str, runs: list[Run], digest: Digest | None, labels: Iterable[str]) -> Chart | None:
-    """The curves of an experiment: of its records, or as far as its runs have come. None if there are none yet."""
+    """Plot the recorded or partial curves of an experiment, or return None if there are none yet."""
     curves = (digest.curves if digest is not None else ()) or live_curves(runs)
     if not curves:
         return None
     style = strokes([*labels, *(curve.label for curve in curves)], digest.controls if digest else [CONTROL])
-    drawn = [(style[curve.label], curve) for curve in curves]
+    lines = [(replace(style[curve.label], name=curve.name or curve.label), curve) for curve in curves]
     if digest is not None and digest.summary is not None:
         summary = digest.summary
-        return draw(title, drawn, summary.metric, [summary.target], max(curve.times[-1] for curve in curves))
+        return draw(title, lines, summary.metric, [summary.target], max(curve.times[-1] for curve in curves))
     report = next(run.report for run in runs if run.report is not None)
-    goals = [spec.horizon.target] if _goes_on(runs) and (spec := spec_of(runs)) is not None else []
-    return draw(title, drawn, METRICS[report.metric], goals, report.horizon)
+    targets = [spec.horizon.target] if _any_active(runs) and (spec := spec_of(runs)) is not None else []
+    return draw(title, lines, METRICS[report.metric], targets, report.horizon)

@@ -1,4 +1,4 @@
-"""The runs below a folder of results, by experiment, and how each is doing. No table is read for it."""
+"""Discovery of runs and their status, without reading their Parquet tables."""
 
 from __future__ import annotations
 
@@ -15,72 +15,72 @@ from testbed.record.run_dir import RunFolder, run_folders
 from testbed.record.superseded import get_rerun_path
 from testbed.runner.tuning_trials import TRIALS
 from testbed.spec.metric import METRICS
-from testbed.terminal.progress import plain_line
-from testbed.terminal.watch import ENDED, Watched
+from testbed.terminal.progress import FINAL_STATES, plain_line
+from testbed.terminal.watch import Watched
 
 SILENT = 10.0
-"""Seconds without a report after which a page says so."""
+"""Seconds without a progress report after which the time of the last update is shown."""
 GONE = 180.0
-"""Seconds without a report after which a run is taken for killed; an engine ends one that is silent for so long."""
+"""Seconds without a progress report after which a run is presumed dead, as its engine would have stopped it."""
 
 
 @dataclass(frozen=True)
 class Run:
-    """A run as its folder shows it at one moment."""
+    """Snapshot of a run directory."""
 
     folder: Path
-    changed: int
-    """Nanoseconds since 1970 at which a file was last added to the folder, or replaced in it."""
+    mtime_ns: int
+    """Modification time of the directory, in nanoseconds since the epoch."""
     ended: bool
     report: Report | None
-    """The newest one; early versions of the project left none."""
+    """Latest progress report. Runs from early versions have none."""
 
     @property
-    def silence(self) -> float:
-        """Seconds since anything was heard of a run that has not ended; 0 if its process is seen to be alive.
+    def report_age(self) -> float:
+        """Seconds since the last progress report, or 0 if the run has ended or its process is known to be alive.
 
-        A process in another container cannot be seen, only heard.
+        For a process in another container, the reports are the only sign of liveness.
         """
         if self.ended or self.report is None or self.report.command.is_alive:
             return 0.0
         return time.time() - self.report.written
 
     @property
-    def goes_on(self) -> bool:
-        return not self.ended and self.report is not None and self.silence < GONE
+    def active(self) -> bool:
+        return not self.ended and self.report is not None and self.report_age < GONE
 
-    def in_words(self) -> str:
-        """The run in a line, as `testbed run` prints it where there is no terminal."""
+    def describe(self) -> str:
+        """Format the status of the run on one line."""
         if self.report is None:
             return f"{self.folder.parent.name} {self.folder.name.replace('=', ' ')}: {'ended' if self.ended else '-'}"
         line = plain_line(self.report.progress, self.report.horizon, METRICS[self.report.metric])
-        if self.silence >= GONE:
-            return f"{line} - not heard of any more"
-        return line if self.silence < SILENT else f"{line} - last heard of {in_words(self.silence)} ago"
+        if self.report_age >= GONE:
+            return f"{line} - not responding"
+        return line if self.report_age < SILENT else f"{line} - last update {in_words(self.report_age)} ago"
 
     @property
     def outcome(self) -> str:
-        """done, failed, stopped, under way, or unfinished: not begun, or killed without a last word."""
+        """One of "done", "failed", "stopped", "running" or "unfinished" (not started, or killed)."""
         if not self.ended:
-            return "under way" if self.goes_on else "unfinished"
+            return "running" if self.active else "unfinished"
         if RunFolder(self.folder).done and not RunFolder(self.folder).intact:
             return "failed"
-        if self.report is None or self.report.progress.state not in ENDED:
+        if self.report is None or self.report.progress.state not in FINAL_STATES:
             return "done" if RunFolder(self.folder).done else "failed"
         return outcome(self.report.progress.state, self.report.progress.detail)[0]
 
 
 @dataclass(frozen=True)
 class Found:
-    """What an experiment's folder holds."""
+    """Runs in an experiment directory."""
 
     runs: list[Run] = field(default_factory=list)
     trials: list[Run] = field(default_factory=list)
-    """Runs that only tried a learning rate."""
+    """Learning rate trials."""
 
 
 def has_address(path: Path) -> bool:
-    """Whether a browser can ask for this path; names of files may hold bytes that are no text."""
+    """Return whether `path` can be addressed by a URL. File names may contain newlines or invalid UTF-8."""
     try:
         str(path).encode()
     except UnicodeEncodeError:
@@ -89,54 +89,54 @@ def has_address(path: Path) -> bool:
 
 
 class Runs:
-    """Finds runs, and reads a run's report again only after its folder has changed."""
+    """Run scanner that caches each progress report until its directory changes."""
 
     def __init__(self) -> None:
-        self._known: dict[Path, Run] = {}
+        self._cache: dict[Path, Run] = {}
 
     def below(self, folder: Path) -> dict[Path, Found]:
-        """Every folder at or below `folder` that holds an experiment, or the trials of a sweep."""
-        found: dict[Path, Found] = defaultdict(Found)
+        """Find the runs and trials under `folder`, grouped by experiment directory."""
+        experiments: dict[Path, Found] = defaultdict(Found)
         for path in run_folders(folder):
             experiment = path.parents[1]
             if not experiment.is_relative_to(folder) or not has_address(experiment.relative_to(folder)):
                 continue
-            if (run := self._look(path)) is None:
+            if (run := self._read_run(path)) is None:
                 continue
-            if (rerun := self._look(get_rerun_path(path))) is not None and rerun.goes_on:
+            if (rerun := self._read_run(get_rerun_path(path))) is not None and rerun.active:
                 run = rerun
             if experiment.parent.name == TRIALS and experiment.parents[1].is_relative_to(folder):
-                found[experiment.parents[1]].trials.append(run)
+                experiments[experiment.parents[1]].trials.append(run)
             else:
-                found[experiment].runs.append(run)
-        return dict(found)
+                experiments[experiment].runs.append(run)
+        return dict(experiments)
 
-    def _look(self, folder: Path) -> Run | None:
-        """None if the folder has vanished."""
+    def _read_run(self, folder: Path) -> Run | None:
+        """Return a snapshot of a run directory, or None if it no longer exists."""
         try:
-            changed = folder.stat().st_mtime_ns
+            mtime_ns = folder.stat().st_mtime_ns
         except OSError:
             return None
-        known = self._known.get(folder)
-        if known is None or known.changed != changed:
+        run = self._cache.get(folder)
+        if run is None or run.mtime_ns != mtime_ns:
             report = read_report(folder / FILE)
-            ended = report is not None and report.progress.state in ENDED
+            ended = report is not None and report.progress.state in FINAL_STATES
             ended = ended or any((folder / marker).exists() for marker in ("DONE", "FAILED"))
-            known = Run(folder, changed, ended, report)
-            if time.time_ns() - changed > 1e9:  # a later change could have the same time
-                self._known[folder] = known
-        return known
+            run = Run(folder, mtime_ns, ended, report)
+            if time.time_ns() - mtime_ns > 1e9:  # a recent mtime could be shared by a later change
+                self._cache[folder] = run
+        return run
 
 
 def commands_under_way(runs: Collection[Run]) -> Iterator[str]:
-    """How far each command is that still carries out runs, like "3 of 6 runs ended after 41 s, about 40 s left"."""
+    """Yield a status line per active command, such as "3 of 6 runs ended after 41 s, about 40 s left"."""
     reports: dict[Command, list[Report]] = defaultdict(list)
     for run in runs:
         if run.report is not None:
             reports[run.report.command].append(run.report)
-    for command, its in reports.items():
-        silence = time.time() - max(report.written for report in its)
-        lives = command.is_alive or silence < GONE
-        found = Watched("", command, tuple(its), lives, time.time() - command.began)
-        if found.going:
-            yield found.in_words()
+    for command, group in reports.items():
+        report_age = time.time() - max(report.written for report in group)
+        alive = command.is_alive or report_age < GONE
+        status = Watched("", command, tuple(group), alive, time.time() - command.began)
+        if status.going:
+            yield status.in_words()

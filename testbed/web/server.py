@@ -1,4 +1,4 @@
-"""The web application: a page for every folder below the served one, and the files as they are."""
+"""The web application, which serves a page for each directory and files unchanged."""
 
 from __future__ import annotations
 
@@ -27,32 +27,31 @@ from testbed.web.overview import Library
 from testbed.web.runs import has_address
 
 LOOPBACK = ("localhost", "*.localhost", "127.0.0.1", "[::1]", "::1")
-"""The names under which a browser on this machine reaches it. Any other in a request is a foreign site's, which has had
-its own name point here to read the pages."""
+"""Host names of the loopback interface. Any other name in a local request indicates DNS rebinding."""
 READABLE = ("", ".yaml", ".yml", ".json", ".csv", ".md", ".py", ".tex", ".txt", ".log")
-"""Endings of files that a browser shows as text."""
+"""File extensions served as plain text."""
 
 
 def application(root: Path, hosts: Sequence[str]) -> Starlette:
-    """The pages of all results below `root`, for requests to these `hosts`."""
-    library = Library(root)
-    pages = _Pages(library)
+    """Create an application that serves the results under `root` to requests addressed to `hosts`."""
+    index = Library(root)
+    pages = _Pages(index)
 
     @asynccontextmanager
-    async def until_the_end(_: Starlette) -> AsyncIterator[None]:
+    async def lifespan(_: Starlette) -> AsyncIterator[None]:
         yield
-        library.close()
+        index.close()
 
-    no_icon = Route("/favicon.ico", lambda request: Response(status_code=204))  # browsers ask for one beside reports
-    routes = [no_icon, Route("/compare", pages.compare), Route("/{path:path}", pages.folder_or_file)]
+    no_icon = Route("/favicon.ico", lambda request: Response(status_code=204))  # requested by browsers for reports
+    routes = [no_icon, Route("/compare", pages.compare), Route("/{path:path}", pages.serve_path)]
     guard = Middleware(HostCheck, hosts=hosts)
-    faults = {HTTPException: pages.fault}
-    return Starlette(routes=routes, middleware=[guard], exception_handlers=faults, lifespan=until_the_end)
+    handlers = {HTTPException: pages.serve_error}
+    return Starlette(routes=routes, middleware=[guard], exception_handlers=handlers, lifespan=lifespan)
 
 
 class _Pages:
-    def __init__(self, library: Library) -> None:
-        self._library = library
+    def __init__(self, index: Library) -> None:
+        self._index = index
         folder = files(__package__) / "pages"
         assets = {kind: (folder / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")}
         loader = PackageLoader(str(__package__), "pages")
@@ -61,107 +60,111 @@ class _Pages:
         )
         self._templates.globals |= {kind: Markup(text) for kind, text in assets.items()}
         self._policy = (
-            f"default-src 'none'; img-src 'self' data:; connect-src 'self'; style-src {_digest(assets['css'])}; "
-            f"script-src {_digest(assets['js'])}; form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
+            f"default-src 'none'; img-src 'self' data:; connect-src 'self'; style-src {_hash_asset(assets['css'])}; "
+            f"script-src {_hash_asset(assets['js'])}; form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
         )
 
-    def folder_or_file(self, request: Request) -> Response:
-        """A folder's experiments, one experiment, or a file."""
-        path = self._inside(request.path_params["path"])
+    def serve_path(self, request: Request) -> Response:
+        """Serve an overview page, an experiment page or a file, depending on the path."""
+        path = self._resolve(request.path_params["path"])
         if path.is_file():
-            kind = "text/plain" if path.suffix in READABLE else None
-            return FileResponse(path, media_type=kind, headers={"X-Content-Type-Options": "nosniff"})
+            media_type = "text/plain" if path.suffix in READABLE else None
+            return FileResponse(path, media_type=media_type, headers={"X-Content-Type-Options": "nosniff"})
         if not path.is_dir():
             raise HTTPException(404)
-        if request.url.path[-1] != "/":  # links on the page are relative to the folder
+        if request.url.path[-1] != "/":  # links on the page are relative to the directory
             return RedirectResponse(f"./{quote(request.url.path.rpartition('/')[2])}/")
-        found = self._library.experiments(path)
-        if path in found and found[path].runs:
-            return self._experiments(request, [path])
-        return self._overview(request, path)
+        experiments = self._index.experiments(path)
+        if path in experiments and experiments[path].runs:
+            return self._render_experiments(request, [path])
+        return self._render_overview(request, path)
 
-    def _overview(self, request: Request, folder: Path) -> Response:
-        cards = self._library.cards(folder)
-        asked = request.query_params
-        network, algorithm, words = (asked.get(name, "") for name in ("network", "algorithm", "name"))
-        shown = [card for card in cards if card.matches(network, algorithm, words)]
-        chosen = asked.getlist("experiment")
-        return self._page(
+    def _render_overview(self, request: Request, folder: Path) -> Response:
+        cards = self._index.cards(folder)
+        params = request.query_params
+        network, algorithm, query = (params.get(name, "") for name in ("network", "algorithm", "name"))
+        shown = [card for card in cards if card.matches(network, algorithm, query)]
+        selected = params.getlist("experiment")
+        return self._render(
             request, "overview.html.j2",
-            title="Results" if folder == self._library.root else folder.name,
+            title="Results" if folder == self._index.root else folder.name,
             cards=shown,
             total=len(cards),
             networks=sorted({name for card in cards for name in card.networks}),
             algorithms=sorted({name for card in cards for name in card.algorithms}),
-            asked={"network": network, "algorithm": algorithm, "name": words},
-            chosen=chosen,
-            elsewhere=sorted(set(chosen) - {card.path for card in shown}),
-            files=_listing(folder, {card.path.rpartition("/")[2] for card in cards}),
-            unread=sum(not card.is_read for card in cards),
-            moving=not cards or any(card.under_way or not card.is_read for card in cards),
+            filters={"network": network, "algorithm": algorithm, "name": query},
+            selected=selected,
+            hidden_selected=sorted(set(selected) - {card.path for card in shown}),
+            files=_list_directory(folder, {card.path.rpartition("/")[2] for card in cards}),
+            num_loading=sum(not card.loaded for card in cards),
+            live=not cards or any(card.status_lines or not card.loaded for card in cards),
         )  # fmt: skip
 
     def compare(self, request: Request) -> Response:
-        """Experiments side by side."""
-        paths = [self._inside(path) for path in dict.fromkeys(request.query_params.getlist("experiment"))]
-        return self._experiments(request, paths)
+        """Serve the comparison of the selected experiments."""
+        paths = [self._resolve(path) for path in dict.fromkeys(request.query_params.getlist("experiment"))]
+        return self._render_experiments(request, paths)
 
-    def _experiments(self, request: Request, paths: Sequence[Path]) -> Response:
-        experiments = [one for path in paths for one in self._library.read(path)]
+    def _render_experiments(self, request: Request, paths: Sequence[Path]) -> Response:
+        experiments = [entry for path in paths for entry in self._index.read(path)]
         only = request.query_params.get("algorithm", "")
-        drawn = charts(experiments, only)
-        return self._page(
+        plots = charts(experiments, only)
+        return self._render(
             request, "experiments.html.j2",
-            title=experiments[0].name if len(experiments) == 1 else f"{len(experiments)} experiments side by side",
+            title=experiments[0].name if len(experiments) == 1 else f"Comparing {len(experiments)} experiments",
             experiments=experiments,
-            charts=drawn,
-            legend_strokes=list(legend_of(drawn).values()),
-            algorithms=list(dict.fromkeys(label for one in experiments for label in one.algorithms)),
+            charts=plots,
+            legend_strokes=list(legend_of(plots).values()),
+            algorithms=list(dict.fromkeys(label for entry in experiments for label in entry.algorithms)),
             only=only,
-            headings=[headings(one) for one in experiments],
+            headings=[headings(entry) for entry in experiments],
             table=table(experiments),
             intervals=describe_intervals(experiments),
             settings=settings(experiments) if len(experiments) > 1 else [],
-            other_code=other_code(experiments),
-            files=_listing(paths[0]) if len(paths) == 1 else [],
-            moving=any(one.under_way for one in experiments),
+            version_warnings=other_code(experiments),
+            files=_list_directory(paths[0]) if len(paths) == 1 else [],
+            live=any(entry.status_lines for entry in experiments),
         )  # fmt: skip
 
-    def fault(self, request: Request, fault: Exception) -> Response:
-        """A page for what is not there."""
-        status = fault.status_code if isinstance(fault, HTTPException) else 500
-        return self._page(request, "fault.html.j2", status, title="There is no such page", moving=False)
+    def serve_error(self, request: Request, error: Exception) -> Response:
+        """Serve the error page."""
+        status = error.status_code if isinstance(error, HTTPException) else 500
+        return self._render(request, "error.html.j2", status, title="Page not found", live=False)
 
-    def _inside(self, path: str) -> Path:
-        """The path below the served folder; as if it did not exist where it is hidden, or leads out of it."""
-        root = self._library.root
+    def _resolve(self, path: str) -> Path:
+        """Resolve a request path under the served root.
+
+        Raises:
+            HTTPException: With status 404 if the path is missing, hidden or outside the root.
+        """
+        root = self._index.root
         try:
-            found = (root / path.strip("/")).resolve(strict=True)
-        except (OSError, ValueError, RuntimeError):  # RuntimeError: links that lead to each other
+            resolved = (root / path.strip("/")).resolve(strict=True)
+        except (OSError, ValueError, RuntimeError):  # RuntimeError: symlink loop
             raise HTTPException(404) from None
-        if not found.is_relative_to(root) or any(part.startswith(".") for part in found.relative_to(root).parts):
+        if not resolved.is_relative_to(root) or any(part.startswith(".") for part in resolved.relative_to(root).parts):
             raise HTTPException(404)
-        return found
+        return resolved
 
-    def _page(self, request: Request, template: str, status: int = 200, **content: Any) -> Response:
-        up = "../" * (request.url.path.count("/") - 1)
-        text = self._templates.get_template(template).render(up=up or "./", **content)
+    def _render(self, request: Request, template: str, status: int = 200, **context: Any) -> Response:
+        root = "../" * (request.url.path.count("/") - 1)
+        text = self._templates.get_template(template).render(root=root or "./", **context)
         headers = {"Content-Security-Policy": self._policy, "Cache-Control": "no-store"}
         return HTMLResponse(text, status, headers)
 
 
-def _digest(text: str) -> str:
-    """An inline style or script as a policy names it."""
+def _hash_asset(text: str) -> str:
+    """Return the Content-Security-Policy hash of an inline style or script."""
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
 
 
-def _listing(folder: Path, but: Sequence[str] | set[str] = ()) -> list[tuple[str, int | None]]:
-    """Name and size of each file, and the folders, without hidden ones."""
-    found: list[tuple[str, int | None]] = []
+def _list_directory(folder: Path, exclude: Sequence[str] | set[str] = ()) -> list[tuple[str, int | None]]:
+    """Return the name and size of each visible entry. Directories have no size."""
+    entries: list[tuple[str, int | None]] = []
     for path in sorted(folder.iterdir()):
-        if not path.name.startswith(".") and path.name not in but and has_address(Path(path.name)):
+        if not path.name.startswith(".") and path.name not in exclude and has_address(Path(path.name)):
             try:
-                found.append((f"{path.name}/", None) if path.is_dir() else (path.name, path.stat().st_size))
-            except OSError:  # vanished meanwhile
+                entries.append((f"{path.name}/", None) if path.is_dir() else (path.name, path.stat().st_size))
+            except OSError:  # removed concurrently
                 continue
-    return found
+    return entries

@@ -1,4 +1,4 @@
-"""An experiment in brief: its answer, curves and numbers, read from the records of its finished runs."""
+"""Cached summaries of finished experiments: headline, curves and statistics."""
 
 from __future__ import annotations
 
@@ -28,67 +28,70 @@ from testbed.web.runs import Run
 
 log = logging.getLogger(__name__)
 State: TypeAlias = tuple[tuple[str, int], ...]
-"""The folder of each run and the calibration beside them, and when each was changed last."""
+"""Cache key: the path and modification time of each run directory and of the calibration file."""
 MOST_BYTES = 200_000_000
-"""of the cache when a server starts."""
+"""Size to which the disk cache is trimmed at startup."""
 MOST_POINTS = 120
-"""of a curve."""
+"""Maximum number of points per curve."""
 
 
 @dataclass(frozen=True)
 class Curve:
-    """Scores over time; each holds until the next."""
+    """Score as a step function of time."""
 
     label: str
-    """of the algorithm."""
+    """Algorithm label."""
     times: Sequence[float]
-    """seconds of the run."""
+    """Seconds since the start of the run."""
     scores: Sequence[float]
-    """mean over seeds."""
+    """Mean over seeds."""
     range: tuple[Sequence[float], Sequence[float]] | None = None
-    """lowest and highest over seeds, where there are several."""
+    """Minimum and maximum over seeds, if there are several."""
+    name: str = ""
+    """Display name, which defaults to the label."""
 
 
 @dataclass(frozen=True)
 class Digest:
-    """The finished runs of an experiment in brief."""
+    """Summary of the finished runs of an experiment."""
 
-    answer: str
+    headline: str
     caption: tuple[str, ...] = ()
-    """what was run."""
+    """Description of the setup."""
     warnings: tuple[str, ...] = ()
     summary: Summary | None = None
-    """None where no run is done, or runs cannot be compared."""
+    """Comparison of the algorithms; None if no run has finished or the runs cannot be compared."""
     curves: tuple[Curve, ...] = ()
     specs: dict[str, RunSpec] = field(default_factory=dict)
-    """the first seed's spec of each algorithm, by label."""
+    """Spec of each algorithm's first seed, by label."""
 
     @property
     def controls(self) -> list[str]:
-        """The labels of the controls."""
+        """Labels of the control algorithms."""
         return [label for label, spec in self.specs.items() if spec.algorithm.is_control]
 
 
 def digest(folder: Path, state: State, version: str) -> Digest:
-    """Read an experiment's finished runs, which are in this `state`, by this `version` of the project.
+    """Summarise the finished runs in `folder`. `state` and `version` serve only as cache keys.
 
-    ValueError if they cannot be compared.
+    Raises:
+        ValueError: If the runs cannot be compared.
     """
-    # The others would take long, and tell only of bytes, energy and how workers spent their time.
+    # The other tables are slow to load and only needed for traffic, energy and time breakdowns.
     tables = ("metrics", "classes", "links", "notes")
     results = without_messages(load_results(folder.parent, folder.name, tables=tables))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():
         specs.setdefault(label, spec)
     if results.done.empty:
-        return Digest(f"No run of {folder.name} is done.", warnings=tuple(lost_in_words(results)), specs=specs)
+        return Digest(f"No run of {folder.name} has finished.", warnings=tuple(lost_in_words(results)), specs=specs)
     summary = summarise(results)
-    doubts, curves = tuple(warnings(results)), _curves(results, summary)
-    return Digest(answer(summary), tuple(subtitle(results)), doubts, summary, curves, specs)
+    caveats, curves = tuple(warnings(results)), _compute_curves(results, summary)
+    return Digest(answer(summary), tuple(subtitle(results)), caveats, summary, curves, specs)
 
 
-def _curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
-    """A curve for each algorithm, to the horizon or, where runs end at their target, to the last evaluated model."""
+def _compute_curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
+    """Compute each algorithm's curve up to the horizon or, if runs stop early, the last evaluation."""
     steps = deciding_steps(results)
     ends_early = any(spec.ends_early for spec in results.specs.values())
     curves = []
@@ -100,67 +103,67 @@ def _curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
         curve = mean_curve(runs, points)
         times, scores, low, high = (curve[name].round(5).to_list() for name in ("time", "mean", "low", "high"))
         if times:
-            curves.append(Curve(str(label), times, scores, (low, high) if curve["seeds"].iloc[0] > 1 else None))
+            band = (low, high) if curve["seeds"].iloc[0] > 1 else None
+            curves.append(Curve(str(label), times, scores, band, summary.display_names[str(label)]))
     return tuple(curves)
 
 
-def _changed(file: Path) -> tuple[str, int]:
-    """Return a file, and when it was changed last; 0 if there is none."""
+def _stat(file: Path) -> tuple[str, int]:
+    """Return the path and modification time of a file, which is 0 if the file is missing."""
     return str(file), file.stat().st_mtime_ns if file.exists() else 0
 
 
-def _kept_on_disk() -> Callable[[Path, State, str], Digest]:
-    """`digest`, which reads no records twice, even after a restart."""
+def _create_cached_loader() -> Callable[[Path, State, str], Digest]:
+    """Wrap `load_summary` in a disk cache that persists across restarts."""
     try:
         memory = Memory(cache_folder() / "digests", verbose=0)
         memory.reduce_size(bytes_limit=MOST_BYTES)
-    except OSError:  # without a cache it only takes longer
+    except OSError:  # the cache is optional
         return digest
-    kept: Callable[[Path, State, str], Digest] = memory.cache(digest)
-    return kept
+    cached: Callable[[Path, State, str], Digest] = memory.cache(digest)
+    return cached
 
 
 class Digests:
-    """Makes digests in the background, one after another, and again only where runs have changed."""
+    """Loader that summarises experiments in a background thread and caches them until their runs change."""
 
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(1, "digests")
-        self._digest = _kept_on_disk()
-        self._made: dict[Path, tuple[State, Future[Digest]]] = {}
+        self._loader = _create_cached_loader()
+        self._futures: dict[Path, tuple[State, Future[Digest]]] = {}
 
     def of(self, folder: Path, runs: Sequence[Run]) -> Future[Digest]:
-        """The digest of an experiment with these runs, perhaps yet to be made."""
-        state = (*((str(run.folder), run.changed) for run in runs), _changed(folder / CALIBRATION))
-        known = self._made.get(folder)
-        if known is None or known[0] != state:
-            known = self._made[folder] = state, self._pool.submit(self._make, folder, state)
-        return known[1]
+        """Return a future for the summary of an experiment, scheduling it if necessary."""
+        state = (*((str(run.folder), run.mtime_ns) for run in runs), _stat(folder / CALIBRATION))
+        entry = self._futures.get(folder)
+        if entry is None or entry[0] != state:
+            entry = self._futures[folder] = state, self._pool.submit(self._load, folder, state)
+        return entry[1]
 
     def at_once(self, folder: Path, runs: Sequence[Run]) -> Digest:
-        """The same without waiting for those of other experiments."""
+        """Return the summary of an experiment, bypassing the queue."""
         future = self.of(folder, runs)
         if future.cancel():
-            state, _ = self._made[folder]
-            made: Future[Digest] = Future()
-            self._made[folder] = state, made
-            made.set_result(self._make(folder, state))
-            return made.result()
+            state, _ = self._futures[folder]
+            future = Future()
+            self._futures[folder] = state, future
+            future.set_result(self._load(folder, state))
         return future.result()
 
-    def _make(self, folder: Path, state: State) -> Digest:
-        """What cannot be read or compared is said in the answer, and tried again by the next server."""
+    def _load(self, folder: Path, state: State) -> Digest:
+        """Load a summary, reporting any error in its headline. Errors are not cached on disk."""
         try:
-            return self._digest(folder, state, version())
+            return self._loader(folder, state, version())
         except (UserError, ValueError, OSError) as error:
-            return Digest(f"{(str(error) or 'Its records cannot be read').splitlines()[0]}.")
-        except Exception as error:  # one damaged folder must not hide all others
+            return Digest(f"{(str(error) or 'The results cannot be read').splitlines()[0]}.")
+        except Exception as error:  # one corrupt directory must not break the overview
             log.exception("%s cannot be read", folder)
             return Digest(f"{folder.name} cannot be read: {type(error).__name__}.")
 
-    def wait(self, futures: Sequence[Future[Digest]], seconds: float) -> None:
-        """Give those that are being made a moment, so that a page need not come twice."""
-        wait(futures, seconds)
+    def wait(self, futures: Sequence[Future[Digest]], timeout: float) -> None:
+        """Wait briefly for pending summaries, so that the page is usually complete on the first request."""
+        wait(futures, timeout)
 
     def close(self) -> None:
-        """Make no more."""
+        """Cancel all pending summaries."""
         self._pool.shutdown(wait=False, cancel_futures=True)

@@ -179,9 +179,9 @@ def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame
         compute, transfer, wait = (f"{workers[phase].mean():.0%}" for phase in PHASES)
         spans, messages = (frame[frame["algorithm"] == label] for frame in (results.spans, results.messages))
         wait_times[label] = waits(spans, messages, summary.horizon, results.ends)
-        words = f"Workers compute {compute} of the time"  # programs record no messages
-        words += "." if messages.empty else f", transfer {transfer} and wait {wait}."
-        rows.append({"algorithm": label, "phases": words, "waits": waits_in_words(wait_times[label])})
+        phases = f"Workers compute {compute} of the time"  # programs record no messages
+        phases += "." if messages.empty else f", transfer {transfer} and wait {wait}."
+        rows.append({"algorithm": label, "phases": phases, "waits": waits_in_words(wait_times[label])})
     baseline_waits = wait_times.get(summary.baseline, Waits({}))
     lead = lead_in_words(labels[0], summary.baseline, computing, baseline_waits) if summary.ranked else ""
     return {"speedups": speedups, "rows": rows, "lead": lead}

@@ -127,13 +127,14 @@ def _describe_ranking(summary: Summary) -> str:
     if math.isinf(first.time.middle):
         return _describe_missed_target(summary) + failures + "."
     target, time = summary.goal, time_in_words(first)
+    suffix = _format_caveats(summary) + failures
     if len(summary.algorithms) == 1:
-        return f"{first.algorithm} reaches {target} in {time}{_format_caveats(summary)}{failures}."
+        return f"{first.algorithm} reaches {target} in {time}{suffix}."
     tied = [result.algorithm for result in summary.algorithms if result.time.middle == first.time.middle]
     if len(tied) > 1:
         names = join_names(tied)
-        return f"{names} reach {target} first, at the same time: {time}{_format_caveats(summary)}{failures}."
-    return f"{first.algorithm} reaches {target} first: {time}, {_describe_lead(summary)}{_format_caveats(summary)}{failures}."
+        return f"{names} reach {target} first, at the same time: {time}{suffix}."
+    return f"{first.algorithm} reaches {target} first: {time}, {_describe_lead(summary)}{suffix}."
 
 
 def _describe_missed_target(summary: Summary) -> str:

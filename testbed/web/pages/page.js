@@ -1,37 +1,37 @@
-// Keeps the page up to date without losing what its reader has ticked, opened or scrolled to.
-function keep(from, to) {
+// Refreshes the page in place, preserving checkboxes, expanded sections and the scroll position.
+function copyState(from, to) {
   for (const box of from.querySelectorAll("input[type=checkbox]")) {
     for (const other of to.querySelectorAll("input[type=checkbox]")) if (other.value === box.value) other.checked = box.checked;
   }
-  for (const opened of from.querySelectorAll("details")) {
-    const other = to.querySelector(`#${CSS.escape(opened.id)}`);
-    if (other) other.open = opened.open;
+  for (const details of from.querySelectorAll("details")) {
+    const other = to.querySelector(`#${CSS.escape(details.id)}`);
+    if (other) other.open = details.open;
   }
 }
 
-let last = "";
+let lastHtml = "";
 
-async function look() {
+async function refresh() {
   if (document.hidden) return;
   const text = await (await fetch(location.href)).text();
-  if (text === last) return;
-  last = text;
+  if (text === lastHtml) return;
+  lastHtml = text;
   const fresh = new DOMParser().parseFromString(text, "text/html");
-  document.body.dataset.every = fresh.body.dataset.every;
-  const main = document.querySelector("main"), its = fresh.querySelector("main");
-  if (!main || !its) return;
+  document.body.dataset.interval = fresh.body.dataset.interval;
+  const main = document.querySelector("main"), newMain = fresh.querySelector("main");
+  if (!main || !newMain) return;
   const count = document.querySelector("#count");
   if (count) count.textContent = fresh.querySelector("#count").textContent;
-  const cards = [...main.children], others = [...its.children];
-  const same = cards.length === others.length && cards.every((card, place) => card.id === others[place].id);
-  keep(main, its);
-  if (!same) main.replaceChildren(...others);
-  else cards.forEach((card, place) => { if (!card.isEqualNode(others[place])) card.replaceWith(others[place]); });
+  const cards = [...main.children], newCards = [...newMain.children];
+  const sameOrder = cards.length === newCards.length && cards.every((card, index) => card.id === newCards[index].id);
+  copyState(main, newMain);
+  if (!sameOrder) main.replaceChildren(...newCards);
+  else cards.forEach((card, index) => { if (!card.isEqualNode(newCards[index])) card.replaceWith(newCards[index]); });
 }
 
-function wait() {
-  setTimeout(() => look().catch(() => {}).finally(wait), 1000 * document.body.dataset.every);  // the server may have ended
+function scheduleRefresh() {
+  setTimeout(() => refresh().catch(() => {}).finally(scheduleRefresh), 1000 * document.body.dataset.interval);  // the server may have stopped
 }
 
-wait();
+scheduleRefresh();
 for (const field of document.querySelectorAll(".filters select")) field.addEventListener("change", () => field.form.submit());
