@@ -42,6 +42,8 @@ from testbed.errors import Unfinished, UserError
 from testbed.terminal.console import LogLevel, print_log, set_log_level
 from testbed.terminal.help import Heading, SectionedCommand, SectionedGroup
 
+_LOG_LEVEL_HELP = "Log to stderr: debug, info, warning or error."
+
 app = typer.Typer(cls=SectionedGroup, no_args_is_help=True, pretty_exceptions_enable=False, rich_markup_mode=None)
 for heading, commands in {
     Heading.RUN: (run, advise, atlas, check, watch, serve, report, gallery, trace, export),
@@ -73,7 +75,7 @@ def options(
     ] = False,
     log_level: Annotated[
         LogLevel | None,
-        typer.Option(callback=set_log_level, case_sensitive=False, help="Log to stderr at this level."),
+        typer.Option(callback=set_log_level, case_sensitive=False, metavar="LEVEL", help=_LOG_LEVEL_HELP),
     ] = None,
 ) -> None:
     """Distributed training over emulated wide-area networks, in virtual time."""

@@ -60,9 +60,20 @@ ResultsFolder = Annotated[
 ]
 AtOnce = Annotated[
     int | None,
-    typer.Option("--jobs", "-j", "--at-once", min=1, rich_help_panel=WHERE, help="Parallel runs; default: CPU count."),
+    typer.Option(
+        "--jobs",
+        "-j",
+        "--at-once",
+        min=1,
+        metavar="N",
+        rich_help_panel=WHERE,
+        help="Parallel runs; default: CPU count.",
+    ),
 ]
 Limit = Annotated[
-    float, typer.Option("--timeout", "--limit", min=1, rich_help_panel=WHERE, help="Wall-clock seconds per run.")
+    float,
+    typer.Option(
+        "--timeout", "--limit", min=1, metavar="SECONDS", rich_help_panel=WHERE, help="Wall-clock limit per run."
+    ),
 ]
 OutputPage = Annotated[Path, typer.Option("--output", "--page", callback=can_be, help="Markdown file to write.")]

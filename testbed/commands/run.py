@@ -22,7 +22,7 @@ def run(
     file: File,
     engine: OtherEngine = None,
     rerun_stale: Annotated[
-        bool, typer.Option("--rerun-stale", "--again", rich_help_panel=WHAT, help="Repeat runs of other revisions.")
+        bool, typer.Option("--rerun-stale", "--again", rich_help_panel=WHAT, help="Rerun runs from other versions.")
     ] = False,
     keep_going: Annotated[
         bool,

@@ -11,6 +11,8 @@ from typer.core import TyperCommand, TyperGroup
 
 UNCUT = 1000
 """Length limit for command summaries, high enough to disable truncation."""
+_MAX_NAME_WIDTH = 30
+"""Width above which Click moves a description to the next line."""
 MANY = 9
 """Minimum number of parameters for which a command's options are grouped into sections."""
 
@@ -73,7 +75,7 @@ def _write_sections(rows: Iterable[tuple[str, str, str]], formatter: Any) -> Non
     sections: dict[str, list[tuple[str, str]]] = {}
     for heading, name, description in rows:
         sections.setdefault(heading, []).append((name, description))
-    width = max(len(name) for section in sections.values() for name, _ in section)
+    width = min(_MAX_NAME_WIDTH, max(len(name) for section in sections.values() for name, _ in section))
     for heading, section in sections.items():
         with formatter.section(heading):
             formatter.write_dl([(f"{name:<{width}}", description) for name, description in section])

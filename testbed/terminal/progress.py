@@ -5,6 +5,7 @@ This module is imported before runs start, so it must not import pandas or torch
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Callable
 from threading import Lock
@@ -19,6 +20,8 @@ from testbed.analysis.durations import in_words
 from testbed.analysis.measures.run_status import outcome
 from testbed.record.progress import Progress
 from testbed.spec.metric import ACCURACY, Metric
+
+log = logging.getLogger(__name__)
 
 FINAL_STATES = ("done", "failed")
 COLOURS = {"done": "green", "failed": "bold red", "training": "cyan", "evaluating": "cyan"}
@@ -71,7 +74,7 @@ class LiveView:
     """Thread-safe progress display for a batch of runs.
 
     On a terminal, a table is redrawn several times per second. Otherwise, one line is printed per finished run, plus a
-    summary every `STATUS_INTERVAL` seconds.
+    summary every `STATUS_INTERVAL` seconds. Other state changes are logged at debug level.
 
     Args:
         horizon: Duration of a run in seconds.
@@ -122,8 +125,12 @@ class LiveView:
             self._latest[run] = progress
             if self._console.is_terminal:
                 return  # redrawn by Rich's refresh thread
-            if progress.state in FINAL_STATES and (previous is None or previous.state != progress.state):
-                self._console.out(plain_line(progress, self._horizon, self._metric), highlight=False)
+            if previous is None or previous.state != progress.state:
+                line = plain_line(progress, self._horizon, self._metric)
+                if progress.state in FINAL_STATES:
+                    self._console.out(line, highlight=False)
+                else:
+                    log.debug("%s", line)
             if (now := self._clock()) - self._last_summary >= PLAIN_EVERY:
                 self._last_summary = now
                 self._console.out(

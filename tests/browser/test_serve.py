@@ -1,4 +1,4 @@
-"""The pages of `testbed serve` in Chromium, at a laptop's and a phone's width."""
+"""Tests for the pages of `testbed serve` in Chromium, at laptop and phone widths."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from tests.support.web_server import served
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the path")
-NAME = "<b onclick=alert(1)>"
-"""of an algorithm."""
+HTML_LABEL = "<b onclick=alert(1)>"
+"""Algorithm label that must be escaped."""
 LAPTOP, PHONE = 1366, 390
-PATIENCE = 60_000
-"""milliseconds, on a busy machine."""
+TIMEOUT_MS = 60_000
+"""Generous enough for a loaded machine."""
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +38,7 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("results")
     three_against_three(folder)
     (folder / "demo" / "report.html").write_text("<title>the report</title>")
-    MadeUp(NAME, 1, [(10.0, 0.4), (50.0, 0.81)], experiment="other").write(folder)
+    MadeUp(HTML_LABEL, 1, [(10.0, 0.4), (50.0, 0.81)], experiment="other").write(folder)
     return folder
 
 
@@ -50,90 +50,90 @@ def address(results: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
             yield address
 
 
-class Watched:
-    """A page, and what its browser complained about."""
+class MonitoredPage:
+    """A page that records console messages and errors."""
 
     def __init__(self, browser: Browser, width: int, **settings: object) -> None:
         self.page: Page = browser.new_page(viewport={"width": width, "height": 800}, **settings)  # type: ignore[arg-type]
-        self.page.set_default_timeout(PATIENCE)
-        self.faults: list[str] = []
-        self.page.on("console", lambda message: self.faults.append(message.text))
-        self.page.on("pageerror", lambda error: self.faults.append(str(error)))
+        self.page.set_default_timeout(TIMEOUT_MS)
+        self.errors: list[str] = []
+        self.page.on("console", lambda message: self.errors.append(message.text))
+        self.page.on("pageerror", lambda error: self.errors.append(str(error)))
 
-    def room_to_spare(self) -> int:
-        """Pixels by which the page is narrower than the window; negative if it has to be moved sideways."""
+    def get_spare_width(self) -> int:
+        """Return the window width minus the page width in pixels; negative if the page scrolls horizontally."""
         spare: int = self.page.evaluate("innerWidth - document.documentElement.scrollWidth")
         return spare
 
 
 @pytest.mark.parametrize("width", [LAPTOP, PHONE])
-def test_from_all_results_to_two_side_by_side(browser: Browser, address: str, width: int) -> None:
-    watched = Watched(browser, width)
-    page = watched.page
+def test_navigates_from_overview_to_comparison(browser: Browser, address: str, width: int) -> None:
+    tab = MonitoredPage(browser, width)
+    page = tab.page
     page.goto(address)
     demo = page.locator("article", has_text="demo")
-    expect(demo).to_contain_text("fedavg reaches 80 % first: 22.0 s", timeout=PATIENCE)
+    expect(demo).to_contain_text("fedavg reaches 80 % first: 22.0 s", timeout=TIMEOUT_MS)
     expect(demo.locator("a.plots path.curve")).to_have_count(2)
-    assert watched.room_to_spare() >= 0
+    assert tab.get_spare_width() >= 0
     for name in ("demo", "other"):
         page.get_by_label(f"Compare {name}").check()
     page.get_by_role("button", name="Compare").click()
     expect(page.locator("figure path.curve")).to_have_count(3)
-    names = ["fedavg, demo", "ssgd, demo", f"{NAME}, other"]
+    names = ["FedAvg, demo", "SSGD, demo", f"{HTML_LABEL}, other"]
     assert sorted(page.locator(".legend li").all_inner_texts()) == sorted(names)
     assert page.locator("b[onclick]").count() == 0
-    assert watched.room_to_spare() >= 0
+    assert tab.get_spare_width() >= 0
     page.get_by_role("link", name="demo").click()
     page.get_by_role("link", name="Full report").click()
     assert page.title() == "the report"
-    assert watched.faults == []
+    assert tab.errors == []
 
 
-def test_curves_reach_the_target_where_the_table_says(browser: Browser, address: str) -> None:
-    """fedavg's curve first touches the target's line after 24 of 120 s, when its last seed has reached it."""
-    page = Watched(browser, LAPTOP).page
+def test_curve_crosses_target_at_expected_time(browser: Browser, address: str) -> None:
+    """The FedAvg curve reaches the target at 24 of 120 s, when its slowest seed does."""
+    page = MonitoredPage(browser, LAPTOP).page
     page.goto(f"{address}demo/")
-    found = page.evaluate("""() => {
+    fraction = page.evaluate("""() => {
         const plot = document.querySelector("figure svg.plot").getBoundingClientRect();
-        const goal = document.querySelector("figure line.goal").getBoundingClientRect().top;
+        const target = document.querySelector("figure line.target").getBoundingClientRect().top;
         const curve = [...document.querySelectorAll("figure path.curve")]
-            .find((path) => path.textContent === "fedavg");
-        const places = Array.from({length: 2001}, (_, n) => curve.getPointAtLength(n * curve.getTotalLength() / 2000))
+            .find((path) => path.textContent === "FedAvg");
+        const points = Array.from({length: 2001}, (_, n) => curve.getPointAtLength(n * curve.getTotalLength() / 2000))
             .map((point) => point.matrixTransform(curve.getScreenCTM()));
-        return (places.find((place) => place.y <= goal + 0.5).x - plot.left) / plot.width;
+        return (points.find((point) => point.y <= target + 0.5).x - plot.left) / plot.width;
     }""")
-    assert found == pytest.approx(24 / 120, abs=0.005)
+    assert fraction == pytest.approx(24 / 120, abs=0.005)
 
 
-def test_a_page_follows_runs_and_keeps_what_was_ticked(browser: Browser, tmp_path: Path) -> None:
+def test_refresh_updates_runs_and_keeps_selection(browser: Browser, tmp_path: Path) -> None:
     MadeUp("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(tmp_path)
     with served(tmp_path) as address:
-        watched = Watched(browser, LAPTOP)
-        watched.page.goto(address)
-        _follow(watched.page, tmp_path)
-        watched.page.close()
-    assert watched.faults == []
+        tab = MonitoredPage(browser, LAPTOP)
+        tab.page.goto(address)
+        _check_live_updates(tab.page, tmp_path)
+        tab.page.close()
+    assert tab.errors == []
 
 
-def _follow(page: Page, results: Path) -> None:
+def _check_live_updates(page: Page, results: Path) -> None:
     page.get_by_label("Compare demo").check()
-    spec = run_spec("ssgd", 1, "under-way")
+    spec = run_spec("ssgd", 1, "active")
     folder = RunFolder.of(results, spec)
     folder.begin(spec, {})
     reporter = Reporter([(spec, folder)], clock=iter(range(0, 1000, 10)).__next__)
-    card = page.locator("article", has_text="under-way")
+    card = page.locator("article", has_text="active")
     for time, accuracy in ((12.0, "50.0 %"), (24.0, "75.0 %")):
         score = float(accuracy.split()[0]) / 100
         reporter.update(Progress("ssgd", 1, "training", time=time, score=score, scored=time))
-        expect(card).to_contain_text(f"accuracy {accuracy}", timeout=PATIENCE)
+        expect(card).to_contain_text(f"accuracy {accuracy}", timeout=TIMEOUT_MS)
     expect(card).to_contain_text("0 of 1 runs ended")
     assert page.get_by_label("Compare demo").is_checked()
 
 
-def test_filters_work_without_scripts_and_in_the_dark(browser: Browser, address: str) -> None:
-    page = Watched(browser, PHONE, java_script_enabled=False, color_scheme="dark").page
+def test_filters_work_without_javascript_in_dark_mode(browser: Browser, address: str) -> None:
+    page = MonitoredPage(browser, PHONE, java_script_enabled=False, color_scheme="dark").page
     page.goto(address)
-    expect(page.locator("#count")).to_have_text("2 experiments", timeout=PATIENCE)
+    expect(page.locator("#count")).to_have_text("2 experiments", timeout=TIMEOUT_MS)
     page.get_by_label("Algorithm").select_option("fedavg")
     page.get_by_role("button", name="Filter").click()
     expect(page.locator("article")).to_have_count(1)

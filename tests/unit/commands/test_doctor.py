@@ -1,4 +1,4 @@
-"""`testbed doctor` on machines that lack something: each is made for real, as far as this one lets it."""
+"""Tests for `testbed doctor`. Missing requirements are reproduced for real where the host permits."""
 
 from __future__ import annotations
 
@@ -15,108 +15,116 @@ from testbed.engines.host import dependencies, resources
 from testbed.engines.virtual.capacity import max_workers
 
 ROOT = Path(__file__).resolve().parents[3]
-WITHOUT = [sys.executable, str(ROOT / "tests" / "unit" / "without_a_call.py")]
+BLOCK_SYSCALL = [sys.executable, str(ROOT / "tests" / "unit" / "without_a_call.py")]
 PTRACE, UNSHARE = "101", "272"
 
 
-def doctor(*arguments: str, before: list[str] | None = None, **environment: str) -> subprocess.CompletedProcess[str]:
-    """The command in a plain pipe, with no guest's kernel to be found unless `environment` names one."""
+def run_doctor(
+    *arguments: str, wrapper: list[str] | None = None, **environment: str
+) -> subprocess.CompletedProcess[str]:
+    """Run `testbed doctor` without a terminal, and without a guest kernel unless `environment` sets one."""
     return subprocess.run(
-        [*(before or []), sys.executable, "-m", "testbed", "doctor", *arguments],
+        [*(wrapper or []), sys.executable, "-m", "testbed", "doctor", *arguments],
         cwd=ROOT, text=True, capture_output=True, timeout=60, check=False,
         env={**os.environ, "XDG_CACHE_HOME": "/nowhere", "TESTBED_KERNEL": "", **environment},
     )  # fmt: skip
 
 
-def remedies(told: str) -> dict[str, str]:
-    """By the first words of what is missing; each stands on the line below."""
-    lines = [line.strip() for line in told.splitlines()]
+def parse_hints(output: str) -> dict[str, str]:
+    """Map the name of each failed check to the hint on the following line."""
+    lines = [line.strip() for line in output.splitlines()]
     pairs = pairwise(lines)
-    return {fault.partition(":")[0].partition(",")[0]: mend[3:] for fault, mend in pairs if mend.startswith("-> ")}
+    return {error.partition(":")[0].partition(",")[0]: hint[3:] for error, hint in pairs if hint.startswith("-> ")}
 
 
-def test_without_a_kernel_the_default_engine_does_not_work() -> None:
-    done = doctor()
-    assert (done.returncode, done.stderr) == (1, "")
-    assert done.stdout.startswith("virtual  does not work here")
-    assert remedies(done.stdout)["the guests' kernel"] == "testbed kernel build"
-    assert "\x1b" not in done.stdout
+def test_default_engine_is_unavailable_without_kernel() -> None:
+    result = run_doctor()
+    assert (result.returncode, result.stderr) == (1, "")
+    assert result.stdout.startswith("virtual  unavailable")
+    assert parse_hints(result.stdout)["the guests' kernel"] == "testbed kernel build"
+    assert "\x1b" not in result.stdout
 
 
-def test_the_exit_code_is_about_the_engine_that_was_named() -> None:
-    assert doctor("sim").returncode == 0
-    assert doctor("virtual").returncode == 1
-    wrong = doctor("vitrual")
-    assert wrong.returncode == 2
-    assert 'did you mean "virtual"?' in " ".join(wrong.stderr.split())
+def test_exit_code_reflects_requested_engine() -> None:
+    assert run_doctor("sim").returncode == 0
+    assert run_doctor("virtual").returncode == 1
+    typo = run_doctor("vitrual")
+    assert typo.returncode == 2
+    assert 'did you mean "virtual"?' in " ".join(typo.stderr.split())
 
 
-def test_json_says_the_same() -> None:
-    done = doctor("--json")
-    told = json.loads(done.stdout)
-    assert done.returncode == 1
-    assert list(told["engines"]) == ["virtual", "sim", "live"]
-    assert [told["engines"][name]["works"] for name in ("virtual", "sim")] == [False, True]
-    needs = {need["what"]: need for need in told["engines"]["virtual"]["needs"]}
-    assert needs["the guests' kernel"] == {
+def test_json_output() -> None:
+    result = run_doctor("--json")
+    output = json.loads(result.stdout)
+    assert result.returncode == 1
+    assert list(output["engines"]) == ["virtual", "sim", "live"]
+    assert [output["engines"][name]["works"] for name in ("virtual", "sim")] == [False, True]
+    checks = {check["what"]: check for check in output["engines"]["virtual"]["needs"]}
+    assert checks["the guests' kernel"] == {
         "what": "the guests' kernel", "met": False, "found": "it is not built yet", "remedy": "testbed kernel build",
         "optional": False,
     }  # fmt: skip
-    assert told["machine"]["cores"] == len(os.sched_getaffinity(0))
+    assert output["machine"]["cores"] == len(os.sched_getaffinity(0))
 
 
-def test_a_program_that_is_no_kernel_is_found_out() -> None:
-    told = doctor("virtual", TESTBED_KERNEL="/bin/true").stdout
-    assert "true was built without CONFIG_" in told
-    assert remedies(told)["the guests' kernel"] == "unset TESTBED_KERNEL"
+def test_detects_invalid_kernel() -> None:
+    output = run_doctor("virtual", TESTBED_KERNEL="/bin/true").stdout
+    assert "true was built without CONFIG_" in output
+    assert parse_hints(output)["the guests' kernel"] == "unset TESTBED_KERNEL"
 
 
-def test_a_sandbox_without_ptrace() -> None:
-    told = doctor("virtual", before=[*WITHOUT, PTRACE]).stdout
-    assert "guest's kernel runs its processes: Operation not permitted" in told
-    assert "ptrace" in remedies(told)
-    assert "ptrace" not in remedies(doctor("virtual").stdout)
+def test_detects_blocked_ptrace() -> None:
+    output = run_doctor("virtual", wrapper=[*BLOCK_SYSCALL, PTRACE]).stdout
+    assert "guest's kernel runs its processes: Operation not permitted" in output
+    assert "ptrace" in parse_hints(output)
+    assert "ptrace" not in parse_hints(run_doctor("virtual").stdout)
 
 
-def test_a_user_who_may_not_make_networks() -> None:
-    done = doctor("live", before=[*WITHOUT, UNSHARE])
-    assert done.returncode == 1
-    assert "the right to make networks: unshare failed: Operation not permitted" in done.stdout
+def test_detects_blocked_network_namespaces() -> None:
+    result = run_doctor("live", wrapper=[*BLOCK_SYSCALL, UNSHARE])
+    assert result.returncode == 1
+    assert "the right to make networks: unshare failed: Operation not permitted" in result.stdout
 
 
-def test_folders_that_no_program_runs_from(tmp_path: Path) -> None:
-    """All that a guest's memory may lie in are mounted so, and the advice is a folder that is not."""
+def test_detects_noexec_temporary_directories(tmp_path: Path) -> None:
+    """With every candidate directory for guest memory mounted noexec, the hint names one that is not."""
     if any(ROOT.is_relative_to(folder) for folder in ("/dev/shm", "/tmp")):
-        pytest.skip("the project itself lies in such a folder")
+        pytest.skip("the checkout is in a temporary directory")
     mounts = 'for folder in /dev/shm /tmp; do mount -t tmpfs -o noexec none $folder || exit 77; done; exec "$@"'
-    alone = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", mounts, "sh"]
-    if subprocess.run([*alone, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("no mount namespaces here")
-    told = doctor("virtual", before=alone, HOME="/tmp", TMPDIR="/tmp").stdout
-    assert "every temporary folder is mounted noexec" in told
-    assert remedies(told)["a folder that programs can run from"] == "export TMPDIR=/var/tmp"
+    unshare = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", mounts, "sh"]
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("mount namespaces are unavailable")
+    output = run_doctor("virtual", wrapper=unshare, HOME="/tmp", TMPDIR="/tmp").stdout
+    assert "every temporary folder is mounted noexec" in output
+    assert parse_hints(output)["a folder that programs can run from"] == "export TMPDIR=/var/tmp"
 
 
-def test_packages_that_are_missing_or_old(monkeypatch: pytest.MonkeyPatch) -> None:
-    wanted = ["numpy>=1.0", "rich>=999", "no-such-package", 'older; python_version < "3"', 'other; extra == "test"']
-    monkeypatch.setattr(dependencies, "_wanted", lambda: wanted)
-    need = dependencies.python_need()
-    assert not need.met
-    old, missing = need.found.split(", ")
+def test_detects_missing_and_outdated_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+    requirements = [
+        "numpy>=1.0",
+        "rich>=999",
+        "no-such-package",
+        'older; python_version < "3"',
+        'other; extra == "test"',
+    ]
+    monkeypatch.setattr(dependencies, "_wanted", lambda: requirements)
+    check = dependencies.python_need()
+    assert not check.met
+    old, missing = check.found.split(", ")
     assert old.startswith("rich is ") and old.endswith(" and should be >=999")
     assert missing == "no-such-package is not installed"
 
 
-def test_a_container_may_use_less_than_the_machine_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    whole = resources.free_memory()
-    assert whole is not None and whole > 50_000_000
+def test_free_memory_respects_cgroup_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    host_memory = resources.free_memory()
+    assert host_memory is not None and host_memory > 50_000_000
     monkeypatch.setattr(resources, "_GROUP", tmp_path)
     (tmp_path / "memory.max").write_text("50000000\n")
     (tmp_path / "memory.current").write_text("20000000\n")
     assert resources.free_memory() == 30_000_000
 
 
-def test_how_many_workers_memory_is_for() -> None:
-    """A guest takes 512 MiB, and 48 MiB and eight models of 0.19 MiB for each participant, the server among them."""
+def test_max_workers_for_memory() -> None:
+    """A guest needs 512 MiB, plus 48 MiB and eight 0.19 MiB models per node, including the server."""
     assert max_workers(10 * 2**30) == 195  # (10240 - 512) / 49.53 = 196.4
-    assert max_workers(100 * 2**30) == 255  # there are 256 sites
+    assert max_workers(100 * 2**30) == 255  # limited to 256 sites

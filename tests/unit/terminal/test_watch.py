@@ -1,4 +1,4 @@
-"""Watching runs from another process: their reports, what is made of them, and processes that end."""
+"""Tests for `testbed watch`, progress files and remaining-time estimates."""
 
 from __future__ import annotations
 
@@ -24,38 +24,38 @@ from testbed.terminal.watch import Watched, look
 from tests.support.result_factory import run_spec
 
 
-def begun(results: Path, label: str = "ssgd", seed: int = 1) -> RunFolder:
+def start_run(results: Path, label: str = "ssgd", seed: int = 1) -> RunFolder:
     spec = run_spec(label, seed)
     folder = RunFolder.of(results, spec)
     folder.begin(spec, {})
     return folder
 
 
-def test_a_curve_is_a_line_of_bars() -> None:
-    # columns end at 2.5, 5, 7.5 and 10; nothing is known after 5
+def test_sparkline() -> None:
+    # Columns end at 2.5, 5, 7.5 and 10; the curve ends at 5.
     assert sparkline([[(0, 0.0), (5, 1.0)]], until=10, width=4, low=0, high=1) == "▁██ "
-    assert sparkline([[(0, 0.0)], [(0, 1.0)]], until=10, width=1, low=0, high=1) == "▅"  # the mean, a half
-    # one that has only begun says nothing of later times
+    assert sparkline([[(0, 0.0)], [(0, 1.0)]], until=10, width=1, low=0, high=1) == "▅"  # mean of 0.5
+    # A curve that has just started does not affect later columns.
     assert sparkline([[(0, 0.0), (10, 1.0)], [(0, 0.0)]], until=10, width=2, low=0, high=1) == "▁█"
     assert sparkline([[(6, 1.0), (9, float("nan"))]], until=10, width=2, low=1, high=1) == " █"
 
 
-def test_reports_are_seldom_short_and_have_the_last_word(tmp_path: Path) -> None:
-    folder, now = begun(tmp_path), [0.0]
-    shown: list[Progress] = []
-    tell = Reporter([(run_spec("ssgd", 1), folder)], clock=lambda: now[0]).before(shown.append)
+def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -> None:
+    folder, now = start_run(tmp_path), [0.0]
+    updates: list[Progress] = []
+    update = Reporter([(run_spec("ssgd", 1), folder)], clock=lambda: now[0]).before(updates.append)
 
-    def written() -> Report:
+    def read_latest() -> Report:
         report = read_report(folder.path / FILE)
         assert report is not None
         return report
 
-    for step in range(1001):  # a hundred a second
+    for step in range(1001):  # 100 updates per second
         now[0] = step / 100
-        tell(Progress("ssgd", 1, "training", time=float(step), score=step / 1000, scored=float(step)))
-        assert written().progress.time == step // 100 * 100
-    tell(Progress("ssgd", 1, "done", time=1000.0, score=1.0, scored=1000.0))
-    last = written()
+        update(Progress("ssgd", 1, "training", time=float(step), score=step / 1000, scored=float(step)))
+        assert read_latest().progress.time == step // 100 * 100
+    update(Progress("ssgd", 1, "done", time=1000.0, score=1.0, scored=1000.0))
+    last = read_latest()
     assert (last.progress.state, last.horizon, last.metric, last.command.process) == (
         "done",
         120,
@@ -63,104 +63,105 @@ def test_reports_are_seldom_short_and_have_the_last_word(tmp_path: Path) -> None
         os.getpid(),
     )
     assert last.curve[0] == (0.0, 0.0) and last.curve[-1][0] > 900 and 32 <= len(last.curve) <= 64
-    assert len(shown) == 1002
+    assert len(updates) == 1002
     assert [path.name for path in folder.path.glob("progress*")] == [FILE]
 
 
-def test_time_left_is_what_the_command_itself_says() -> None:
+def test_remaining_time_uses_latest_report() -> None:
     command = Command(1, 1, 0.0, runs=4)
     states = (
         Progress("a", 1, "done", time=100),
         Progress("a", 2, "failed", time=3),
         Progress("a", 3, "training", time=50),
     )
-    said = zip(states, (90.0, 70.0, 40.0), strict=True)  # each a second after the one before it, the last 10 s ago
+    estimates = zip(states, (90.0, 70.0, 40.0), strict=True)  # written 1 s apart, the last one 10 s ago
     now = time.time()
     reports = tuple(
-        Report(one, [], 100.0, "accuracy", command, now - 12 + number, left) for number, (one, left) in enumerate(said)
+        Report(state, [], 100.0, "accuracy", command, now - 12 + index, eta)
+        for index, (state, eta) in enumerate(estimates)
     )
     assert Watched("x", command, reports, True, 50.0).headline() == "x: 2 of 4 runs ended after 50 s, about 30 s left"
 
 
-def test_before_any_run_is_done_the_rest_goes_as_fast_as_what_is_behind() -> None:
-    """A half and a quarter of three runs of 120 s took 12 s, so the other 2.25 take 36."""
+def test_countdown_extrapolates_before_first_run_finishes() -> None:
+    """Completing 0.75 of 3 runs took 12 s, so the remaining 2.25 take 36 s."""
     now = [5.0]
-    left = Countdown([run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), at_once=2, clock=lambda: now[0])
-    tell = left.before(lambda progress: None)
-    assert left.seconds() is None
-    tell(Progress("a", 1, "training", time=60.0))
-    tell(Progress("a", 2, "training", time=30.0))
+    countdown = Countdown([run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), at_once=2, clock=lambda: now[0])
+    update = countdown.before(lambda progress: None)
+    assert countdown.seconds() is None
+    update(Progress("a", 1, "training", time=60.0))
+    update(Progress("a", 2, "training", time=30.0))
     now[0] = 17.0
-    assert left.seconds() == pytest.approx(36.0)
+    assert countdown.seconds() == pytest.approx(36.0)
 
 
-def test_a_killed_command_is_told_from_one_that_goes_on(tmp_path: Path) -> None:
+def test_detects_killed_command(tmp_path: Path) -> None:
     with subprocess.Popen(["sleep", "60"]) as process:
         command = Command.of(process.pid, runs=2)
         for seed, state in ((1, "done"), (2, "training")):
             progress = Progress("ssgd", seed, state, time=60.0)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
-            (begun(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
-        begun(tmp_path, "damaged").path.joinpath(FILE).write_text("{}")
-        (going,) = look(tmp_path)
-        assert (going.experiment, going.going, going.killed) == ("demo", True, False)
+            (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
+        start_run(tmp_path, "damaged").path.joinpath(FILE).write_text("{}")
+        (status,) = look(tmp_path)
+        assert (status.experiment, status.going, status.killed) == ("demo", True, False)
         process.kill()
-    watched = CliRunner().invoke(app, ["watch", str(tmp_path)])
-    assert watched.exit_code == 1
-    (line,) = [line for line in watched.output.splitlines() if "seed 2" in line]
-    assert line.startswith("demo: ssgd seed 2: failed") and f"process {process.pid} is gone" in line
+    result = CliRunner().invoke(app, ["watch", str(tmp_path)])
+    assert result.exit_code == 1
+    (line,) = [line for line in result.output.splitlines() if "seed 2" in line]
+    assert line.startswith("demo: ssgd seed 2: failed") and f"process {process.pid} no longer exists" in line
 
 
-def test_watching_waits_for_a_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It begins between the first two looks, and is stopped by ^C after that, which is no failure."""
-    folder = begun(tmp_path)
+def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run starts between the first two polls and is then interrupted, which does not count as a failure."""
+    folder = start_run(tmp_path)
     with subprocess.Popen(["sleep", "60"]) as process:
         command = Command.of(process.pid, runs=1)
-        happens = iter([("training", ""), ("failed", "interrupted: KeyboardInterrupt signal 2")])
+        events = iter([("training", ""), ("failed", "interrupted: KeyboardInterrupt signal 2")])
 
-        def meanwhile(_: float) -> None:
-            state, detail = next(happens)
+        def advance(_: float) -> None:
+            state, detail = next(events)
             progress = Progress("ssgd", 1, state, detail=detail)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
             (folder.path / FILE).write_text(json.dumps(asdict(report)))
 
-        monkeypatch.setattr("testbed.commands.watch.time.sleep", meanwhile)
-        watched = CliRunner().invoke(app, ["watch", str(tmp_path)])
+        monkeypatch.setattr("testbed.commands.watch.time.sleep", advance)
+        result = CliRunner().invoke(app, ["watch", str(tmp_path)])
         process.kill()
-    waiting, training, stopped = watched.output.splitlines()
-    assert waiting.startswith("waiting for a run to begin below")
+    waiting, training, stopped = result.output.splitlines()
+    assert waiting.startswith("waiting for a run to start in")
     assert training.startswith("demo: ssgd seed 1: training")
     assert stopped.startswith("demo: ssgd seed 1: stopped") and stopped.endswith("the same command runs it again")
-    assert watched.exit_code == 0
+    assert result.exit_code == 0
 
 
-def test_nobody_waits_for_ever_without_a_terminal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("testbed.commands.watch.PATIENCE", 0.0)
-    begun(tmp_path)
-    watched = CliRunner().invoke(app, ["watch", str(tmp_path)])
-    assert (watched.exit_code, watched.output.split()[:5]) == (0, ["no", "run", "is", "under", "way"])
+def test_wait_times_out_without_terminal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("testbed.commands.watch.START_TIMEOUT", 0.0)
+    start_run(tmp_path)
+    result = CliRunner().invoke(app, ["watch", str(tmp_path)])
+    assert (result.exit_code, result.output.split()[:3]) == (0, ["no", "active", "runs"])
 
 
-def test_a_folder_that_is_none_is_refused(tmp_path: Path) -> None:
+def test_rejects_invalid_directory(tmp_path: Path) -> None:
     for name in ("none", "x" * 300):
-        with pytest.raises(UserError, match="is not a folder of results"):
+        with pytest.raises(UserError, match="is not a directory"):
             CliRunner().invoke(app, ["watch", str(tmp_path / name)], catch_exceptions=False)
 
 
-def test_further_runs_of_the_same_command_are_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Trials are done, and a moment later the results begin."""
+def test_follows_next_batch_of_same_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The main runs start shortly after the tuning trials finish."""
     with subprocess.Popen(["sleep", "60"]) as process:
-        trials, results = (replace(Command.of(process.pid, runs=1), began=began) for began in (1.0, 2.0))
+        trials, results = (replace(Command.of(process.pid, runs=1), began=start) for start in (1.0, 2.0))
 
         def write(seed: int, state: str, command: Command) -> None:
             progress = Progress("ssgd", seed, state)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
-            (begun(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
+            (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
 
         write(1001, "training", trials)
-        happens = iter([(1001, "done", trials), (1, "training", results), (1, "failed", results)])
-        monkeypatch.setattr("testbed.commands.watch.time.sleep", lambda _: write(*next(happens)))
-        watched = CliRunner().invoke(app, ["watch", str(tmp_path)])
+        events = iter([(1001, "done", trials), (1, "training", results), (1, "failed", results)])
+        monkeypatch.setattr("testbed.commands.watch.time.sleep", lambda _: write(*next(events)))
+        result = CliRunner().invoke(app, ["watch", str(tmp_path)])
         process.kill()
-    assert "ssgd seed 1: training" in watched.output
-    assert next(happens, None) is None
+    assert "ssgd seed 1: training" in result.output
+    assert next(events, None) is None

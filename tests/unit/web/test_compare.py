@@ -1,4 +1,4 @@
-"""The Host check of `testbed serve`, and the colours, links and workloads on its pages."""
+"""Tests for the Host check and the comparison page of `testbed serve`."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ def cache(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPa
 
 
 def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The hosts that the command allows for 0.0.0.0 are tried on a server that listens on loopback only."""
+    """Capture the hosts allowed for 0.0.0.0, then test them against a server bound to loopback."""
     allowed: list[str] = []
     listener = SimpleNamespace(getsockname=lambda: ("0.0.0.0", 8000))
     with monkeypatch.context() as patch:
-        patch.setattr(serve, "_listener", lambda host, port: nullcontext(listener))
+        patch.setattr(serve, "_listen", lambda host, port: nullcontext(listener))
         patch.setattr(serve, "getfqdn", lambda: "machine.example")
         patch.setattr("testbed.web.server.application", lambda root, hosts: allowed.extend(hosts))
         patch.setattr("uvicorn.Server.run", lambda self, sockets: None)
@@ -57,9 +57,9 @@ def test_compare_keeps_the_colours_of_the_first_experiment(tmp_path: Path) -> No
     with served(tmp_path) as address:
         compare = f"{address}compare?experiment=x&experiment=y"
         alone, both, filtered = map(read_colours, (f"{address}x/", compare, f"{compare}&algorithm=ssgd"))
-    assert (both["fedavg, x"], both["ssgd, x"]) == (alone["fedavg"], alone["ssgd"])
-    assert both["adpsgd, y"] not in alone.values()
-    assert filtered == {"ssgd, x": alone["ssgd"], "ssgd, y": alone["ssgd"]}
+    assert (both["FedAvg, x"], both["SSGD, x"]) == (alone["FedAvg"], alone["SSGD"])
+    assert both["AD-PSGD, y"] not in alone.values()
+    assert filtered == {"SSGD, x": alone["SSGD"], "SSGD, y": alone["SSGD"]}
 
 
 def test_links_are_compared_across_topologies() -> None:

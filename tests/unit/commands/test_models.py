@@ -1,4 +1,4 @@
-"""`testbed models` says what there is, on which data, and what it weighs."""
+"""Tests for `testbed models`."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from testbed.errors import UserError
 from testbed.workload.models.registry import MODELS
 
 
-def test_every_model_is_on_its_usual_data(capsys: pytest.CaptureFixture[str]) -> None:
+def test_lists_models_with_default_datasets(capsys: pytest.CaptureFixture[str]) -> None:
     models(None, as_json=True)
-    told = {one["name"]: one for one in json.loads(capsys.readouterr().out)}
-    assert list(told) == list(MODELS)
-    assert told["cnn"] == {
+    by_name = {info["name"]: info for info in json.loads(capsys.readouterr().out)}
+    assert list(by_name) == list(MODELS)
+    assert by_name["cnn"] == {
         "name": "cnn", "data": "mnist", "parameters": 1_663_370, "bytes": 6_653_480, "takes": ["images"],
         "about": "of FedAvg, McMahan et al. 2017",
     }  # fmt: skip
-    assert told["resnet18"]["data"] == "cifar10"
+    assert by_name["resnet18"]["data"] == "cifar10"
 
 
-def test_the_table_fits_a_terminal_and_says_what_is_left_out(
+def test_table_fits_terminal_and_lists_incompatible_models(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
@@ -30,9 +30,9 @@ def test_the_table_fits_a_terminal_and_says_what_is_left_out(
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert lines[1].split()[:5] == ["softmax", "digits", "650", "2.6", "kB"]
-    assert lines[-1] == "Left out, as they cannot be trained on digits: mobilenet, lstm, transformer"
+    assert lines[-1] == "Incompatible with digits: mobilenet, lstm, transformer"
 
 
-def test_data_that_was_meant() -> None:
-    with pytest.raises(UserError, match='"digit" is not a data set; did you mean "digits"'):
+def test_suggests_similar_dataset() -> None:
+    with pytest.raises(UserError, match='"digit" is not a dataset; did you mean "digits"'):
         described("digit")

@@ -1,4 +1,4 @@
-"""What the command says to wrong input, word for word: the place, the fault, the remedy; and that it writes nothing."""
+"""Tests for the exact error messages that the CLI prints for invalid input."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from testbed.node.algorithm_loader import algorithm_names
-from tests.support.cli import command
-from tests.unit.commands.test_cli import EXPERIMENT
+from tests.support.cli_cases import EXPERIMENT, expect_error
 
 IDEA = '''\
 """An idea."""
@@ -30,8 +29,8 @@ class Idea(Algorithm[Hyper]):
         pass
 '''
 DELAY = "delay: 10 ms}"
-"""Line 2, the network's, ends behind it."""
-SHAPE = 'write it like "{monitor: w1}", or "{monitor: [w1, w2]}" for several.'
+"""Anchor for appending keys to the network section on line 2."""
+ROLES_HINT = 'write it like "{monitor: w1}", or "{monitor: [w1, w2]}" for several.'
 HOSTS = "Known: server, w1, w2."
 KEYS = (
     "Known: algorithms, compute, energy, engine, failures, fidelity, horizon, matrix, name, network, programs, seeds, "
@@ -39,13 +38,13 @@ KEYS = (
 )
 ALGORITHMS = f"Known: {', '.join(algorithm_names())}."
 ENGINES = "Known: live, sim, virtual."
-SETTINGS = 'write a name, or a name with its settings, like "fedavg: {local_steps: 10}".'
-RULE = 'use 30 characters or fewer: lowercase letters, digits and "_", beginning with a letter'
+SETTINGS_HINT = 'write a name, or a name with its settings, like "fedavg: {local_steps: 10}".'
+NAME_HINT = 'use 30 characters or fewer: lowercase letters, digits and "_", beginning with a letter'
 
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A project of somebody: an algorithm, a broken one, an experiment."""
+    """Project directory with a valid algorithm, a broken algorithm and an experiment."""
     (tmp_path / "sub").mkdir()
     (tmp_path / "idea.py").write_text(IDEA)
     (tmp_path / "broken.py").write_text(IDEA.replace("class Idea(", "class Idea(("))
@@ -53,20 +52,12 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def refused(folder: Path, *arguments: str) -> str:
-    """What a command says that ends with 2 and leaves everything as it was."""
-    before = {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
-    done = command(folder, *arguments)
-    assert (done.returncode, done.stdout) == (2, "")
-    assert {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")} == before
-    return done.stderr.replace(f"{folder}/", "")
-
-
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        (DELAY, f"{DELAY}, roles: w1", f'2: network.roles: "w1" is not a mapping of roles to hosts; {SHAPE}'),
-        (DELAY, f"{DELAY}, roles: {{monitor: }}", f"2: network.roles.monitor: an empty value is not a host; {SHAPE}"),
+        (DELAY, f"{DELAY}, roles: w1", f'2: network.roles: "w1" is not a mapping of roles to hosts; {ROLES_HINT}'),
+        (DELAY, f"{DELAY}, roles: {{monitor: }}",
+         f"2: network.roles.monitor: an empty value is not a host; {ROLES_HINT}"),
         (DELAY, f"{DELAY}, roles: {{gg: [w1, W2]}}",
          f'2: network.roles.gg[1]: "W2" is not a host of this network; did you mean "w2"? {HOSTS}'),
         (DELAY, f"{DELAY}, roles: {{gg: [w1, w1]}}", '2: network.roles.gg[1]: "w1" is listed twice; keep one.'),
@@ -107,19 +98,19 @@ def refused(folder: Path, *arguments: str) -> str:
          'For the algorithm of the project, write "fedavg".'),
         ("[ssgd", "[fedavgg", '5: algorithms[0]: "fedavgg" is not an algorithm; did you mean "fedavg"?'),
         ("[ssgd, {fedavg: {local_steps: 5}}]", "\n- fedavg {local_steps: 3}",
-         f"6: algorithms[0]: a colon is missing after the name; {SETTINGS}"),
+         f"6: algorithms[0]: a colon is missing after the name; {SETTINGS_HINT}"),
         ("[ssgd", "[{fedavg: , local_steps: 3}",
-         f"5: algorithms[0]: settings must be indented further than the name; {SETTINGS}"),
+         f"5: algorithms[0]: settings must be indented further than the name; {SETTINGS_HINT}"),
         ("[ssgd", "[./sub", "5: algorithms[0]: sub is a folder; name a file in it."),
         ("[ssgd", "[./broken.py", "5: algorithms[0]: broken.py:13: is not Python: invalid syntax; correct that line."),
         ("[ssgd", "[./idea.py: {bta: 1}",
          '5: algorithms[0]["./idea.py"].bta: "bta" is not a hyper-parameter; did you mean "beta"? Known: beta.'),
     ],
 )  # fmt: skip
-def test_a_key_of_the_file(folder: Path, old: str, new: str, message: str) -> None:
+def test_rejects_invalid_experiment_key(folder: Path, old: str, new: str, message: str) -> None:
     assert old in EXPERIMENT
     (folder / "x.yaml").write_text(EXPERIMENT.replace(old, new, 1))
-    assert refused(folder, "run", "x.yaml", "--engine", "sim") == f"x.yaml:{message}\n"
+    assert expect_error(folder, "run", "x.yaml", "--engine", "sim") == f"x.yaml:{message}\n"
 
 
 @pytest.mark.parametrize(
@@ -130,24 +121,24 @@ def test_a_key_of_the_file(folder: Path, old: str, new: str, message: str) -> No
         (["report", "x.yaml", "--engine", "ns3"], f'"ns3" is not an engine. {ENGINES}'),
     ],
 )
-def test_an_engine_that_there_is_not(folder: Path, arguments: list[str], message: str) -> None:
-    said = refused(folder, *arguments).splitlines()
-    assert said[-1] == f"Error: Invalid value for '--engine': {message}"
-    assert len([line for line in said if line.startswith("Error")]) == 1
+def test_rejects_unknown_engine(folder: Path, arguments: list[str], message: str) -> None:
+    lines = expect_error(folder, *arguments).splitlines()
+    assert lines[-1] == f"Error: Invalid value for '--engine': {message}"
+    assert len([line for line in lines if line.startswith("Error")]) == 1
 
 
 @pytest.mark.parametrize("command", ["run", "report", "calibrate"])
-def test_a_folder_that_cannot_be(folder: Path, command: str) -> None:
-    said = refused(folder, command, "x.yaml", "--results", 300 * "x").splitlines()
-    assert said[-1] == "Error: Invalid value for '--results': File name too long; use another path"
+def test_rejects_overlong_results_path(folder: Path, command: str) -> None:
+    lines = expect_error(folder, command, "x.yaml", "--results", 300 * "x").splitlines()
+    assert lines[-1] == "Error: Invalid value for '--results': File name too long; use another path"
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["new", "algorithm", "MyIdea"], f'"MyIdea" cannot name an algorithm; {RULE}, like my_idea'),
-        (["new", "algorithm", "next-one.py"], f'"next-one.py" cannot name an algorithm; {RULE}, like next_one'),
-        (["new", "algorithm", "SSGD"], f'"SSGD" cannot name an algorithm; {RULE}, like my_idea'),
+        (["new", "algorithm", "MyIdea"], f'"MyIdea" cannot name an algorithm; {NAME_HINT}, like my_idea'),
+        (["new", "algorithm", "next-one.py"], f'"next-one.py" cannot name an algorithm; {NAME_HINT}, like next_one'),
+        (["new", "algorithm", "SSGD"], f'"SSGD" cannot name an algorithm; {NAME_HINT}, like my_idea'),
         (["new", "algorithm", "class"],
          '"class" cannot name an algorithm, as it is a Python keyword; take "class_idea"'),
         (["new", "algorithm", "idea"], "idea.py exists already; take another name, or another --folder"),
@@ -156,5 +147,5 @@ def test_a_folder_that_cannot_be(folder: Path, command: str) -> None:
         (["algorithms", "sub/"], "sub is a folder; name a file in it"),
     ],
 )  # fmt: skip
-def test_an_algorithm_that_there_is_not_or_cannot_be(folder: Path, arguments: list[str], message: str) -> None:
-    assert refused(folder, *arguments) == f"{message}\n"
+def test_rejects_invalid_algorithm(folder: Path, arguments: list[str], message: str) -> None:
+    assert expect_error(folder, *arguments) == f"{message}\n"

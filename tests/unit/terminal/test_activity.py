@@ -1,4 +1,4 @@
-"""What `testbed watch` says of workers and links, and what a simulated network tells it."""
+"""Tests for the worker and link activity in `testbed watch`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ RUN = Progress(
 )  # fmt: skip
 
 
-def test_a_run_under_way_says_who_has_done_how_much_and_what_is_full() -> None:
+def test_renders_samples_compute_and_link_utilisation() -> None:
     assert [line.plain for line in doing(RUN, 80)] == [
         "asgd 1  samples %    w1 100, w2 50, w3 dead",
         "        computing %  w1..w2 99 to 100, w3 dead",
@@ -35,7 +35,7 @@ def test_a_run_under_way_says_who_has_done_how_much_and_what_is_full() -> None:
     assert doing(replace(RUN, state="done"), 80) == doing(Progress("asgd", 1, "training"), 80) == []
 
 
-def test_many_workers_fold_until_they_fit() -> None:
+def test_groups_workers_to_fit_width() -> None:
     fast, slow = {f"w{i}": 1.0 for i in range(1, 9)}, {f"w{i}": 0.6 + i % 5 / 25 for i in range(9, 65)}
     assert folded({**fast, **slow}, [], 40) == "w1..w8 100, w9..w64 60 to 76"
     speeds = {"w1": 1.0, "w2": 0.9, "w3": 0.59, "w4": 0.41, "w5": 0.4, "w6": 0.16, "w7": 0.13}
@@ -45,40 +45,42 @@ def test_many_workers_fold_until_they_fit() -> None:
     assert folded({"w1": 0.5, "w2": 0.1}, ["w1", "w2"], 40) == "w1..w2 dead"
 
 
-def test_a_port_is_as_full_as_what_is_on_it_while_its_rate_changes() -> None:
-    """A port of 8 Mbit/s carries 1 MB a second."""
+def test_port_utilisation_tracks_bandwidth_change() -> None:
+    """An 8 Mbit/s port transmits 1 MB/s."""
     loop = SimLoop(lambda due: loop.time() if due is None else due)
     channel, slower = Channel(8e6, 0.01, 10**6), Channel(4e6, 0.01, 10**6)
 
-    async def told() -> list[dict[str, float]]:
+    async def sample_ports() -> list[dict[str, float]]:
         wires = WatchedWires(star([(channel, channel)]))
         path, (link,) = wires.paths.path("w1", "server"), star([(channel, channel)]).links
         wires.start(path, 500_000 * 1448 / 1514, lambda: None)
         await asyncio.sleep(2)
-        found = [wires.fullest(2.0)]  # half a second of two
+        samples = [wires.fullest(2.0)]  # busy for 0.5 of 2 s
         wires.start(path, 10**7, lambda: None)
         await asyncio.sleep(1)
         wires.change(Link(link.a, link.b, slower, slower))
         await asyncio.sleep(1)
-        return [*found, wires.fullest(4.0), wires.fullest(4.5)]  # never idle, and the transfer goes on
+        return [*samples, wires.fullest(4.0), wires.fullest(4.5)]  # continuously busy
 
-    shares = loop.run_until_complete(told())
+    utilisation = loop.run_until_complete(sample_ports())
     loop.close()
-    assert [list(one.values()) for one in shares] == [[pytest.approx(share)] for share in (0.25, 1.0, 1.0)]
-    assert {port.split(">")[1] for one in shares for port in one} == {"hub"}
+    assert [list(sample.values()) for sample in utilisation] == [
+        [pytest.approx(expected)] for expected in (0.25, 1.0, 1.0)
+    ]
+    assert {port.split(">")[1] for sample in utilisation for port in sample} == {"hub"}
 
 
-def test_it_stands_below_the_table_where_there_is_room_and_survives_the_file(tmp_path: Path) -> None:
+def test_activity_round_trips_and_is_shown_if_it_fits(tmp_path: Path) -> None:
     report = Report(RUN, [(30.0, 0.5)], 120.0, "accuracy", Command(1, 1, 0.0, runs=2), 0.0)
     (tmp_path / "progress.json").write_text(json.dumps(asdict(report)))
     assert read_report(tmp_path / "progress.json") == report
-    watched = Watched("demo", report.command, (report,), True, 50.0)
+    status = Watched("demo", report.command, (report,), True, 50.0)
 
-    def screen(height: int) -> list[str]:
+    def render_screen(height: int) -> list[str]:
         console = Console(file=StringIO(), width=80, height=height)
-        with console.capture() as shown:
-            console.print(watched.shown(console, height))
-        return shown.get().splitlines()
+        with console.capture() as capture:
+            console.print(status.shown(console, height))
+        return capture.get().splitlines()
 
-    assert [line for line in screen(24) if "w3 dead" in line] == [line.plain for line in doing(RUN, 80)[:2]]
-    assert len(screen(24)) <= 24 and not any("w3 dead" in line for line in screen(12))
+    assert [line for line in render_screen(24) if "w3 dead" in line] == [line.plain for line in doing(RUN, 80)[:2]]
+    assert len(render_screen(24)) <= 24 and not any("w3 dead" in line for line in render_screen(12))

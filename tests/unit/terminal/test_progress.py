@@ -1,4 +1,4 @@
-"""What is shown while runs go: plain lines without a terminal, a table with one."""
+"""Tests for the progress display, with and without a terminal."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dataclasses import replace
 from io import StringIO
 from threading import Thread
 
+import pytest
 from rich.console import Console
 
 from testbed.record.progress import Progress
@@ -14,45 +15,54 @@ from testbed.terminal.progress import LiveView, plain_line, visible
 RUN = Progress("fedavg", 1, "training", 24.0, 0.5, 3_400_000, 6.0)
 
 
-def plain(times: list[float], *updates: Progress) -> list[str]:
-    """The lines printed when the updates come at these machine seconds."""
+def capture_lines(times: list[float], *updates: Progress) -> list[str]:
+    """Return the lines printed for updates that arrive at the given wall-clock times."""
     stream = StringIO()
-    clock = iter(times)
-    with LiveView(120.0, console=Console(file=stream, width=40), clock=lambda: next(clock)) as view:
+    clock = iter([0.0, *times])
+    with LiveView(120.0, 2, console=Console(file=stream, width=40), clock=lambda: next(clock)) as view:
         for progress in updates:
             view.update(progress)
     return stream.getvalue().splitlines()
 
 
-def test_a_plain_line_has_everything() -> None:
+def test_formats_progress_line() -> None:
     assert plain_line(RUN, 120.0) == (
-        "fedavg seed 1: training, 24.0 s (20 %), accuracy 50.0 %, 3.4 MB on links, 6.0 s of machine, 4.0x"
+        "fedavg seed 1: training, 24.0 s (20%), accuracy 50.0 %, 3.4 MB on links, 6.0 s wall-clock, 4.0x"
     )
     failed = Progress("a", 2, "failed", detail="w3 is lost:\n reset")
     assert plain_line(failed, 120.0) == (
-        "a seed 2: failed, 0.0 s (0 %), accuracy -, 0.0 MB on links, 0.0 s of machine, - - w3 is lost: reset"
+        "a seed 2: failed, 0.0 s (0%), accuracy -, 0.0 MB on links, 0.0 s wall-clock, - - w3 is lost: reset"
     )
 
 
-def test_one_line_per_change_of_state_and_every_five_seconds() -> None:
-    updates = [replace(RUN, time=float(i)) for i in range(5)] + [replace(RUN, state="done", time=120.0)]
-    lines = plain([0.0, 1.0, 4.9, 5.0, 9.0, 9.1], *updates)
+def test_prints_one_line_per_finished_run() -> None:
+    done, failed = replace(RUN, state="done", time=120.0), replace(RUN, seed=2, state="failed")
+    lines = capture_lines([0.0, 10.0, 20.0, 21.0, 22.0], replace(RUN, state="booting"), RUN, done, done, failed)
     assert [line.split(", ")[:2] for line in lines] == [
-        ["fedavg seed 1: training", "0.0 s (0 %)"],
-        ["fedavg seed 1: training", "3.0 s (2 %)"],
-        ["fedavg seed 1: done", "120.0 s (100 %)"],
+        ["fedavg seed 1: done", "120.0 s (100%)"],
+        ["fedavg seed 2: failed", "24.0 s (20%)"],
     ]
 
 
-def test_every_run_has_its_own_five_seconds() -> None:
-    assert len(plain([0.0, 1.0, 5.5, 5.6], RUN, replace(RUN, seed=2), replace(RUN, seed=2), RUN)) == 3
+def test_prints_one_summary_every_30_seconds() -> None:
+    updates = [RUN, replace(RUN, seed=2)] * 3
+    assert capture_lines([1.0, 29.9, 30.0, 31.0, 59.9, 60.0], *updates) == ["0 of 2 runs done"] * 2
 
 
-def test_brackets_in_a_reason_are_no_markup() -> None:
-    assert plain([0.0], replace(RUN, detail="float32[10] [red]"))[0].endswith("- float32[10] [red]")
+def test_logs_state_changes_at_debug_level(monkeypatch: pytest.MonkeyPatch) -> None:
+    logged: list[str] = []
+    monkeypatch.setattr("testbed.terminal.progress.log.debug", lambda message, *args: logged.append(message % args))
+    assert capture_lines([0.0, 1.0], RUN, RUN) == []
+    assert [line.split(", ")[0] for line in logged] == ["fedavg seed 1: training"]
 
 
-def test_the_table_on_a_terminal() -> None:
+def test_detail_is_not_parsed_as_markup() -> None:
+    assert capture_lines([0.0], replace(RUN, state="failed", detail="float32[10] [red]"))[0].endswith(
+        "- float32[10] [red]"
+    )
+
+
+def test_renders_table_on_terminal() -> None:
     console = Console(file=StringIO(), force_terminal=True, width=100, height=20, color_system=None)
     with LiveView(120.0, total=3, console=console) as view:
         view.update(RUN)
@@ -63,7 +73,7 @@ def test_the_table_on_a_terminal() -> None:
     assert isinstance(stream, StringIO)
     text = stream.getvalue()
     for part in (
-        "24.0 s (20 %)",
+        "24.0 s (20%)",
         "50.0 %",
         "3.4",
         "4.0x",
@@ -73,7 +83,7 @@ def test_the_table_on_a_terminal() -> None:
         assert part in text
 
 
-def test_a_stopped_run_is_no_failure() -> None:
+def test_interrupted_run_is_not_a_failure() -> None:
     console = Console(file=StringIO(), force_terminal=True, width=100, height=20, color_system=None)
     with LiveView(120.0, total=2, console=console) as view:
         view.update(replace(RUN, state="failed", detail="interrupted: KeyboardInterrupt "))
@@ -84,27 +94,27 @@ def test_a_stopped_run_is_no_failure() -> None:
     assert "0 of 2 runs done, 1 stopped" in text and "fail" not in text and "Interrupt" not in text
 
 
-def test_runs_that_ended_give_up_their_rows_first() -> None:
+def test_hides_finished_runs_first() -> None:
     runs = [
         replace(RUN, seed=1, state="done"),
         replace(RUN, seed=2, state="failed"),
         replace(RUN, seed=3),
         replace(RUN, seed=4, state="booting"),
     ]
-    assert [one.seed for one in visible(runs, 4)] == [1, 2, 3, 4]
-    assert [one.seed for one in visible(runs, 3)] == [2, 3, 4]
-    assert [one.seed for one in visible(runs, 2)] == [3, 4]
+    assert [run.seed for run in visible(runs, 4)] == [1, 2, 3, 4]
+    assert [run.seed for run in visible(runs, 3)] == [2, 3, 4]
+    assert [run.seed for run in visible(runs, 2)] == [3, 4]
 
 
 def test_updates_from_many_threads() -> None:
     stream = StringIO()
     with LiveView(120.0, console=Console(file=stream, width=40)) as view:
 
-        def fifty(seed: int) -> None:
+        def send_updates(seed: int) -> None:
             for _ in range(50):
-                view.update(replace(RUN, seed=seed))
+                view.update(replace(RUN, seed=seed, state="done"))
 
-        threads = [Thread(target=fifty, args=(seed,)) for seed in range(8)]
+        threads = [Thread(target=send_updates, args=(seed,)) for seed in range(8)]
         for thread in threads:
             thread.start()
         for thread in threads:

@@ -1,0 +1,149 @@
+"""Tests for `testbed new`: generated files pass lint and tests unmodified, and errors write nothing."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from testbed.node.algorithm_loader import algorithm_of_file
+from testbed.runner.loading import read_experiment
+from testbed.templates.generate import CannotStart, Started, start_algorithm, start_experiment
+from tests.support.cli import command
+
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def copy_project(folder: Path) -> Path:
+    """Copy the parts of the project that a new algorithm needs."""
+    for package in ("testbed", "algorithms"):
+        shutil.copytree(ROOT / package, folder / package, ignore=shutil.ignore_patterns("__pycache__"))
+    (folder / "tests" / "sim").mkdir(parents=True)
+    shutil.copy(ROOT / "pyproject.toml", folder)
+    return folder
+
+
+def run_python(folder: Path, *arguments: str) -> str:
+    """Run Python, assert success and return stdout. Imports use the checkout in `folder` if there is one."""
+    environment = {**os.environ, "PYTHONPATH": str(folder if (folder / "testbed").is_dir() else ROOT)}
+    result = subprocess.run(
+        [sys.executable, *arguments], cwd=folder, env=environment, text=True, capture_output=True, check=False
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def test_creates_algorithm_in_checkout(tmp_path: Path) -> None:
+    project = copy_project(tmp_path)
+    generated = start_algorithm("my_idea", project / "testbed", project=project)
+    assert generated.algorithm == project / "algorithms" / "my_idea.py"
+    assert generated.test == project / "tests" / "sim" / "test_my_idea.py"
+    assert generated.entry == "my_idea"
+    # Cover both ends of the import sort order, and the maximum name length.
+    others = [start_algorithm(name, project, project=project) for name in ("a1", "zeta", "x" * 30)]
+    paths = [str(path) for entry in (generated, *others) for path in (entry.algorithm, entry.test)]
+    run_python(project, "-m", "ruff", "check", *paths)
+    run_python(project, "-m", "ruff", "format", "--check", *paths)
+    assert "MyIdea" in run_python(project, "-c", "import algorithms.my_idea as m; print(m.MyIdea)")
+    assert "3 passed" in run_python(project, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(generated.test))
+
+
+def test_creates_algorithm_outside_checkout(tmp_path: Path) -> None:
+    generated = start_algorithm("my_idea", tmp_path)
+    assert generated == Started(tmp_path / "my_idea.py", tmp_path / "test_my_idea.py", "./my_idea.py")
+    assert algorithm_of_file(generated.algorithm).__name__ == "MyIdea"
+    assert "algorithms: [./my_idea.py]" in "\n".join(generated.advice())
+    assert "3 passed" in run_python(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_my_idea.py")
+
+
+def test_creates_output_directory(tmp_path: Path) -> None:
+    generated = start_algorithm("idea", ROOT, tmp_path / "new" / "ideas")
+    assert generated.algorithm == tmp_path / "new" / "ideas" / "idea.py"
+    assert not (ROOT / "algorithms" / "idea.py").exists()
+    run_python(tmp_path, "-m", "ruff", "format", "--check", "--config", str(ROOT / "pyproject.toml"), str(tmp_path))
+
+
+def test_keeps_tests_out_of_algorithms_package(tmp_path: Path) -> None:
+    project = copy_project(tmp_path)
+    generated = start_algorithm("idea", tmp_path.parent, project / "algorithms", project)
+    assert generated.test == project / "tests" / "sim" / "test_idea.py"
+
+
+@pytest.mark.parametrize("name", ["node", "algorithm", "hyper", "annotated"])
+def test_class_name_does_not_shadow_imports(tmp_path: Path, name: str) -> None:
+    cls = algorithm_of_file(start_algorithm(name, tmp_path).algorithm)
+    assert cls.__name__ == f"{name.capitalize()}Algorithm"
+
+
+@pytest.mark.parametrize(
+    ("name", "message"),
+    [
+        ("MyIdea", '"MyIdea" cannot name an algorithm; use 30 characters or fewer: lowercase letters'),
+        ("my-idea", "cannot name an algorithm"),
+        ("1st", "cannot name an algorithm"),
+        ("", "cannot name an algorithm"),
+        ("lambda", '"lambda" cannot name an algorithm'),
+        ("\u00fcber", "cannot name an algorithm"),
+        ("../idea", "cannot name an algorithm"),
+        ("x" * 31, "cannot name an algorithm"),
+        ("fedavg", "algorithms/fedavg.py exists already; take another name"),
+    ],
+)
+def test_rejects_invalid_names(tmp_path: Path, name: str, message: str) -> None:
+    with pytest.raises(CannotStart, match=message):
+        start_algorithm(name, tmp_path)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("existing", ["idea.py", "test_idea.py"])
+def test_does_not_overwrite_files(tmp_path: Path, existing: str) -> None:
+    (tmp_path / existing).write_text("mine")
+    with pytest.raises(CannotStart, match=f"{existing} exists already; take another name, or another --folder"):
+        start_algorithm("idea", tmp_path)
+    assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(existing, "mine")]
+
+
+def test_rejects_unwritable_directory(tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("")
+    with pytest.raises(CannotStart, match="cannot be written: Not a directory; take another --folder"):
+        start_algorithm("idea", tmp_path, tmp_path / "file" / "below")
+    with pytest.raises(CannotStart, match="cannot be written: File exists; take another --folder"):
+        start_algorithm("idea", tmp_path, tmp_path / "file")
+    assert [path.name for path in tmp_path.iterdir()] == ["file"]
+
+
+def test_new_experiment_passes_check(tmp_path: Path) -> None:
+    result = command(tmp_path, "new", "experiment", "a first one")
+    assert result.returncode == 0 and "testbed run 'a first one.yaml' --engine sim" in result.stdout
+    assert command(tmp_path, "check", "a first one.yaml").returncode == 0
+    experiment = read_experiment(tmp_path / "a first one.yaml").first
+    assert (experiment.controls, experiment.horizon.sustain) == (["local"], 3)
+
+
+@pytest.mark.parametrize("template", ["template", "default", "quickstart", "mesh", "non-iid", "slow-wan", "sweep"])
+def test_new_experiment_falls_back_to_bundled_dataset(
+    template: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("testbed.workload.datasets.idx.FASHION_FILES", [tmp_path / "none"])
+    file = start_experiment(tmp_path / "first.yaml", template)
+    assert {run.workload.data for run in read_experiment(file, "sim").runs} == {"digits"}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ([""], "the experiment needs the name of a file, like first.yaml"),
+        (["existing.yaml"], "existing.yaml exists already; take another name"),
+        (["existing.yaml/x"], "existing.yaml cannot be written"),
+        (["x", "--like", "quickstar"], '"quickstar" is not an experiment of the project; did you mean "quickstart"?'),
+    ],
+)
+def test_new_experiment_rejects_invalid_arguments(arguments: list[str], message: str, tmp_path: Path) -> None:
+    (tmp_path / "existing.yaml").write_text("mine")
+    result = command(tmp_path, "new", "experiment", *arguments)
+    assert (result.returncode, result.stdout) == (2, "") and result.stderr.startswith(message)
+    assert [path.name for path in tmp_path.iterdir()] == ["existing.yaml"]

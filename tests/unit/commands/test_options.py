@@ -1,0 +1,59 @@
+"""Tests for option aliases and `--log-level`."""
+
+import logging
+import re
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from typer.testing import CliRunner
+
+from testbed.cli import app
+from testbed.runner.experiment import Options
+from tests.support.cli_cases import EXPERIMENT, expect_error
+
+
+@pytest.mark.parametrize(
+    "flags", ["--jobs 3 --timeout 70 --rerun-stale", "-j3 --timeout=70 --again", "--at-once 3 --limit 70 --again"]
+)
+def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    received = []
+
+    def record(sweep: object, results: Path, options: Options, listener: object) -> SimpleNamespace:
+        received.append(options)
+        return SimpleNamespace(failed=0)
+
+    monkeypatch.setattr("testbed.runner.experiment.run_experiment", record)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    assert CliRunner().invoke(app, ["run", str(tmp_path / "x.yaml"), *flags.split()]).exit_code == 0
+    assert received == [Options(3, 70.0, False, True)]
+
+
+@pytest.mark.parametrize(
+    ("template", "levels"),
+    [
+        ("--log-level debug data get {}", ["DEBUG", "INFO", "WARNING"]),
+        ("data --log-level INFO get {}", ["INFO", "WARNING"]),
+        ("data get {} --log-level warning", ["WARNING"]),
+        ("--log-level debug data get {} --log-level error", []),
+    ],
+)
+def test_log_level_applies_in_any_position(template: str, levels: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    logger = logging.getLogger("testbed")
+
+    def install(name: str, path: Path | None) -> str:
+        for level in (logging.DEBUG, logging.INFO, logging.WARNING):
+            logger.getChild("probe").log(level, "message")
+        return name
+
+    monkeypatch.setattr("testbed.commands.data._install", install)
+    monkeypatch.setattr(logger, "handlers", [])
+    previous = logger.level
+    result = CliRunner().invoke(app, template.format("digits").split())
+    logger.setLevel(previous)
+    assert (result.exit_code, result.stdout) == (0, "digits\n")
+    assert re.findall(r"(\w+) testbed.probe: message", result.stderr) == levels
+
+
+def test_rejects_unknown_log_level(tmp_path: Path) -> None:
+    assert "Invalid value for '--log-level'" in expect_error(tmp_path, "profiles", "--log-level", "loud")

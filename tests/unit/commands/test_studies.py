@@ -1,0 +1,258 @@
+"""Tests for sweeps, tuning, claims and galleries on the command line, mostly with invalid input."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+
+from testbed.cluster.validation import require_repeatable
+from testbed.errors import UserError
+from testbed.runner.loading import read_experiment
+from testbed.spec.parsing.diagnostics import SpecError
+from tests.support.cli import command
+from tests.support.cli_cases import EXPERIMENT, expect_error
+
+SMALL = """\
+network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+compute: {step: 20 ms}
+algorithms: [ssgd, fedavg]
+horizon: {time: 1 s, evaluate_every: 1 s, target: 90 %}
+engine: sim
+"""
+TUNE = "tune: {lr: [0.1, 0.2]}\n"
+CLAIM = "claims: [{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {fedavg: [1, 2]}}]\n"
+TRIAL = "results/x/trials/lr=0.1/ssgd/seed=1001"
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("matrix: {engine: [sim, live]}",
+         "matrix.engine: cannot vary: all combinations run on one engine; "
+         "choose another on the command line: --engine sim."),
+        ("matrix: {name: [a, b]}",
+         "matrix.name: cannot vary: all combinations share one folder; leave it out, each gets a name of its own."),
+        ("matrix: {matrix: [1, 2]}",
+         "matrix.matrix: cannot vary: a matrix cannot contain another; write its fields here."),
+        ("matrix: {}", 'matrix: is empty; write it like "{network.links.rate: [5 Mbit/s, 50 Mbit/s]}".'),
+        ("matrix: {seeds: []}", "matrix.seeds: has no values; write them like [1, 2]."),
+        (f"matrix: {{seeds: {{{'a' * 225}: 1}}}}",  # plus the "seeds=" prefix
+         "matrix: needs folder names of 231 bytes, and the maximum is 230; "
+         'name the values, like "{mixed: [1, 1, 2, 4]}".'),
+        ("tune: {lr: [0.1, 0.10000001]}", "tune.lr: 0.1 is listed twice; keep one."),
+        ("tune: {lr: [0.1]}", "tune.lr: has too few values: 1; write 2 or more."),
+        ("tune: {lr: [0.1, x]}", 'tune.lr[1]: "x" is not a number.'),
+        ("workers: {container: {image: --privileged}}",
+         'workers.container.image: "--privileged" cannot name an image; write it like "wan-testbed".'),
+        ("workers: {container: {image: a, memory: 1 kB}}",
+         "workers.container.memory: is less than a worker needs; write 300 MB or more."),
+    ],
+)  # fmt: skip
+def test_reports_line_of_invalid_key(line: str, message: str, tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(SMALL + line)
+    with pytest.raises(SpecError) as error:
+        read_experiment(tmp_path / "x.yaml", None)
+    assert str(error.value) == f"{tmp_path}/x.yaml:7: {message}"
+
+
+def test_rejects_explicit_learning_rate_with_tuning(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(SMALL.replace("fedavg]", "{fedavg: {lr: 0.3}}]") + TUNE)
+    message = (
+        'x.yaml:4: algorithms[1]: has a learning rate of its own, which "tune" is to find; remove one of the two.\n'
+    )
+    assert expect_error(tmp_path, "run", "x.yaml") == message
+
+
+@pytest.mark.parametrize(
+    ("claims", "message"),
+    [
+        ("[]", "c.yaml:1: an empty list is not a mapping; write it like {claims: "),
+        ("claims: []", "c.yaml:1: there is neither a claim nor an ending; add one under `claims` or `endings`"),
+        (CLAIM.replace("1, 2", "2, 1"),
+         "c.yaml:1: claims[0].faster_than.fedavg: [2.0, 1.0] is in descending order; write the smaller"),
+        (CLAIM, "results/x does not exist; run it first: testbed run x.yaml\n"),
+        (CLAIM.replace("ssgd", "sgd"),
+         'c.yaml: "sgd" is not an algorithm of x.yaml; did you mean "ssgd"? Known: fedavg, ssgd.\n'),
+    ],
+)  # fmt: skip
+def test_rejects_invalid_claims(claims: str, message: str, tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(SMALL)
+    (tmp_path / "c.yaml").write_text(claims)
+    assert expect_error(tmp_path, "claims", "c.yaml").startswith(message)
+
+
+def test_claims_rejects_overlong_results_path(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(SMALL)
+    (tmp_path / "c.yaml").write_text(CLAIM)
+    assert "File name too long; use another path" in expect_error(tmp_path, "claims", "c.yaml", "--results", "a" * 300)
+
+
+@pytest.fixture(scope="module")
+def finished_experiment(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Directory with a finished, tuned experiment and a claims file."""
+    folder = tmp_path_factory.mktemp("finished")
+    (folder / "x.yaml").write_text(SMALL + TUNE)
+    (folder / "c.yaml").write_text(CLAIM)
+    result = command(folder, "run", "x.yaml")
+    assert result.returncode == 0, result.stderr
+    return folder
+
+
+@pytest.fixture
+def folder(finished_experiment: Path, tmp_path: Path) -> Path:
+    """Copy of the finished experiment that a test may modify."""
+    return Path(shutil.copytree(finished_experiment, tmp_path / "copy"))
+
+
+def test_claims_supports_experiment_without_matrix(folder: Path) -> None:
+    result = command(folder, "claims", "c.yaml")
+    assert (result.returncode, result.stderr) == (0, "")
+    original = folder / "results" / "x" / "time_to_accuracy.png"
+    assert (folder / "results" / "c-x.png").read_bytes() == original.read_bytes()
+
+
+def test_claims_replaces_page_with_legacy_title(folder: Path) -> None:
+    page = folder / "results" / "c.md"
+    page.write_text("# Published claims, and what comes out here\n\nOutdated.\n")
+    assert command(folder, "claims", "c.yaml").returncode == 0
+    assert "## Experiments" in page.read_text() and "what comes out here" not in page.read_text()
+
+
+def test_atlas_replaces_page_with_legacy_title(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(SMALL + "matrix: {network.links.rate: [5 Mbit/s, 10 Mbit/s]}\n")
+    (tmp_path / "page.md").write_text("# Which algorithm on which network?\n\nOutdated.\n")
+    assert command(tmp_path, "run", "x.yaml").returncode == 0
+    assert command(tmp_path, "atlas", "x.yaml", "--output", "page.md").returncode == 0
+    assert (tmp_path / "page.md").read_text().startswith("# Algorithm rankings by network\n")
+
+
+def test_gallery_shows_question_result_figure_and_command(folder: Path) -> None:
+    (folder / "x.yaml").write_text(
+        f"# x.yaml\n# Which is fastest,\n# and why?\n#\n# More.\n{(folder / 'x.yaml').read_text()}"
+    )
+    result = command(folder, "gallery", "x.yaml")
+    assert (result.returncode, result.stdout, result.stderr) == (0, "gallery.md\n", "")
+    title, _, name, question, answer, figure, last = (folder / "gallery.md").read_text().strip().split("\n\n")
+    assert (title, name, question) == ("# Gallery", "## x", "*Which is fastest, and why?*")
+    assert answer.replace("\n", " ") in command(folder, "report", "x.yaml").stdout.replace("\n", " ")
+    assert figure == "![x: accuracy over time](gallery/x.png)"
+    original = folder / "results" / "x" / "time_to_accuracy.png"
+    assert (folder / "gallery" / "x.png").read_bytes() == original.read_bytes()
+    assert last == "`testbed run x.yaml` (2 runs on the sim engine and 4 learning rate trials)"
+    (folder / "y.yaml").write_bytes((folder / "x.yaml").read_bytes())
+    (folder / "results" / "x").rename(folder / "results" / "y")
+    assert command(folder, "gallery", "y.yaml").returncode == 0
+    page = (folder / "gallery.md").read_text()
+    assert page.count("## x\n") == page.count("## y\n") == 1 and f"\n\n{question}\n\n{answer}\n\n{figure}\n\n" in page
+    (folder / "gallery.md").write_text("My own notes.")
+    assert expect_error(folder, "gallery", "y.yaml").startswith("gallery.md exists and was not written by this command")
+
+
+def test_gallery_requires_runs(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(SMALL)
+    assert expect_error(tmp_path, "gallery", "x.yaml") == "results/x does not exist; run it first: testbed run x.yaml\n"
+
+
+def test_corrupt_trial_blocks_learning_rate_selection(folder: Path) -> None:
+    (folder / TRIAL / "metrics.parquet").write_text("rubbish")
+    message = expect_error(folder, "report", "x.yaml")
+    assert message.startswith(f"{TRIAL}/metrics.parquet is damaged: ")
+    assert message.endswith("; run the experiment again to repeat that trial\n")
+    assert command(folder, "run", "x.yaml").returncode == 0
+
+
+def test_claims_omits_discussion_with_engine_override(folder: Path) -> None:
+    (folder / "c.yaml").write_text(CLAIM.replace("}}]", "}, why: Because of the rain.}]"))
+    assert command(folder, "claims", "c.yaml").returncode == 0
+    assert command(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
+    assert command(folder, "claims", "c.yaml", "--engine", "sim").returncode == 0
+    pages = [(folder / "results" / name).read_text() for name in ("c.md", "c-sim.md")]
+    assert ["Because of the rain." in page for page in pages] == [True, False]
+    assert "2 runs on the sim engine and 4 trials on the sim engine, " in pages[0]
+
+
+def test_claims_does_not_overwrite_other_files(folder: Path) -> None:
+    (folder / "results" / "c.md").write_text("# My notes\n")
+    message = "results/c.md exists and was not written by this command; rename the file of claims\n"
+    assert expect_error(folder, "claims", "c.yaml") == message
+
+
+def test_claims_rejects_runs_without_evaluations(folder: Path) -> None:
+    for run in (TRIAL, "results/x/ssgd/seed=1"):
+        table = folder / run / "metrics.parquet"
+        metrics = pq.read_table(table)
+        pq.write_table(metrics.slice(0, 0), table)
+        assert expect_error(folder, "claims", "c.yaml").startswith(f"{run} has no evaluated model; remove that folder")
+        pq.write_table(metrics, table)
+
+
+def test_reports_directory_in_place_of_spec(folder: Path) -> None:
+    spec = folder / "results/x/ssgd/seed=1/spec.yaml"
+    spec.unlink()
+    spec.mkdir()
+    assert expect_error(folder, "run", "x.yaml").startswith("results/x/ssgd/seed=1/spec.yaml: Is a directory")
+
+
+def test_reports_unwritable_learning_rates_file(folder: Path) -> None:
+    path = folder / "results" / "x" / "learning_rates.json"
+    path.unlink()
+    path.mkdir()
+    message = "results/x/learning_rates.json cannot be written: Is a directory; free that path\n"
+    assert expect_error(folder, "run", "x.yaml") == message
+
+
+def test_claims_writes_nothing_on_error(folder: Path) -> None:
+    (folder / "results" / "c.md").mkdir()
+    message = "results/c.md is a folder where a file belongs; free that path\n"
+    assert expect_error(folder, "claims", "c.yaml") == message
+
+
+def test_claims_requires_figure(folder: Path) -> None:
+    (folder / "results" / "x" / "time_to_accuracy.png").unlink()
+    message = "results/x/time_to_accuracy.png does not exist; redraw it with: testbed run x.yaml\n"
+    assert expect_error(folder, "claims", "c.yaml") == message
+
+
+def test_claims_rejects_conflicting_runs(folder: Path) -> None:
+    (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms"))
+    assert "holds a finished run with other settings" in expect_error(folder, "claims", "c.yaml")
+
+
+def test_conflict_is_reported_before_stale_runs(folder: Path) -> None:
+    """`tune` is removed so that the learning rates are known without trials."""
+    (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms"))
+    for path in (folder / "results" / "x").glob("*/seed=*/env.json"):
+        environment = json.loads(path.read_text())
+        environment["code"]["the testbed's own code"] = "other"
+        path.write_text(json.dumps(environment))
+    message = expect_error(folder, "run", "x.yaml")
+    assert "holds a finished run with other settings" in message and message.count("\n") == 1
+
+
+def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    runs = read_experiment(tmp_path / "x.yaml", "live").runs
+    with pytest.raises(UserError, match="omit --cluster, or"):
+        require_repeatable("tcp://a:1", runs)
+    monkeypatch.setenv("TESTBED_CLUSTER", "tcp://a:1")
+    with pytest.raises(UserError, match="omit TESTBED_CLUSTER, or"):
+        require_repeatable("tcp://a:1", runs)
+
+
+def test_conflict_is_detected_before_trials(folder: Path) -> None:
+    (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms") + TUNE)
+    shutil.rmtree(folder / "results" / "x" / "trials")
+    assert "holds a finished run with other settings" in expect_error(folder, "run", "x.yaml")
+
+
+def test_claims_rejects_figure_for_different_target(folder: Path) -> None:
+    tuned = SMALL.replace("lr: 0.1", "lr: 0.2")  # learning rate of the finished runs
+    (folder / "x.yaml").write_text(re.sub(r"target: \d+ %", "target: 12 %", tuned))
+    message = "results/x/time_to_accuracy.png is for another target than x.yaml; redraw it with: testbed run x.yaml\n"
+    assert expect_error(folder, "claims", "c.yaml") == message

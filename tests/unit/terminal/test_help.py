@@ -1,0 +1,35 @@
+"""Tests for the layout of `--help` at 80 columns."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from typer.testing import CliRunner
+
+from testbed.cli import app
+from testbed.terminal.help import Heading
+
+
+def render_help(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> list[str]:
+    monkeypatch.setenv("COLUMNS", "80")
+    return CliRunner().invoke(app, [*arguments, "--help"]).stdout.splitlines()
+
+
+def test_lists_one_command_per_line_by_section(monkeypatch: pytest.MonkeyPatch) -> None:
+    lines = render_help(monkeypatch)
+    listing = lines[lines.index(f"{Heading.RUN}:") :]
+    rows = [line for line in listing if line.startswith("  ")]
+    assert {line.split()[0] for line in rows} >= {"run", "new", "data", "claims", "doctor"}
+    assert all(re.fullmatch(r"  [a-z-]+ +[A-Z].*\.", line) for line in rows)  # neither truncated nor wrapped
+    assert [line for line in listing if line and line not in rows] == [f"{heading}:" for heading in Heading]
+
+
+def test_groups_run_options_into_sections(monkeypatch: pytest.MonkeyPatch) -> None:
+    lines = render_help(monkeypatch, "run")
+    headings = {number: line for number, line in enumerate(lines) if re.fullmatch(r"\w.*:", line) and number}
+    assert [*headings.values()] == ["Arguments:", "Experiment options:", "Execution options:", "Options:"]
+    assert max(map(len, lines)) <= 80 and not any("..." in line for line in lines)
+    first, second = (next(n for n, line in enumerate(lines) if option in line) for option in ("--engine", "--results"))
+    assert headings[max(n for n in headings if n < first)] == "Experiment options:"
+    assert headings[max(n for n in headings if n < second)] == "Execution options:"
