@@ -1,4 +1,7 @@
-"""The names that an experiment file may use. The caller provides them, so that this imports no algorithm or data."""
+"""Algorithms, datasets and models available to an experiment file.
+
+The caller supplies the catalogue, so this package does not import algorithms or workloads.
+"""
 
 from __future__ import annotations
 
@@ -9,70 +12,70 @@ from typing import TYPE_CHECKING, cast
 
 from testbed.spec.run import AlgorithmChoice, Partition
 
-if TYPE_CHECKING:  # the guest imports this module too, and pydantic is slow to import there
+if TYPE_CHECKING:  # guests import this module, and importing pydantic is slow in a guest
     from pydantic import ValidationInfo
 
 
 @dataclass(frozen=True)
 class KnownAlgorithm:
-    """What is needed to check a file's use of an algorithm."""
+    """Algorithm metadata required for validation."""
 
     hyper: type
-    """The frozen dataclass of its hyper-parameters, with limits as `typing.Annotated` metadata."""
+    """Frozen hyperparameter dataclass, with bounds as `typing.Annotated` metadata."""
     roles: tuple[str, ...] = ()
-    """Roles other than `worker`. If `server` is one, the network needs a server."""
+    """Roles other than `worker`. The `server` role requires a network with a server."""
 
 
 def is_path(name: str) -> bool:
-    """Whether an algorithm is given by its file, not by its name in `algorithms/`."""
+    """Return whether `name` is a file path rather than the name of a built-in algorithm."""
     return name.endswith(".py") or "/" in name
 
 
-def _no_user_files(path: Path) -> KnownAlgorithm:
-    raise ValueError(f"{path}: only the project's own algorithms can be used here")
+def _reject_custom(path: Path) -> KnownAlgorithm:
+    raise ValueError(f"{path}: only built-in algorithms are supported in this context")
 
 
 @dataclass(frozen=True)
 class Catalogue:
-    """Every known name, and how to load an algorithm from a file outside the project.
+    """Known names, with callbacks for validation and for loading custom algorithms.
 
-    The `..._fault` functions return an empty string if nothing is wrong.
+    The `check_*` callbacks return an error message, or an empty string on success.
     """
 
     algorithms: Mapping[str, KnownAlgorithm]
     data: Collection[str]
     models: Collection[str]
-    partition_fault: Callable[[str, Partition, int, int], str] = lambda data, partition, holders, crowd: ""
-    """Why a data set cannot be split this way among so many workers, or sites of up to `crowd` workers; the remedy."""
+    partition_fault: Callable[[str, Partition, int, int], str] = lambda data, partition, num_parts, group_size: ""
+    """Check that a dataset can be split into `num_parts` parts, each shared by up to `group_size` workers."""
     data_fault: Callable[[str], str] = lambda data: ""
-    """What is wrong with a user-defined function that should return a data set."""
+    """Check a custom dataset function."""
     model_fault: Callable[[str, str, int], str] = lambda model, data, batch: ""
-    """Why a model cannot be trained on a data set with mini-batches of that size, and the remedy."""
+    """Check that a model can be trained on a dataset with the given batch size."""
     metric_fault: Callable[[str, str], str] = lambda data, metric: ""
-    """Why a metric does not exist for models on a data set, and the remedy."""
+    """Check that a metric is defined for a dataset."""
     model_bytes: Callable[[str, str], int] = lambda model, data: 0
-    """Bytes of a model's parameters for a data set; if none is named, for the one it is usually trained on."""
-    load: Callable[[Path], KnownAlgorithm] = _no_user_files
-    """Load the algorithm in the file at an absolute path; ValueError says what is wrong with it and what to do."""
+    """Return a model's parameter size in bytes. An empty dataset name selects the model's default dataset."""
+    load: Callable[[Path], KnownAlgorithm] = _reject_custom
+    """Load an algorithm from an absolute path, raising `ValueError` if the file is invalid."""
     model_shapes: Callable[[str], tuple[tuple[int, ...], ...]] = lambda model: ()
-    """Returns the tensor shapes of a built-in model for the dataset that it is usually trained on."""
+    """Return the tensor shapes of a built-in model on its default dataset."""
 
     def known(self, choice: AlgorithmChoice) -> KnownAlgorithm:
-        """The algorithm behind a choice that was read from a file."""
+        """Return the metadata of a built-in or custom algorithm."""
         return self.load(Path(choice.file)) if choice.file else self.algorithms[choice.name]
 
 
 @dataclass(frozen=True)
 class Context:
-    """What validators need besides the file's text."""
+    """Validation context of an experiment file."""
 
     catalogue: Catalogue
     networks: tuple[Path, ...] = ()
-    """Folders that are searched for a network given by name."""
+    """Directories to search for named networks."""
     folder: Path = Path()
-    """The file's folder; paths in the file are relative to it."""
+    """Base directory for relative paths."""
 
     @staticmethod
     def of(info: ValidationInfo) -> Context:
-        """The context of a running validation."""
+        """Return the context of the current validation."""
         return cast(Context, info.context)

@@ -44,7 +44,7 @@ from testbed.spec.sections.failures import Failures, failure_findings
 from testbed.spec.sections.power import Power
 from testbed.spec.sections.profiles import Profile
 from testbed.spec.sections.programs import Programs
-from testbed.spec.sections.seeds import seeds as read_seeds
+from testbed.spec.sections.seeds import parse_seeds
 from testbed.spec.sections.target import Goal
 from testbed.spec.sections.workload import WorkloadSection
 
@@ -150,7 +150,7 @@ class Experiment(Section):
         tuple[AlgorithmChoice, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
     ]
     """Algorithms to compare. The loader appends the entries of `programs`."""
-    seeds: Annotated[tuple[int, ...], PlainValidator(read_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
+    seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
     tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
     horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80 %}"])]
     failures: Failures = ()

@@ -1,4 +1,4 @@
-"""Files that user code refers to by name, and a cheap test of whether they have changed."""
+"""Discovery of the files that custom code references, and cheap change detection."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import warnings
 from pathlib import Path
 
 SYSTEM_FOLDERS = ("/proc/", "/sys/", "/dev/", "/etc/")
-"""Folders that describe the machine and never hold input data."""
+"""System directories, which never contain input data."""
 
 
 def list_literals(name: str, source: bytes) -> list[str]:
-    """Return the string literals of a Python file or the words of a shell script; nothing for any other file."""
+    """Return the string literals of a Python file or the tokens of a shell script; empty for other files."""
     try:
         if name.endswith(".py"):
             with warnings.catch_warnings(action="ignore"):

@@ -1,4 +1,4 @@
-"""Validation of the names of experiments, algorithms and programs, which become folder names."""
+"""Validation of experiment, algorithm and program names, which are used as directory names."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import re
 import unicodedata
 
 MAX_BYTES = 192
-"""File systems allow 255 bytes, and names get prefixes and suffixes."""
+"""Maximum name length, leaving space for prefixes and suffixes within the file system limit of 255 bytes."""
 
 
 def is_valid_name(name: str, pattern: re.Pattern[str]) -> bool:
-    """Return whether `name` matches an ASCII `pattern` if letters, marks and digits of any script count as letters."""
+    """Match `name` against an ASCII `pattern`, treating all Unicode letters, marks and digits as letters."""
     folded = "".join("a" if unicodedata.category(character)[0] in "LMN" else character for character in name)
     return pattern.fullmatch(folded) is not None and len(name.encode()) <= MAX_BYTES

@@ -1,4 +1,4 @@
-"""When a run ends, and how often its models are evaluated."""
+"""Stopping criteria and evaluation schedule of a run."""
 
 from __future__ import annotations
 
@@ -6,44 +6,44 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 NOTICE = 0.01
-"""seconds that a run goes on after its last round or sample, while everybody is told; enough on a virtual clock."""
+"""Seconds allowed for notifying all nodes after the last round or sample; sufficient in virtual time."""
 ROUNDING = 1e-12
-"""relative error of a product: three times 0.4 is a little more than 1.2."""
+"""Relative tolerance for floating-point error, as in 3 * 0.4 > 1.2."""
 CONSENSUS, WORKERS = "consensus", "workers"
 SCORES = {CONSENSUS: "score of the consensus (averaged) model", WORKERS: "mean score of the workers' own models"}
-"""The two ways to score a decentralised method, with their descriptions."""
+"""Descriptions of the scoring modes for decentralised methods."""
 
 
 @dataclass(frozen=True)
 class Horizon:
-    """When a run ends and how often its models are evaluated."""
+    """Stopping criteria and evaluation schedule."""
 
     time: float
-    """seconds of virtual time."""
+    """Maximum duration in seconds of virtual time."""
     evaluate_every: float
-    """seconds between evaluated snapshots."""
+    """Evaluation interval in seconds."""
     target: float
-    """value of the metric that algorithms are to reach; percentages are 0 to 1."""
+    """Target value of the metric; accuracies are fractions in [0, 1]."""
     metric: str = "accuracy"
     """One of `testbed.spec.metric.METRICS`."""
     until_target: bool = False
     """Whether the run ends soon after the target has been sustained."""
     rounds: int | None = None
-    """The run ends after so many rounds, as the algorithm counts them; None if it goes on."""
+    """Maximum number of rounds, as counted by the algorithm; None for no limit."""
     samples: int | None = None
-    """The run ends once all workers together have processed so many; None if it goes on."""
+    """Maximum number of samples, summed over all workers; None for no limit."""
     score: str = CONSENSUS
-    """The key of `SCORES` that is compared with the target if every worker has its own model."""
+    """Scoring mode for decentralised methods; a key of `SCORES`."""
     sustain: int = 1
     """The number of consecutive evaluations that must meet the target. The first of them gives the time to target."""
 
     def instants(self) -> Iterator[float]:
-        """The times of evaluation: every `evaluate_every` seconds after the start, up to and including the horizon."""
-        number = 1
-        while (time := number * self.evaluate_every) <= self.time * (1 + ROUNDING):
+        """Yield the evaluation times: positive multiples of `evaluate_every`, up to and including `time`."""
+        index = 1
+        while (time := index * self.evaluate_every) <= self.time * (1 + ROUNDING):
             yield min(time, self.time)
-            number += 1
+            index += 1
 
     def evaluates_each_worker(self, time: float) -> bool:
-        """Whether every worker's own model is evaluated too at that instant: at every fifth, and at the last."""
+        """Return whether the workers' local models are evaluated at `time`: every fifth evaluation and the last."""
         return round(time / self.evaluate_every) % 5 == 0 or time + self.evaluate_every > self.time

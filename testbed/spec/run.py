@@ -1,8 +1,7 @@
-"""The complete specification of a run: all that an engine needs, without reading any further file.
+"""Self-contained specification of a run.
 
-An experiment file expands into one `RunSpec` per algorithm and seed. Times are seconds, sizes are
-bytes, rates are bit/s. The classes are plain dataclasses, because the guest reads them too and does
-not need a validator.
+An experiment expands into one `RunSpec` per algorithm and seed. Times are in seconds, sizes in bytes and rates in
+bit/s. These are plain dataclasses so that guests can load them without pydantic.
 """
 
 from __future__ import annotations
@@ -17,8 +16,9 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from testbed.network.dynamics import Event, changes
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, transfers
+from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import WORKERS, Horizon
-from testbed.spec.purpose import Purpose
+from testbed.spec.rng import Purpose, stream
 from testbed.spec.throughput import Compression
 
 if TYPE_CHECKING:
@@ -26,56 +26,55 @@ if TYPE_CHECKING:
 
 
 Partition: TypeAlias = str | dict[str, int | float]
-"""How the data is split: "iid", "natural" (by the origin of the samples), "contiguous" (in their order), or one kind of
-skew with its parameter, {"dirichlet": 0.1}.
+"""Data partition: "iid", "natural" (by sample origin), "contiguous" (in dataset order), or a non-IID scheme with its
+parameter, such as {"dirichlet": 0.1}.
 """
 
 
 CONTROL = "local"
-"""The algorithm that trains without communicating."""
+"""Name of the no-communication control algorithm."""
 ADAPTIVE = ("adam", "adamw")
-"""Optimisers that scale each parameter's step; they have betas instead of momentum."""
+"""Optimisers with per-parameter step sizes, configured by `betas` instead of `momentum`."""
 
 
 @dataclass(frozen=True)
 class Workload:
-    """The data, the model, and how it is trained."""
+    """Dataset, model and training settings."""
 
     data: str
     model: str
     batch: int
-    """samples in a mini-batch."""
+    """Mini-batch size."""
     lr: float
     momentum: float = 0.0
     weight_decay: float = 0.0
     partition: Partition = "iid"
     lr_drops: tuple[tuple[int, float], ...] = ()
-    """Factors on the learning rate, each applied after so many samples of all workers together; sorted."""
+    """Step decay schedule as sorted (global sample count, factor) pairs."""
     lr_warm_up: int = 0
-    """Samples of all workers over which the learning rate rises linearly from a tenth to its full value."""
+    """Length in global samples of the linear warm-up from 10% to 100% of the learning rate."""
     lr_cosine: int | None = None
-    """Samples of all workers over which it falls to a hundredth, along half a cosine (Loshchilov, Hutter 2017)."""
+    """Length in global samples of the cosine decay to 1% of the learning rate (Loshchilov and Hutter, 2017)."""
     optimiser: str = "sgd"
-    """sgd, nesterov, adam or adamw; see `testbed.workload.optimiser`."""
+    """One of sgd, nesterov, adam and adamw; see `testbed.workload.optimiser`."""
     betas: tuple[float, float] = (0.9, 0.999)
-    """of adam and adamw: the decay rates of the moments."""
+    """Moment decay rates of Adam and AdamW."""
     partition_by: str = "worker"
-    """Who holds a part: each `worker`, or each `site`, whose workers share it."""
+    """Partition granularity: `worker`, or `site` for one part shared by the workers of each site."""
     payload: int | None = None
-    """bytes that a whole model takes on the network, to stand for a larger one that is not trained."""
+    """Model size on the wire in bytes, used to emulate a larger model than the one trained."""
     scale: float = 1.0
-    """The payload and all rates of the network are multiplied by this, which is 1 or less."""
+    """Factor in (0, 1] applied to the payload and all bandwidths."""
     clip: float | None = None
-    """The maximum norm of a mini-batch's gradient; a larger one is scaled down to it."""
+    """Gradient clipping threshold: the maximum norm of a mini-batch gradient."""
     validation: float = 0.0
-    """The fraction of the training data that is held out, and that models are evaluated on instead of the test set.
-    Trials of learning rates have one; runs that are reported have none."""
+    """Fraction of the training data held out and evaluated instead of the test set; non-zero only in tuning trials."""
     payload_shapes: tuple[tuple[int, ...], ...] | None = None
     """The tensor shapes of a named payload model. Empty if the payload is a plain size; None if there is no payload or
     the run predates this field."""
 
     def padding(self, size: int, model: int) -> int:
-        """Bytes to add to a vector of `size` bytes, if a whole model has `model` bytes."""
+        """Return the number of padding bytes for a vector of `size` bytes, given a model of `model` bytes."""
         return 0 if self.payload is None else max(0, round(size * self.payload * self.scale / model) - size)
 
     @property
@@ -84,190 +83,193 @@ class Workload:
         return self.momentum > 0 or self.optimiser in ADAPTIVE
 
     def lr_at(self, samples: int, together: int = 1) -> float:
-        """The learning rate when all workers together have processed that many samples.
+        """Return the learning rate at the global sample count `samples`.
 
-        It changes only once in `together` samples: workers that take a common step, each for itself, must find the same
-        rate, although some have begun the next one.
+        The count is rounded down to a multiple of `together`. Workers in the same synchronous step therefore get the
+        same rate, even if some have already started the next step.
         """
         samples -= samples % together
-        rate = math.prod((factor for first, factor in self.lr_drops if samples >= first), start=self.lr)
+        rate = math.prod((factor for milestone, factor in self.lr_drops if samples >= milestone), start=self.lr)
         if samples < self.lr_warm_up:
             rate *= 0.1 + 0.9 * samples / self.lr_warm_up
         if self.lr_cosine is not None:
-            share = min(1.0, samples / self.lr_cosine)
-            rate *= 0.01 + 0.99 * (1 + math.cos(math.pi * share)) / 2
+            progress = min(1.0, samples / self.lr_cosine)
+            rate *= 0.01 + 0.99 * (1 + math.cos(math.pi * progress)) / 2
         return rate
 
     def scheduled_lrs(self, steps: int, samples: int, each: int) -> tuple[float, ...]:
-        """The learning rate of each of the next steps; none if it never changes.
+        """Return the learning rates of the next steps, or an empty tuple if the rate is constant.
 
-        All workers together have processed `samples`, and process `each` more with every step.
+        Args:
+            steps: Number of steps.
+            samples: Current global sample count.
+            each: Increase of the global sample count per step.
         """
         if not (self.lr_drops or self.lr_warm_up or self.lr_cosine):
             return ()
-        return tuple(self.lr_at(samples + number * each) for number in range(steps))
+        return tuple(self.lr_at(samples + index * each) for index in range(steps))
 
 
 @dataclass(frozen=True)
 class Jitter:
-    """A random factor on each step's time, with mean 1."""
+    """Random multiplier of the step time, with mean 1."""
 
     kind: str = "none"
-    """none, lognormal, pareto or trace."""
+    """One of none, lognormal, pareto and trace."""
     sigma: float = 0.0
-    """standard deviation of the logarithm of a lognormal factor."""
+    """Shape of the lognormal distribution (standard deviation of the logarithm)."""
     alpha: float = 0.0
-    """tail index of a Pareto factor, more than 1; the smaller, the heavier the tail."""
+    """Pareto tail index, greater than 1; smaller values give heavier tails."""
     trace: tuple[float, ...] = ()
-    """Factors of measured steps, in order; each worker starts at a random one and wraps around."""
+    """Measured multipliers. Each worker starts at a random offset and wraps around."""
 
 
 @dataclass(frozen=True)
 class Stragglers:
-    """Phases in which a worker is slow, independent for each worker; their durations are exponential."""
+    """Transient slow phases with exponentially distributed durations, independent across workers."""
 
     slow: float
-    """factor on a step's time in a slow phase."""
+    """Step time multiplier during a slow phase."""
     on: float
-    """mean seconds of a slow phase."""
+    """Mean duration of a slow phase in seconds."""
     off: float
-    """mean seconds between slow phases."""
+    """Mean time between slow phases in seconds."""
 
 
 @dataclass(frozen=True)
 class SpeedChange:
-    """A worker that becomes slower or faster at a given time."""
+    """Scheduled change of a worker's speed."""
 
     at: float
-    """seconds since training began."""
+    """Seconds since the start of training."""
     rank: int
     slow: float
-    """factor on a step's time."""
+    """Step time multiplier."""
     lasts: float | None = None
-    """seconds; None if permanent."""
+    """Duration in seconds; None if permanent."""
 
 
 @dataclass(frozen=True)
 class Compute:
-    """How long a mini-batch takes."""
+    """Compute time model."""
 
     step: float
-    """seconds of one mini-batch gradient, of the workload's size, on a worker of speed 1."""
+    """Seconds per gradient at the workload's batch size and slowdown 1."""
     slowdown: tuple[float, ...] = ()
-    """factor on `step`, one per worker in rank order."""
+    """Multiplier of `step` for each worker, in rank order."""
     jitter: Jitter = Jitter()
     base: float = 0.0
-    """seconds of `step` that do not depend on the batch size; the rest is proportional to it."""
+    """Fixed part of `step` in seconds; the remainder is proportional to the batch size."""
     stragglers: Stragglers | None = None
     changes: tuple[SpeedChange, ...] = ()
-    """If several apply at the same time, their factors multiply."""
+    """Scheduled speed changes; overlapping factors multiply."""
     measured: bool = False
-    """Whether a step takes as long as it really does on this machine, not `step`; such a run is not reproducible."""
+    """Whether to use the actual compute time instead of `step`. Such runs are not reproducible."""
     profile: str = ""
-    """What the times come from, "ResNet-50 on Tesla P100"; empty if the file gives them itself."""
+    """Name of the device profile, such as "ResNet-50 on Tesla P100"; empty for explicit times."""
     compression: Compression = field(default_factory=Compression)
     aggregation: float | None = None
-    """The bit/s at which a node sums or stores the vectors that it receives. With None that takes no time."""
+    """Throughput in bit/s of summing or storing received vectors; None means instantaneous."""
 
 
 @dataclass(frozen=True)
 class OwnProgram:
-    """A program of the user's own, and where and when it starts."""
+    """External program with its placement and start time."""
 
     run: str
-    """The command, as typed in a shell."""
+    """Command line in shell syntax."""
     on: tuple[str, ...] = ()
-    """Hosts with a process each; every worker if there is none."""
+    """Hosts that each run one process; empty for all workers."""
     after: float = 0.0
-    """seconds after the start of the program before it."""
+    """Delay in seconds after the start of the previous program."""
     service: bool = False
-    """Whether it ends with the others."""
+    """Whether this is a background service, which is stopped when the other programs exit."""
 
     @property
     def words(self) -> list[str]:
-        """The program and its arguments."""
+        """Argument vector of the command."""
         return shlex.split(self.run)
 
 
 @dataclass(frozen=True)
 class AlgorithmChoice:
-    """An algorithm and the hyper-parameters that differ from its defaults, or programs that take its place."""
+    """Algorithm with its hyperparameter overrides, or a group of external programs."""
 
     name: str
-    """the file's name in `algorithms/`."""
+    """Module name in `algorithms/`."""
     label: str
-    """its name in tables and folders; differs from `name` if one algorithm runs with several settings."""
+    """Name used in tables and directories, which distinguishes configurations of the same algorithm."""
     hyper: dict[str, Any] = field(default_factory=dict)
     file: str = ""
-    """absolute path of an algorithm from outside the project; empty for one of `algorithms/`."""
+    """Absolute path of a custom algorithm; empty for a built-in one."""
     lr: float | None = None
-    """A learning rate of its own; None takes the workload's."""
+    """Learning rate override; None uses the workload's."""
     programs: tuple[OwnProgram, ...] = ()
-    """Programs that run in place of an algorithm, in the order in which they start."""
+    """Programs to run instead of an algorithm, in start order."""
     folder: str = ""
-    """Where these run: that of their experiment file."""
+    """Working directory of the programs, which is the directory of the experiment file."""
 
     @property
     def is_control(self) -> bool:
-        """Whether this is the control, which does not communicate and is never ranked."""
+        """Whether this is the no-communication control, which is excluded from rankings."""
         return self.name == CONTROL and not self.file and not self.programs
 
 
 @dataclass(frozen=True)
 class Failure:
-    """A host whose processes die during the run."""
+    """Scheduled crash of all processes on a host."""
 
     host: str
     time: float
-    """seconds since training began."""
+    """Seconds since the start of training."""
 
 
 @dataclass(frozen=True)
 class Fidelity:
-    """How accurate an emulated network must be before anything is trained on it."""
+    """Tolerances that an emulated network must meet before training starts."""
 
     round_trip: float = 1e-4
-    """seconds by which the round trip of two hosts may be off."""
+    """Maximum absolute RTT error in seconds."""
     goodput: float = 0.01
-    """fraction by which a bulk transfer may be off."""
+    """Maximum relative goodput error of a bulk transfer."""
     flows: int = 20
-    """bulk transfers at most; a large mesh has a hundred ports, and one transfer costs some 20 ms."""
+    """Maximum number of bulk transfers. Each costs about 20 ms, and a large mesh has a hundred ports."""
     memory: int | None = None
-    """Size of the guest in bytes; None derives it from the experiment."""
+    """Guest memory in bytes; None derives it from the experiment."""
 
 
 REAL_TIME = Fidelity(round_trip=1e-3, goodput=0.05)
-"""For runs in real time, where packets and measurements wait for a processor that is shared with others."""
+"""Looser tolerances for real-time runs, which compete with other processes for the CPU."""
 
 
 @dataclass(frozen=True)
 class Torch:
-    """What computes the gradients. It does not affect emulated time."""
+    """Gradient computation settings, which do not affect virtual time."""
 
     device: str = "cpu"
-    """cpu, or cuda, whose results may not be reproducible to the last bit."""
+    """Either cpu or cuda. CUDA results may not be bitwise reproducible."""
     processes: int | None = None
-    """number that share the work; None for one per core, and on a GPU a single one."""
+    """Number of compute processes; None means one per CPU core, or one in total on a GPU."""
 
 
 @dataclass(frozen=True)
 class Container:
-    """The container that each worker runs in, and its limits."""
+    """Worker container and its resource limits."""
 
     image: str
     """The name or path of an image; empty for a root file system assembled from the installed environment."""
     cpus: float | None = None
-    """processors; None for as many as there are."""
+    """CPU limit; None for unlimited."""
     memory: int | None = None
-    """bytes; None for as much as there is."""
+    """Memory limit in bytes; None for unlimited."""
 
 
 @dataclass(frozen=True)
 class FlowModel:
-    """What the `sim` engine's network model takes into account."""
+    """Options of the `sim` engine's network model."""
 
     slow_start: bool = True
-    """Whether connections start with small windows, as in TCP; otherwise a message takes latency + bytes / rate."""
+    """Whether to model TCP slow start. If not, a message takes latency + size / bandwidth."""
 
 
 @dataclass(frozen=True)
@@ -285,75 +287,74 @@ class RunSpec:
     engine: str = "virtual"
     failures: tuple[Failure, ...] = ()
     events: tuple[Event, ...] = ()
-    """Changes of links during the run."""
+    """Link changes during the run."""
     traffic: tuple[Traffic, ...] = ()
-    """Other traffic on the network."""
+    """Background traffic."""
     sim: FlowModel = FlowModel()
     fidelity: Fidelity = Fidelity()
     torch: Torch = Torch()
     container: Container | None = None
-    """of each worker; None for a process of its own."""
+    """Container for each worker; None runs workers as plain processes."""
 
     @property
     def title(self) -> str:
-        """The run's name among others of a sweep, without its seed: "fedavg", "fedavg, rate=5-Mbit-s"."""
+        """Display name without the seed, such as "fedavg" or "fedavg, rate=5-Mbit-s"."""
         cell = self.experiment.partition("/")[2]
         return f"{self.algorithm.label}, {cell}" if cell else self.algorithm.label
 
     @property
     def sites(self) -> tuple[int, ...]:
-        """The number of each worker's site, in rank order."""
-        places = {host: number for number, site in enumerate(self.network.sites) for host in site.hosts}
-        return tuple(places.get(worker, 0) for worker in self.network.workers)
+        """Site index of each worker, in rank order."""
+        indices = {host: index for index, site in enumerate(self.network.sites) for host in site.hosts}
+        return tuple(indices.get(worker, 0) for worker in self.network.workers)
 
     @property
     def ends_early(self) -> bool:
-        """Whether it may end before its horizon."""
+        """Whether the run may stop before its time limit."""
         return self.ends_at_target or self.last_round is not None or self.last_sample is not None
 
     @property
     def ends_at_target(self) -> bool:
-        """Whether it ends once it has reached its target."""
-        return self.horizon.until_target and not self._goes_on
+        """Whether the run stops on reaching its target."""
+        return self.horizon.until_target and not self._has_fixed_duration
 
     def evaluates_each_worker(self, time: float) -> bool:
-        """Whether every worker's own model is evaluated at that time. Tuning trials do so only if it decides."""
+        """Return whether the workers' local models are evaluated at `time`.
+
+        Tuning trials evaluate them only if they determine the score.
+        """
         return self.horizon.score == WORKERS or (
             not self.workload.validation and self.horizon.evaluates_each_worker(time)
         )
 
     @property
     def last_round(self) -> int | None:
-        """The round after which it ends; None if rounds do not end it."""
-        return None if self._goes_on else self.horizon.rounds
+        """Effective round limit, or None."""
+        return None if self._has_fixed_duration else self.horizon.rounds
 
     @property
     def last_sample(self) -> int | None:
-        """The sample of all workers after which it ends; None if samples do not end it."""
-        return None if self._goes_on else self.horizon.samples
+        """Effective global sample limit, or None."""
+        return None if self._has_fixed_duration else self.horizon.samples
 
     @property
-    def _goes_on(self) -> bool:
-        """Whether it always lasts until the horizon, as an emulation with other traffic or SDN switches does."""
-        return self.engine != "sim" and (bool(self.traffic) or self.network.forwarding == "sdn")
+    def _has_fixed_duration(self) -> bool:
+        """Whether early stopping is disabled, as it is in emulations with background traffic or SDN."""
+        return (bool(self.traffic) or self.network.forwarding == "sdn") and ENGINES[self.engine].emulated
 
     def failed_hosts(self, time: float) -> set[str]:
-        """The hosts whose processes have died by that time."""
+        """Return the hosts that have failed by `time`."""
         return {failure.host for failure in self.failures if failure.time <= time}
 
     @cached_property
     def changes(self) -> tuple[Change, ...]:
-        """All changes of links until the horizon, in chronological order."""
-        return changes(self.network, self.events, self._streams(Purpose.EVENTS, len(self.events)), self.horizon.time)
+        """All link changes up to the horizon, in chronological order."""
+        return changes(self.network, self.events, self._make_rngs(Purpose.EVENTS, len(self.events)), self.horizon.time)
 
     def transfers(self) -> list[Iterator[tuple[float, int]]]:
-        """For each sender of `traffic`, an endless iterator over the time and bytes of its transfers."""
-        streams = self._streams(Purpose.TRAFFIC, len(self.traffic))
+        """Return an infinite iterator of (time, bytes) transfers for each background flow."""
+        streams = self._make_rngs(Purpose.TRAFFIC, len(self.traffic))
         return [transfers(sender, rng) for sender, rng in zip(self.traffic, streams, strict=True)]
 
-    def _streams(self, purpose: Purpose, count: int) -> list[np.random.Generator]:
-        if not count:
-            return []
-        from testbed.spec.rng import stream  # imports numpy, which not every guest needs
-
-        return [stream(self.seed, purpose, number) for number in range(count)]
+    def _make_rngs(self, purpose: Purpose, count: int) -> list[np.random.Generator]:
+        return [stream(self.seed, purpose, index) for index in range(count)]

@@ -1,7 +1,4 @@
-"""Convert dataclasses to plain values and back, to pass a spec through a file or a pipe.
-
-The guest reads specs too, and does not need a validator.
-"""
+"""Conversion between dataclasses and plain values, without pydantic so that guests can use it."""
 
 from __future__ import annotations
 
@@ -13,13 +10,13 @@ from typing import Any
 
 
 def to_plain(value: Any) -> Any:
-    """A dataclass as dicts, lists and scalars, ready for JSON or YAML."""
+    """Recursively convert dataclasses and collections to dicts, lists and scalars for JSON or YAML."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {f.name: to_plain(getattr(value, f.name)) for f in dataclasses.fields(value)}
     if isinstance(value, (list, tuple)):
         return [to_plain(item) for item in value]
     if isinstance(value, (set, frozenset)):
-        return [to_plain(item) for item in sorted(value, key=repr)]  # the order of a set of strings is not reproducible
+        return [to_plain(item) for item in sorted(value, key=repr)]  # set iteration order is not reproducible
     if isinstance(value, dict):
         return {key: to_plain(item) for key, item in value.items()}
     return value
@@ -29,12 +26,12 @@ _COLLECTIONS = (tuple, list, set, frozenset)
 
 
 def from_plain(kind: Any, value: Any) -> Any:
-    """The inverse of `to_plain` for a type built from dataclasses, collections, optionals and scalars.
+    """Invert `to_plain` for a type built from dataclasses, collections, optionals and scalars.
 
-    A value stays as it is where a union does not determine its type.
+    Values of an ambiguous union type are returned unchanged.
     """
     if dataclasses.is_dataclass(kind):
-        hints = _hints(typing.cast(Any, kind))
+        hints = _get_hints(typing.cast(Any, kind))
         return typing.cast(Any, kind)(**{name: from_plain(hints[name], v) for name, v in value.items()})
     origin, arguments = typing.get_origin(kind) or kind, typing.get_args(kind)
     if origin is typing.Annotated:
@@ -42,15 +39,15 @@ def from_plain(kind: Any, value: Any) -> Any:
     if origin in (typing.Union, types.UnionType):
         return None if value is None else _from_union([a for a in arguments if a is not type(None)], value)
     if origin in _COLLECTIONS:
-        return origin(from_plain(k, v) for k, v in zip(_kinds(origin, arguments, len(value)), value, strict=True))
+        return origin(from_plain(k, v) for k, v in zip(_item_types(origin, arguments, len(value)), value, strict=True))
     if origin is dict and arguments:
         return {key: from_plain(arguments[1], item) for key, item in value.items()}
     return float(value) if kind is float and value is not None else value
 
 
 @cache
-def _hints(kind: Any) -> dict[str, Any]:
-    """The types of a dataclass's fields. To evaluate them anew each time would take a third of the time of a spec."""
+def _get_hints(kind: Any) -> dict[str, Any]:
+    """Return the field types of a dataclass. Uncached, this would take a third of the deserialisation time."""
     return typing.get_type_hints(kind)
 
 
@@ -60,8 +57,8 @@ def _from_union(kinds: list[Any], value: Any) -> Any:
     return from_plain(kinds[0], value) if len(kinds) == 1 else value
 
 
-def _kinds(origin: Any, arguments: tuple[Any, ...], length: int) -> tuple[Any, ...]:
-    """The type of each item of a collection."""
+def _item_types(origin: Any, arguments: tuple[Any, ...], length: int) -> tuple[Any, ...]:
+    """Return the type of each item of a collection."""
     if origin is tuple and arguments and arguments[-1] is not Ellipsis:
         return arguments
     return (arguments[0] if arguments else Any,) * length

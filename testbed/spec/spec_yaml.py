@@ -1,4 +1,4 @@
-"""Read and write `spec.yaml`, which every result has: the complete specification of its run, in base units."""
+"""Serialisation of `spec.yaml`, the complete run spec in base units that is stored with every result."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ from testbed.spec.parsing.yaml_loader import parse
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain, to_plain
 
-_HEAD = "# One run, frozen. Times are seconds, sizes bytes, rates bit/s; delays are one-way.\n"
+_HEADER = "# One run, frozen. Times are seconds, sizes bytes, rates bit/s; delays are one-way.\n"
 
-_ODD_LINE_ENDS = "\x85\u2028\u2029"
-"""Read back as a space unless they are escaped, which is possible only in double quotes."""
+_UNICODE_BREAKS = "\x85\u2028\u2029"
+"""Unicode line breaks, which round-trip only when escaped in double quotes."""
 
 
 _SEED = re.compile(r"^seed: (-?[0-9]+)$", re.MULTILINE)
 
 
 class _Representer(SafeRepresenter):
-    def text(self, value: str) -> Any:
-        quotes = '"' if any(end in value for end in _ODD_LINE_ENDS) else None
+    def represent_text(self, value: str) -> Any:
+        quotes = '"' if any(end in value for end in _UNICODE_BREAKS) else None
         return self.represent_scalar("tag:yaml.org,2002:str", value, style=quotes)
 
 
-_Representer.add_representer(str, _Representer.text)
+_Representer.add_representer(str, _Representer.represent_text)
 
 
 def write_spec_yaml(run: RunSpec) -> str:
-    """The run as text. `read_spec_yaml` returns an equal run, whose text is the same."""
+    """Serialise a run. Both the run and the text round-trip exactly through `read_spec_yaml`."""
     yaml = YAML(typ="safe", pure=True)
     yaml.Representer = _Representer
     yaml.default_flow_style = False
@@ -43,34 +43,37 @@ def write_spec_yaml(run: RunSpec) -> str:
     yaml.allow_unicode = True
     yaml.width = 10_000
     text = StringIO()
-    typed = from_plain(RunSpec, to_plain(run))  # 20 where a float belongs would come back as 20.0
+    typed = from_plain(RunSpec, to_plain(run))  # coerce ints in float fields, so that the text is stable
     yaml.dump(to_plain(typed), text)
-    return _HEAD + text.getvalue()
+    return _HEADER + text.getvalue()
 
 
 def read_spec_yaml(text: str, file: str = "spec.yaml") -> RunSpec:
-    """The run in a text; SpecError if another program or version wrote it. `file` is its name in messages.
+    """Deserialise a run, using `file` as its name in messages.
 
-    Runs that differ only in their seed are parsed once, as that takes a tenth of a second.
+    Parsing takes about 0.1 s, so runs that differ only in their seed share a cached result.
+
+    Raises:
+        SpecError: If the text is not a compatible run spec.
     """
     if (seed := _SEED.search(text)) is None:
         return _read(text, file)
     try:
-        return replace(_read_for_all_seeds(_SEED.sub("seed: 0", text, count=1)), seed=int(seed[1]))
+        return replace(_read_cached(_SEED.sub("seed: 0", text, count=1)), seed=int(seed[1]))
     except SpecError:
-        return _read(text, file)  # whose message names the file
+        return _read(text, file)  # raise the error again with the file name
 
 
 @lru_cache(maxsize=256)
-def _read_for_all_seeds(text: str) -> RunSpec:
+def _read_cached(text: str) -> RunSpec:
     return _read(text, "")
 
 
 def _read(text: str, file: str) -> RunSpec:
     document = parse(text, file)
-    refuse_if_any(document.faults, file)
+    refuse_if_any(document.diagnostics, file)
     try:
         return cast(RunSpec, from_plain(RunSpec, document.value))
     except (TypeError, KeyError, AttributeError, ValueError) as error:
-        message = f"is not a run of this version ({error}); run it again in another folder."
+        message = f"incompatible run spec ({error}); rerun the experiment with another results directory."
         raise SpecError([Fault(file, 1, (), message)]) from None

@@ -1,4 +1,4 @@
-"""The experiments in a file: one, or one for each combination of its matrix."""
+"""Loading of an experiment file as a sweep, with one experiment per matrix cell."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from testbed.spec.run import RunSpec
 
 @dataclass(frozen=True)
 class Part:
-    """One experiment, and its values from the matrix: {"rate": "5 Mbit/s"}."""
+    """Experiment of one matrix cell, with axis labels such as {"rate": "5 Mbit/s"}."""
 
     values: Mapping[str, str]
     experiment: Experiment
@@ -29,10 +29,10 @@ class Sweep:
     """All experiments in a file."""
 
     name: str
-    """of the folder with all results; each part of a matrix has a subfolder."""
+    """Name of the result directory, which has one subdirectory per matrix cell."""
     parts: tuple[Part, ...]
     trials: str = ""
-    """of the folder with its trials of learning rates, which have their own engine, whatever runs the rest."""
+    """Name of the tuning directory. Trials have their own engine, so an engine override does not change it."""
     arguments: tuple[str, ...] = field(default=(), compare=False)
     """The file and engine as arguments of `testbed run`; empty if the experiment was not read from a file."""
     estimate_scaling: bool = field(default=True, compare=False)
@@ -40,7 +40,7 @@ class Sweep:
 
     @property
     def first(self) -> Experiment:
-        """The first experiment; what the matrix does not vary is the same in all, but for who goes on after trials."""
+        """First experiment. The others differ only in the swept fields and in their tuning finalists."""
         return self.parts[0].experiment
 
     @property
@@ -54,30 +54,31 @@ class Sweep:
         return [run for part in self.parts for run in expand(part.experiment)]
 
 
-def load_sweep(
-    path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
-) -> Sweep:  # fmt: skip
-    """Read all experiments of a file, for `engine` if it is given; SpecError lists everything wrong with a part."""
+def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None) -> Sweep:
+    """Load all experiments of a file, optionally overriding the engine.
+
+    Raises:
+        SpecError: With all errors of the first invalid matrix cell.
+    """
     return sweep_of(read(path), path, catalogue, networks, engine)
 
 
 def sweep_of(
     document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
 ) -> Sweep:
-    """As `load_sweep`, from the document of the file at `path`."""
+    """Build a sweep from the parsed content of the file at `path`; see `load_sweep`."""
     parts, trials = [], ""
     for cell in cells(document):
         original = experiment_of(cell.document, path, catalogue, networks)
         trials, experiment = original.name, with_engine(original, engine)
-        _refuse_untunable(experiment, cell.document)
+        _check_tunable(experiment, cell.document)
         name = f"{experiment.name}/{cell.name}" if cell.values else experiment.name
         parts.append(Part(cell.values, experiment.model_copy(update={"name": name})))
     return Sweep(parts[0].experiment.name.partition("/")[0], tuple(parts), trials)
 
 
-def _refuse_untunable(experiment: Experiment, document: Document) -> None:
-    """SpecError if an algorithm has a learning rate of its own, which would replace that of every trial."""
-    fault = 'has a learning rate of its own, which "tune" is to find; remove one of the two.'
-    own = [number for number, choice in enumerate(experiment.algorithms) if choice.lr is not None]
-    places = [("algorithms", number) for number in own if experiment.tune is not None]
-    refuse_if_any([Fault(document.file, document.line(place), place, fault) for place in places], document.file)
+def _check_tunable(experiment: Experiment, document: Document) -> None:
+    """Reject per-algorithm learning rates when tuning, because they would override the rate of every trial."""
+    message = 'a per-algorithm "lr" cannot be combined with "tune"; remove one.'
+    locs = [("algorithms", i) for i, choice in enumerate(experiment.algorithms) if experiment.tune and choice.lr]
+    refuse_if_any([Fault(document.file, document.line(loc), loc, message) for loc in locs], document.file)

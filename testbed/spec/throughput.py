@@ -1,4 +1,4 @@
-"""Compression throughputs, as a run holds them."""
+"""Compression throughput settings of a run."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, fields
 
 @dataclass(frozen=True)
 class Compression:
-    """For each method, the uncompressed bit/s that a node encodes and decodes. With None the method takes no time."""
+    """Encoding and decoding throughput of each method in uncompressed bit/s; None means instantaneous."""
 
     quantisation: float | None = None
     top_k: float | None = None

@@ -1,9 +1,9 @@
-"""User code named by an experiment file: `./mine.py`, `./mine.py:function`, `package.module:function`.
+"""Loading of custom code referenced as `./mine.py`, `./mine.py:function` or `package.module:function`.
 
-A text stands for a function that returns it as a data set: `./mine.txt:characters`.
+`./mine.txt:characters` refers to a text file used as a dataset.
 
-A file is run from its source in a module of its own: nothing is cached on disk, and two files with the same name do
-not clash. Guests import this module too, so it imports little.
+Each file is executed from source in a separate module, so no bytecode is cached and files with the same name do not
+clash. Guests import this module, so heavy imports are deferred.
 """
 
 from __future__ import annotations
@@ -22,90 +22,95 @@ from typing import Any
 from testbed.errors import UserError
 
 FILES = (".py", ".txt")
-"""Endings of the files that a name may begin with."""
+"""File suffixes allowed in a reference."""
 LONGEST_REASON = 500
-"""characters of an error's own message that are shown; some contain whole arrays."""
+"""Maximum number of characters quoted from an exception message, which may contain entire arrays."""
 
 
 class CannotUse(UserError, ValueError):
-    """User code cannot be used; the message says where, why, and what to do."""
+    """Failure to load or run custom code."""
 
 
 def is_user_code(name: str) -> bool:
-    """Whether the name of a data set or a model is a user's function, not one of the project's own."""
+    """Return whether a dataset or model name refers to custom code rather than a built-in."""
     return ":" in name
 
 
-def unknown_name(name: str, what: str, known: Iterable[str]) -> str:
-    """The message for an unknown name, which may have been meant as user code."""
-    from testbed.spec.parsing.diagnostics import (  # and with it pydantic, which is slow to import in guests
-        shown,
-        unknown,
-    )
+def unknown_name(name: str, kind: str, known: Iterable[str]) -> str:
+    """Format an error for an unknown name, with a hint if it looks like a reference to custom code."""
+    from testbed.spec.parsing.diagnostics import shown, unknown  # imports pydantic
 
     if name.endswith(".py"):
-        return f"{shown(name)} is not {what}; name the function in it, like {name}:function."
-    if name.endswith(".txt") and what == "a data set":
-        return f"{shown(name)} is not {what}; write {name}:characters."
+        return f"{shown(name)} is not {kind}; add the function name, e.g. {name}:function."
+    if name.endswith(".txt"):
+        return f"{shown(name)} is not {kind}; to load a text file as a dataset, use {name}:characters."
     if "/" in name or name.startswith("."):
-        return f"{shown(name)} is not {what}; name a file and the function in it, like ./mine.py:function."
-    return unknown(name, what, known)
+        return f"{shown(name)} is not {kind}; specify a file and a function, e.g. ./mine.py:function."
+    return unknown(name, kind, known)
 
 
 def resolved(name: str, folder: Path) -> str:
-    """A name with the absolute path of its file, which is relative to `folder`; names without a file are unchanged."""
-    where, _, function = name.rpartition(":")
-    return f"{(folder / where).resolve()}:{function}" if where.endswith(FILES) else name
+    """Resolve the file of a reference against `folder`. Module references are returned unchanged."""
+    source, _, function = name.rpartition(":")
+    return f"{(folder / source).resolve()}:{function}" if source.endswith(FILES) else name
 
 
 def code_files(name: str) -> list[Path]:
-    """The files behind a user's function: its own first, then the rest of its package, if any."""
-    where = name.rpartition(":")[0]
-    if where.endswith(FILES):
-        return [Path(where)]
+    """Return the source file of a reference, followed by the other files of its package, if any."""
+    source = name.rpartition(":")[0]
+    if source.endswith(FILES):
+        return [Path(source)]
     try:
-        own, package = (importlib.util.find_spec(module) for module in (where, where.partition(".")[0]))
-    except (Exception, SystemExit):  # this runs the package, which may raise anything
-        return []  # importing it will say what is wrong
-    first = [Path(own.origin)] if own and own.origin else []
+        spec, package = (importlib.util.find_spec(module) for module in (source, source.partition(".")[0]))
+    except (Exception, SystemExit):  # find_spec imports the parent package, which may raise anything
+        return []  # the actual import reports the error
+    first = [Path(spec.origin)] if spec and spec.origin else []
     folders = (package.submodule_search_locations if package else None) or ()
     return first + sorted(file for folder in folders for file in Path(folder).rglob("*.py") if file not in first)
 
 
 def text_of(files: Iterable[Path]) -> bytes:
-    """The contents of all files that exist, for a hash that changes with any of them."""
+    """Concatenate the contents of the existing files, for hashing."""
     return b"".join(file.read_bytes() for file in files if file.is_file())
 
 
 def function_of(name: str) -> Callable[..., Any]:
-    """The function that `file.py:function` or `module:function` names; CannotUse if there is none to call."""
-    where, _, function = name.rpartition(":")
-    module = module_of_file(Path(where)) if where.endswith(".py") else _module_named(where)
+    """Load the function referenced by `file.py:function` or `module:function`.
+
+    Raises:
+        UserCodeError: If the import fails or the module has no such callable.
+    """
+    source, _, function = name.rpartition(":")
+    module = module_of_file(Path(source)) if source.endswith(".py") else _import_module(source)
     target: Any = getattr(module, function, None)
     if not callable(target):
-        from testbed.spec.parsing.diagnostics import unknown  # and with it pydantic, which is slow to import in guests
+        from testbed.spec.parsing.diagnostics import unknown  # imports pydantic
 
-        known = [word for word, value in vars(module).items() if callable(value) and not word.startswith("_")]
-        raise CannotUse(f"{where}: {unknown(function, 'a function there', known).removesuffix('.')}")
+        known = [attr for attr, value in vars(module).items() if callable(value) and not attr.startswith("_")]
+        raise CannotUse(f"{source}: {unknown(function, 'a function in this module', known).removesuffix('.')}")
     return target  # type: ignore[no-any-return]
 
 
-def call(name: str, doing: str, *arguments: Any) -> Any:
-    """Call a user's function; CannotUse, with the line, if it fails."""
+def call(name: str, action: str, *arguments: Any) -> Any:
+    """Call a custom function. `action` describes the call in error messages, as in "building the model".
+
+    Raises:
+        UserCodeError: If loading or calling the function fails.
+    """
     function = function_of(name)
     try:
         with chdir("."):  # restores the working directory if the function changes it
             return function(*arguments)
     except (Exception, SystemExit) as error:
-        raise CannotUse(call_failed(name, doing, error)) from error
+        raise CannotUse(call_failed(name, action, error)) from error
 
 
 def type_name(value: object) -> str:
-    """What a function of the user's own has returned, for messages."""
-    return "nothing" if value is None else f"an object of the type {type(value).__name__}"
+    """Describe the type of a return value for an error message."""
+    return "None" if value is None else f"an object of type {type(value).__name__}"
 
 
-def _module_named(name: str) -> ModuleType:
+def _import_module(name: str) -> ModuleType:
     try:
         return importlib.import_module(name)
     except (Exception, SystemExit) as error:
@@ -114,13 +119,17 @@ def _module_named(name: str) -> ModuleType:
 
 @cache
 def module_of_file(path: Path) -> ModuleType:
-    """The module of a file, which runs once per process and may import files in its folder; CannotUse if it fails."""
+    """Import a file once per process. The file may import other modules from its directory.
+
+    Raises:
+        UserCodeError: If the file cannot be read, compiled or executed.
+    """
     module = ModuleType(f"own:{path}")
     module.__file__ = str(path)
-    code = _code(path)
-    sys.modules[module.__name__] = module  # dataclasses and type hints look there for the names they need
+    code = _compile_file(path)
+    sys.modules[module.__name__] = module  # required to resolve dataclass annotations and type hints
     if (folder := str(path.parent.resolve())) not in sys.path:
-        sys.path.append(folder)  # at the end, so that nothing there hides a library
+        sys.path.append(folder)  # append, so that local files cannot shadow libraries
     try:
         with chdir("."):
             exec(code, module.__dict__)
@@ -130,69 +139,71 @@ def module_of_file(path: Path) -> ModuleType:
     return module
 
 
-def _code(path: Path) -> Any:
+def _compile_file(path: Path) -> Any:
     try:
         return compile(path.read_bytes(), str(path), "exec", dont_inherit=True)
     except FileNotFoundError:
-        raise CannotUse(f"there is no file {path}; check the path") from None
+        raise CannotUse(f"no such file: {path}; check the path") from None
     except IsADirectoryError:
-        raise CannotUse(f"{path} is a folder; name a file in it") from None
+        raise CannotUse(f"{path} is a directory; expected a Python file") from None
     except OSError as error:
-        raise CannotUse(f"{path} cannot be read: {error.strerror}; check the path") from None
+        raise CannotUse(f"cannot read {path}: {error.strerror}; check the path") from None
     except SyntaxError as error:
-        where = f"{path}:{error.lineno}" if error.lineno else str(path)
-        raise CannotUse(f"{where}: is not Python: {error.msg}; correct that line") from None
+        location = f"{path}:{error.lineno}" if error.lineno else str(path)
+        raise CannotUse(f"{location}: syntax error: {error.msg}") from None
     except (ValueError, RecursionError, MemoryError) as error:
-        raise CannotUse(f"{path}: is not Python: {error}; name a Python file") from None
+        raise CannotUse(f"{path}: invalid Python source: {error}") from None
 
 
 def import_failed(path: Path, error: BaseException) -> str:
-    """The message for an error that importing a file has raised, with its line."""
+    """Format an exception raised while importing a file, with its line number."""
     if isinstance(error, SyntaxError) and error.filename == str(path):
-        return f"{path}:{error.lineno}: is not Python: {error.msg}; correct that line"
+        return f"{path}:{error.lineno}: syntax error: {error.msg}"
     if isinstance(error, ModuleNotFoundError):
-        return f"{_raised_in(path, error)}: cannot find the module {error.name}; install it, or remove the import"
+        return f"{_locate_error(path, error)}: no module named {error.name}; install it or remove the import"
     return failure(path, "importing the file", error)
 
 
-def call_failed(name: str, doing: str, error: BaseException) -> str:
-    """The message for an error that a user's function has raised, with the line in its file."""
-    return failure((code_files(name) or [Path(name)])[0], doing, error)
+def call_failed(name: str, action: str, error: BaseException) -> str:
+    """Format an exception raised by a custom function, with its file and line number."""
+    return failure((code_files(name) or [Path(name)])[0], action, error)
 
 
-def failure(path: Path, doing: str, error: BaseException) -> str:
-    """The message for an error that code in a file has raised while `doing` something."""
+def failure(path: Path, action: str, error: BaseException) -> str:
+    """Format an exception raised by the code in `path` during `action`."""
     try:
-        said = " ".join(str(error).encode(errors="backslashreplace").decode().split())
-    except Exception:  # its own method fails, too
-        said = ""
-    if len(said) > LONGEST_REASON:
-        said = f"{said[:LONGEST_REASON]}..."
-    reason = f"{type(error).__name__}: {said}" if said else type(error).__name__
-    return f"{_raised_in(path, error)}: {doing} fails with {reason}; {_remedy(error, said)}"
+        message = " ".join(str(error).encode(errors="backslashreplace").decode().split())
+    except Exception:  # the exception's __str__ raised
+        message = ""
+    if len(message) > LONGEST_REASON:
+        message = f"{message[:LONGEST_REASON]}..."
+    reason = f"{type(error).__name__}: {message}" if message else type(error).__name__
+    return "; ".join(
+        filter(None, (f"{_locate_error(path, error)}: {action} failed with {reason}", _suggest_fix(error, message)))
+    )
 
 
-def _remedy(error: BaseException, said: str) -> str:
-    """What to do about an error; mistakes that many make with `testbed.api` have remedies of their own."""
+def _suggest_fix(error: BaseException, message: str) -> str:
+    """Suggest a fix for common mistakes with `testbed.api`, or return an empty string."""
     from testbed.spec.parsing.diagnostics import nearest
 
-    if "'coroutine'" in said:
-        return 'write "await" before the call'
-    if "'Message'" in said or "'Gradient'" in said:
+    if "'coroutine'" in message:
+        return 'add "await" before the call'
+    if "'Message'" in message or "'Gradient'" in message:
         return 'use its ".vector"'
-    if "can't be used in 'await' expression" in said:
-        return 'leave out the "await"'
+    if "can't be used in 'await' expression" in message:
+        return 'remove the "await"'
     if isinstance(error, AttributeError) and error.name in ("copy", "dtype", "nbytes", "shape"):
         return "use a NumPy array"
     if isinstance(error, AttributeError) and error.name:
         names = [name for name in dir(error.obj) if not name.startswith("_")]
-        if meant := nearest(error.name, names):
-            return f'did you mean "{meant}"?'
-    return "correct it"
+        if closest := nearest(error.name, names):
+            return f'did you mean "{closest}"?'
+    return ""
 
 
-def _raised_in(path: Path, error: BaseException) -> str:
-    """The file, and its last line in the error's traceback."""
+def _locate_error(path: Path, error: BaseException) -> str:
+    """Return `path:line` for the innermost traceback frame in `path`, or just the path if there is none."""
     frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__)]
     lines = [line for file, line in frames if file == str(path)]
     return f"{path}:{lines[-1]}" if lines else str(path)

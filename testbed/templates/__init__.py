@@ -1,1 +1,1 @@
-"""Templates for `testbed new`: real files, checked like all others, in which only the name is replaced."""
+"""Templates for `testbed new`. They are valid, linted files; generation only substitutes the name."""

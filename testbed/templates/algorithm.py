@@ -1,6 +1,6 @@
-"""StartingPoint: describe in one line what it does.
+"""StartingPoint: one-line summary of the algorithm.
 
-Name the paper here: authors, "title", venue, year (arXiv or DOI), and the number of the algorithm or equation.
+Cite the paper: authors, "title", venue, year (arXiv or DOI), and the number of the algorithm or equation.
 Then write the equations that the code below implements:
 
     worker i:  pull W_v;  w_i = W_v after K local SGD steps;  push w_i - W_v
@@ -21,16 +21,16 @@ from testbed.api import Algorithm, Node, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters: each has a type with its limits, a default, and a description in the string below it."""
+    """Hyperparameters. Give each a type with bounds, a default and a docstring."""
 
     local_steps: Annotated[int, Ge(0), Le(1_000_000)] = 5
     """K: local steps per round."""
     server_lr: Annotated[float, Gt(0)] = 1.0
-    """eta: how far the server follows the workers; 1 takes their mean."""
+    """eta: server learning rate; 1 averages the workers' models."""
 
 
 class StartingPoint(Algorithm[Hyper]):
-    """One line for the list of algorithms."""
+    """One-line summary, shown by `testbed algorithms`."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -43,7 +43,7 @@ class StartingPoint(Algorithm[Hyper]):
             pushed = await node.gather("change", node.workers, version=version)
             change = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i (w_i - W_v)
             model += np.float32(self.hyper.server_lr) * change  # W_{v+1} = W_v + eta * change
-            node.snapshot(model, version + 1)  # at every new version: this is what gets evaluated
+            node.snapshot(model, version + 1)  # record every new version for evaluation
 
     async def worker(self, node: Node) -> None:
         while True:
@@ -52,24 +52,24 @@ class StartingPoint(Algorithm[Hyper]):
             await node.send(node.server, "change", trained - pulled.vector, version=pulled.version)
 
 
-# More of what a node can do, in brief; testbed/api/node.py has the full description.
+# Overview of the Node API; see testbed/api/node.py for details.
 #
-#   await node.gradient(model)                the gradient of one mini-batch, to take steps yourself
-#                                             again=True: of the same mini-batch as the last one
-#   node.poll("change")                       a message that has already arrived, or None
-#   node.publish(model, version)              let others pull this snapshot while this node does something else
-#   await node.pull(peer, after=version)      get a peer's newest snapshot that is later than `version`
-#   node.on_exchange(give, take)              define what this node gives and takes when a peer exchanges with it
-#                                             at_once=True: both vectors travel at the same time
-#   await node.exchange(peer)                 swap vectors with a peer; nothing comes between give and take
-#   await node.mix(weights, "models", x)      the weighted mean with neighbours, who do the same
-#   await node.all_reduce(group, "sum", x)    the sum over a group; also reduce_scatter and all_gather
-#   node.spawn(self.other(node))              run this concurrently; await it, or cancel() it
-#   node.note("staleness", 3, peer)           record a number of your own
+#   await node.gradient(model)                compute a mini-batch gradient, for custom update rules
+#                                             (again=True reuses the previous mini-batch)
+#   node.poll("change")                       receive a message without blocking, or return None
+#   node.publish(model, version)              serve a snapshot to peers in the background
+#   await node.pull(peer, after=version)      fetch a peer's latest snapshot newer than `version`
+#   node.on_exchange(give, take)              register the callbacks for exchanges started by peers
+#                                             (at_once=True sends both vectors concurrently)
+#   await node.exchange(peer)                 swap vectors with a peer atomically
+#   await node.mix(weights, "models", x)      gossip averaging; all neighbours must call it
+#   await node.all_reduce(group, "sum", x)    sum over a group; see also reduce_scatter and all_gather
+#   node.spawn(self.other(node))              start a concurrent task, which can be awaited or cancelled
+#   node.note("staleness", 3, peer)           record a custom metric
 #   node.now(), await node.sleep(seconds)     virtual time
-#   node.members("monitor")                   the nodes of a role. roles = ("server", "monitor") needs a method
-#                                             `async def monitor(self, node: Node) -> None`, and a network may
-#                                             say `roles: {monitor: w1}` to place it
+#   node.members("monitor")                   list the nodes with a role. roles = ("server", "monitor") requires
+#                                             `async def monitor(self, node: Node) -> None`; a network can place
+#                                             the role with `roles: {monitor: w1}`
 #
-# Everything that waits takes `deadline=seconds` and raises DeadlinePassed when they are over, or PeerLost when the
-# peer has died; both are in testbed.api.
+# Blocking calls accept `deadline=seconds`. They raise DeadlinePassed on timeout and PeerLost if the peer has failed;
+# import both from testbed.api.

@@ -1,6 +1,6 @@
-"""Names of sites: as in the file that they come from, in any script.
+"""Normalisation and validation of site names, which may use any script.
 
-The kernel never sees these names (`testbed.network.planner`).
+Kernel interface names are derived separately, in `testbed.network.planner`.
 """
 
 from __future__ import annotations
@@ -13,81 +13,80 @@ from collections.abc import Iterable, Sequence
 from testbed.spec.parsing.diagnostics import shown
 
 LONGEST_SITE = 100
-"""characters; place names have up to 60, and a whole table in one cell should not pass for one."""
-_FORMER_LENGTH = 10
-_FORMER_HOSTS = re.compile(r"server|w\d+")
+"""Maximum length of a site name. Real names have up to 60 characters; far longer ones indicate a parsing error."""
+_LEGACY_LENGTH = 10
+_RESERVED_NAME = re.compile(r"server|w\d+")
 _REGION = re.compile(r".*-(?:north|south|east|west|central)-\d+")
 
 
-def tidy(word: str) -> str:
+def tidy(label: str) -> str:
     """Normalise a name: composed letters, single spaces, no control or format characters."""
-    visible = "".join(char for char in word if char.isspace() or unicodedata.category(char) not in ("Cc", "Cf"))
+    visible = "".join(char for char in label if char.isspace() or unicodedata.category(char) not in ("Cc", "Cf"))
     return unicodedata.normalize("NFC", " ".join(visible.split()))
 
 
 def site_name_fault(name: str) -> str:
-    """Why a site cannot have that name, and the remedy; empty if it can."""
+    """Return an error message if `name` is not a valid site name, or an empty string."""
     if not name:
-        return "a site needs a name."
+        return "site names must not be empty."
     if name != tidy(name):
-        return (
-            f"{shown(name)} cannot name a site: it has extra spaces or invisible characters; write {shown(tidy(name))}."
-        )
+        return f"invalid site name {shown(name)}: extra spaces or invisible characters; use {shown(tidy(name))}."
     if ">" in name:
-        return f'{shown(name)} cannot name a site: "a>b" means from a to b in records; write it without ">".'
+        return f'invalid site name {shown(name)}: ">" is reserved for link directions in results.'
     if len(name) > LONGEST_SITE:
-        return f"{shown(name)} has {len(name)} characters, and a site's name at most {LONGEST_SITE}; shorten it."
+        return f"site name {shown(name)} has {len(name)} characters; the maximum is {LONGEST_SITE}."
     return ""
 
 
-def numbered(words: Sequence[str]) -> tuple[str, ...]:
-    """A unique name for each place: two that are called Valencia become `Valencia 1` and `Valencia 2`."""
-    count, taken, names = Counter(words), set(words), []
-    for word in words:
-        name, number = word, 0
-        while count[word] > 1 and name in taken:
+def numbered(labels: Sequence[str]) -> tuple[str, ...]:
+    """Make duplicate labels unique by numbering them, as in `Valencia 1` and `Valencia 2`."""
+    count, used, names = Counter(labels), set(labels), []
+    for label in labels:
+        name, number = label, 0
+        while count[label] > 1 and name in used:
             number += 1
-            name = f"{word} {number}"
-        taken.add(name)
+            name = f"{label} {number}"
+        used.add(name)
         names.append(name)
     return tuple(names)
 
 
-def former_names(words: Iterable[str]) -> tuple[str, ...]:
-    """The names that version 0.1.0 gave these places, so that its files still work: "New York" was `new-york`.
+def former_names(labels: Iterable[str]) -> tuple[str, ...]:
+    """Return the site names that version 0.1.0 derived from `labels`, such as `new-york` for "New York".
 
-    Lower-case Latin letters, digits and hyphens, ten at most; unique, so a second "Washington DC" was `washingt-2`.
+    These consist of at most ten lower-case ASCII letters, digits and hyphens. Duplicates get a suffix, as in
+    `washingt-2`.
     """
-    taken: set[str] = set()
+    used: set[str] = set()
     names = []
-    for word in words:
-        plain = unicodedata.normalize("NFKD", word).encode("ascii", "ignore").decode().lower()
-        stem = re.sub(r"[^a-z0-9]+", "-", plain).strip("-")
+    for label in labels:
+        ascii_label = unicodedata.normalize("NFKD", label).encode("ascii", "ignore").decode().lower()
+        stem = re.sub(r"[^a-z0-9]+", "-", ascii_label).strip("-")
         if not stem[:1].isalpha():
             stem = f"site{stem}"
-        name, number = _cut(stem), 1
-        while name in taken or _FORMER_HOSTS.fullmatch(name):
+        name, number = _truncate(stem), 1
+        while name in used or _RESERVED_NAME.fullmatch(name):
             number += 1
-            name = _cut(stem, f"-{number}")
-        taken.add(name)
+            name = _truncate(stem, f"-{number}")
+        used.add(name)
         names.append(name)
     return tuple(names)
 
 
-def other_names(words: Sequence[str], sites: Sequence[str]) -> dict[str, str]:
-    """Other names of each site: its own in lower case, and what version 0.1.0 made of `words`.
+def other_names(labels: Sequence[str], sites: Sequence[str]) -> dict[str, str]:
+    """Map case-folded and legacy names to their sites.
 
-    Ambiguous names are left out: `washington` is Washington and, formerly, Washington DC. So are former names that look
-    like a cloud region: `ap-south-2` was ap-southeast-2.
+    Ambiguous aliases are omitted, such as `washington` for both Washington and Washington DC. So are legacy names that
+    resemble another cloud region, such as `ap-south-2` for ap-southeast-2.
     """
-    meanings: dict[str, set[str]] = {}
+    candidates: dict[str, set[str]] = {}
     for site in sites:
-        meanings.setdefault(site.casefold(), set()).add(site)
-    for former, site in zip(former_names(words), sites, strict=True):
-        if not _REGION.fullmatch(former):
-            meanings.setdefault(former, set()).add(site)
-    return {word: meant.pop() for word, meant in meanings.items() if len(meant) == 1}
+        candidates.setdefault(site.casefold(), set()).add(site)
+    for legacy, site in zip(former_names(labels), sites, strict=True):
+        if not _REGION.fullmatch(legacy):
+            candidates.setdefault(legacy, set()).add(site)
+    return {label: matches.pop() for label, matches in candidates.items() if len(matches) == 1}
 
 
-def _cut(stem: str, end: str = "") -> str:
-    return stem[: _FORMER_LENGTH - len(end)].rstrip("-") + end
+def _truncate(stem: str, suffix: str = "") -> str:
+    return stem[: _LEGACY_LENGTH - len(suffix)].rstrip("-") + suffix

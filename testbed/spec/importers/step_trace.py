@@ -1,6 +1,6 @@
-"""Measured step times from a file, for `jitter: {trace: ./steps.csv}`: a header `seconds`, then one step per line.
+"""Importer for measured step times, as used by `jitter: {trace: ./steps.csv}`.
 
-The header may name another unit, like "Step (ms)", and the table may have other columns.
+The file has a header such as `seconds` or "Step (ms)" and one step per row. Other columns are ignored.
 """
 
 from __future__ import annotations
@@ -12,28 +12,30 @@ from testbed.spec.parsing.csv_table import read_table
 from testbed.spec.parsing.encoding import refused
 from testbed.spec.parsing.units import DURATION
 
-HEADER = '"seconds", then the time of one step per line'
+HEADER = '"seconds", followed by one step time per line'
 MOST = 10_000
-"""steps; each run stores them."""
+"""Maximum trace length, limited because every run spec stores the trace."""
 
 
 def read_step_trace(path: Path) -> tuple[float, ...]:
-    """Each step's time relative to the mean, in file order; SpecError names the faulty line."""
+    """Return the step times in file order, normalised to a mean of 1.
+
+    Raises:
+        SpecError: For the first invalid line.
+    """
     table = read_table(path)
     if not table.rows:
-        raise refused(path, None, f"has no rows; write {HEADER}.")
-    place, unit = table.column(DURATION, HEADER)
+        raise refused(path, None, f"file is empty; expected {HEADER}.")
+    column, unit = table.column(DURATION, HEADER)
     times = []
     for row in table.body:
         try:
-            times.append(table.quantity(row.cells[place], unit, DURATION))
+            times.append(table.quantity(row.cells[column], unit, DURATION))
         except ValueError as error:
             raise refused(path, row.line, str(error)) from None
         if not 0 < times[-1] < 1e9:
-            fault = f"{times[-1]:g} s is not the time of a step; it must be more than 0 and less than 1e9."
-            raise refused(path, row.line, fault)
+            raise refused(path, row.line, f"step time must be greater than 0 and less than 1e9 s, got {times[-1]:g} s.")
     if not 2 <= len(times) <= MOST:
-        fault = f"is the last line; a trace must have 2 to {MOST:,} steps, not {len(times):,}"
-        raise refused(path, table.rows[-1].line, f"{fault}.")
+        raise refused(path, table.rows[-1].line, f"expected 2 to {MOST:,} steps, got {len(times):,}.")
     mean = math.fsum(times) / len(times)
     return tuple(time / mean for time in times)

@@ -1,4 +1,4 @@
-"""Published networks from the package topohub: the Internet Topology Zoo, SNDlib, CAIDA, and synthetic ones."""
+"""Importer for the topohub package: Internet Topology Zoo, SNDlib, CAIDA and synthetic networks."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from testbed.spec.importers.site_names import numbered, other_names, tidy
 from testbed.spec.parsing.diagnostics import nearest, shown
 
 SECONDS_PER_KM = 4.9e-6
-"""one way; light in fibre, with a refractive index of 1.47."""
+"""One-way propagation delay in fibre with a refractive index of 1.47."""
 
 
 @cache
 def hub_names() -> tuple[str, ...]:
-    """Every network in the installed package, like "topozoo/Abilene"."""
+    """Return the names of all topohub networks, such as "topozoo/Abilene"."""
     names, folders = [], [("", resources.files(topohub) / "data")]
     while folders:
         prefix, folder = folders.pop()
@@ -31,27 +31,31 @@ def hub_names() -> tuple[str, ...]:
 
 
 def looks_like_topohub(name: object) -> bool:
-    """Whether a name has a prefix of topohub's, even if there is no such network: "topozoo/Abilen"."""
+    """Return whether `name` starts with a topohub collection such as "topozoo/", even if the rest is misspelt."""
     if not isinstance(name, str) or "/" not in name:
         return False
     return name.partition("/")[0] in {known.partition("/")[0] for known in hub_names()}
 
 
 def from_topohub(name: str) -> Backbone:
-    """The network of that name, without rates, which topohub does not have; ValueError if there is none."""
+    """Load a topohub network. Its links have delays but no bandwidths.
+
+    Raises:
+        ValueError: If there is no such network.
+    """
     if name not in hub_names():
-        meant = nearest(name, hub_names()) or nearest(f"topozoo/{name}", hub_names())
-        guess = f'did you mean "{meant}"?' if meant else 'names are like "topozoo/Abilene" or "sndlib/polska".'
-        raise ValueError(f"{shown(name)} is not a topohub network; {guess} All are listed on www.topohub.org.")
+        closest = nearest(name, hub_names()) or nearest(f"topozoo/{name}", hub_names())
+        guess = f'did you mean "{closest}"?' if closest else 'use e.g. "topozoo/Abilene" or "sndlib/polska".'
+        raise ValueError(f"{shown(name)} is not a topohub network; {guess} See www.topohub.org for the full list.")
     data = topohub.get(name)
     nodes = {node["id"]: node for node in data["nodes"]}
-    words = [tidy(node.get("name") or f"site{identity}") for identity, node in nodes.items()]
-    names = numbered(words)
+    labels = [tidy(node.get("name") or f"site{node_id}") for node_id, node in nodes.items()]
+    names = numbered(labels)
     sites = dict(zip(nodes, names, strict=True))
     links = []
     for edge in data["edges"]:
         channel = Channel(delay=SECONDS_PER_KM * edge["dist"])
         links.append(Link(sites[edge["source"]], sites[edge["target"]], channel, channel))
     # topohub gives longitude first
-    places = {site: (nodes[identity]["pos"][1], nodes[identity]["pos"][0]) for identity, site in sites.items()}
-    return Backbone(name.replace("/", "-"), names, tuple(links), places, others=other_names(words, names))
+    coords = {site: (nodes[node_id]["pos"][1], nodes[node_id]["pos"][0]) for node_id, site in sites.items()}
+    return Backbone(name.replace("/", "-"), names, tuple(links), coords, others=other_names(labels, names))

@@ -1,4 +1,4 @@
-"""How packets are forwarded between sites: `forwarding: sdn` in any network section."""
+"""The `network.forwarding` key."""
 
 from __future__ import annotations
 
@@ -7,4 +7,4 @@ from typing import Annotated, Literal, TypeAlias
 from pydantic import Field
 
 Forwarding: TypeAlias = Annotated[Literal["routed", "sdn"], Field(examples=["sdn"])]
-"""`routed`: Linux routers with static routes. `sdn`: Open vSwitch with a controller that finds new paths by itself."""
+"""Forwarding mode: `routed` (Linux routers with static routes) or `sdn` (Open vSwitch with a rerouting controller)."""

@@ -1,4 +1,4 @@
-"""Networks of a common shape, from `preset: star` and a few numbers."""
+"""Parameterised standard topologies, such as `preset: star`."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from testbed.spec.network.metadata import Described
 from testbed.spec.network.roles import Roles, unknown_hosts, with_roles
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.network.traffic import OtherTraffic, validate_traffic
-from testbed.spec.parsing.diagnostics import refusal, refusals, shown
+from testbed.spec.parsing.diagnostics import raise_issues, refusal, value_error
 
-UP_DOWN = "{rate: 100 Mbit/s, delay: 20 ms}"
+UP_DOWN = "{bandwidth: 100 Mbit/s, delay: 20 ms}"
 MOST_WORKERS = 10_000
-"""more than any engine can run; a typing error should not fill the memory."""
+"""Limit that stops a typo from exhausting memory; higher than any engine can run."""
 MOST_IN_A_MESH = 200
-"""workers, each joined with every other: 19,900 links."""
+"""Maximum number of workers in a full mesh (19,900 links)."""
 
 
 class Preset(Described):
-    """The keys that every preset has besides its own."""
+    """Keys shared by all presets."""
 
     lan: LanSection = LanSection()
     roles: Roles = Field(default_factory=dict)
@@ -38,19 +38,19 @@ class Preset(Described):
     name: str
 
     def network_events(self) -> Events:
-        """Its events, with sites under the names that they have in the network."""
+        """Return the events with site aliases resolved."""
         return self.events
 
     @abstractmethod
     def build(self) -> Network:
-        """The network without its further roles; a ValidationError if the numbers do not fit together."""
+        """Build the network without role placements, raising `ValidationError` for inconsistent settings."""
 
     def network(self) -> Network:
-        """The network that this describes."""
+        """Build the network, including its forwarding mode and roles."""
         return with_roles(replace(self.build(), forwarding=self.forwarding), self.roles)
 
     @model_validator(mode="after")
-    def _fits_together(self) -> Self:
+    def _check_references(self) -> Self:
         network = self.network()
         validate_roles(self.roles, network)
         validate_events(self.network_events(), network)
@@ -59,44 +59,42 @@ class Preset(Described):
 
 
 def validate_roles(roles: dict[str, tuple[str, ...]], network: Network) -> None:
-    """Raise a ValidationError below `roles` for each unknown host."""
-    findings = unknown_hosts(roles, network.hosts)
-    if findings:
-        raise refusals((("roles", *place), message) for place, message in findings)
+    """Raise a `ValidationError` under `roles` for unknown hosts."""
+    raise_issues((("roles", *loc), message) for loc, message in unknown_hosts(roles, network.hosts))
 
 
-def _links(value: Any) -> UpDownLink | tuple[UpDownLink, ...]:
-    """One mapping for all workers, or a list with one for each."""
+def _parse_links(value: Any) -> UpDownLink | tuple[UpDownLink, ...]:
+    """Parse one link for all workers, or a list with one link per worker."""
     if isinstance(value, dict):
         return UpDownLink.model_validate(value)
     if isinstance(value, list):
         return TypeAdapter(tuple[UpDownLink, ...]).validate_python(value)
-    raise ValueError(f"{shown(value)} is not a link; write {UP_DOWN} for all, or a list with one for each.")
+    raise value_error(f"a link such as {UP_DOWN} or a list with one per worker", value)
 
 
 class Star(Preset):
-    """The server's site in the middle and one site per worker around it. `links` are in the workers' order."""
+    """Star with the server at the hub and one site per worker. `links` are in rank order."""
 
     preset: Literal["star"]
     workers: Annotated[int, Field(ge=1, le=MOST_WORKERS, examples=["8"])] | None = None
-    links: Annotated[UpDownLink | tuple[UpDownLink, ...], PlainValidator(_links), Field(examples=[UP_DOWN])]
+    links: Annotated[UpDownLink | tuple[UpDownLink, ...], PlainValidator(_parse_links), Field(examples=[UP_DOWN])]
     name: str = "star"
 
     def build(self) -> Network:
         if isinstance(self.links, UpDownLink):
             if self.workers is None:
-                raise refusal('is missing; write it like "workers: 8".', "workers")
+                raise refusal('missing required key; use e.g. "workers: 8".', "workers")
             links = (self.links,) * self.workers
         elif self.workers not in (None, len(self.links)) or not self.links:
-            fault = f"has {len(self.links)} for {self.workers or 'no'} workers"
-            raise refusal(f"{fault}; write one for each worker, or a single mapping for all.", "links")
+            problem = f"expected one link per worker ({self.workers or 'at least 1'}), got {len(self.links)}"
+            raise refusal(f"{problem}; for identical links, use a single mapping.", "links")
         else:
             links = self.links
         return star([link.directions() for link in links], self.lan.channel(), self.name)
 
 
 class TwoRacks(Preset):
-    """Two local networks joined by a link: the server and half of the workers in one, the rest in the other."""
+    """Two LANs connected by one link, each with half of the workers. The server is in the first."""
 
     preset: Literal["two-racks"]
     workers: Annotated[int, Field(ge=2, le=MOST_WORKERS, examples=["8"])]
@@ -108,7 +106,7 @@ class TwoRacks(Preset):
 
 
 class Ring(Preset):
-    """One site per worker, each joined to the next and the last to the first; the server is at the site of `w1`."""
+    """Ring with one site per worker. The server is colocated with `w1`."""
 
     preset: Literal["ring"]
     workers: Annotated[int, Field(ge=3, le=MOST_WORKERS, examples=["8"])]
@@ -120,7 +118,7 @@ class Ring(Preset):
 
 
 class Mesh(Preset):
-    """One site per worker, each joined to every other; the server is at the site of `w1`."""
+    """Full mesh with one site per worker. The server is colocated with `w1`."""
 
     preset: Literal["mesh"]
     workers: Annotated[int, Field(ge=2, le=MOST_IN_A_MESH, examples=["8"])]

@@ -1,7 +1,7 @@
-"""Hosts for roles other than `worker`: `roles: {monitor: w1, gg: [server, w2]}`.
+"""Placement of non-worker roles, such as `roles: {monitor: w1, gg: [server, w2]}`.
 
-A host with a role still trains, except that a server among sites trains only if `workers` names it.
-The workers of a preset are `w1`, `w2`, ... whatever other roles they have.
+A host with a role remains a worker. The exception is a server in a `sites` network, which trains only if listed in
+`workers`. In presets, `w1`, `w2`, ... are always workers.
 """
 
 from __future__ import annotations
@@ -14,58 +14,53 @@ from typing import Annotated, Any, TypeAlias
 from pydantic import Field, PlainValidator
 
 from testbed.network.model import Network, Placement
-from testbed.spec.parsing.diagnostics import Place, refusals, shown, unknown
+from testbed.spec.parsing.diagnostics import Issue, format_expected, raise_issues, shown, unknown, value_error
 
 SAMPLE = "{monitor: w1}"
-_SHAPE = f'write it like "{SAMPLE}", or "{{monitor: [w1, w2]}}" for several.'
 
 
-def _roles(value: Any) -> dict[str, tuple[str, ...]]:
-    """A host or a list of hosts for each role."""
+def _parse_roles(value: Any) -> dict[str, tuple[str, ...]]:
+    """Parse a mapping from roles to a host or a list of hosts."""
     if not isinstance(value, dict):
-        raise ValueError(f"{shown(value)} is not a mapping of roles to hosts; {_SHAPE}")
-    findings: list[tuple[Place, str]] = []
-    for role, hosts in value.items():
-        findings += [((role, *place), message) for place, message in _faults(role, hosts)]
-    if findings:
-        raise refusals(findings)
+        raise value_error(f"a mapping of roles to hosts such as {SAMPLE}", value)
+    raise_issues(((role, *loc), text) for role, hosts in value.items() for loc, text in _check_role(role, hosts))
     return {role: (hosts,) if isinstance(hosts, str) else tuple(hosts) for role, hosts in value.items()}
 
 
-def _faults(role: str, hosts: Any) -> list[tuple[Place, str]]:
+def _check_role(role: str, hosts: Any) -> list[Issue]:
     if role in ("worker", "workers"):
-        return [((), 'cannot be placed here; list the hosts that train under the key "workers" of the network.')]
+        return [((), 'reserved role name; list workers under "network.workers".')]
     if not role.isidentifier() or keyword.iskeyword(role):
-        return [((), f'{shown(role)} cannot name a role; write the name of its method, like "monitor".')]
+        return [((), f'invalid role {shown(role)}; use the name of an algorithm method, e.g. "monitor".')]
     if isinstance(hosts, str):
         return []
     if not isinstance(hosts, list) or not hosts:
-        return [((), f"{shown(hosts)} is not a host; {_SHAPE}")]
-    findings: list[tuple[Place, str]] = []
+        return [((), format_expected("a host or a list of hosts such as [w1, w2]", hosts))]
+    issues: list[Issue] = []
     for rank, host in enumerate(hosts):
         if not isinstance(host, str):
-            findings.append(((rank,), f"{shown(host)} is not the name of a host; {_SHAPE}"))
+            issues.append(((rank,), format_expected("a host name", host)))
         elif host in hosts[:rank]:
-            findings.append(((rank,), f'"{host}" is listed twice; keep one.'))
-    return findings
+            issues.append(((rank,), f'duplicate host "{host}".'))
+    return issues
 
 
-Roles: TypeAlias = Annotated[dict[str, tuple[str, ...]], PlainValidator(_roles), Field(examples=[SAMPLE])]
-"""The hosts of each role that is placed, in rank order."""
+Roles: TypeAlias = Annotated[dict[str, tuple[str, ...]], PlainValidator(_parse_roles), Field(examples=[SAMPLE])]
+"""Hosts of each explicitly placed role, in rank order."""
 
 
-def unknown_hosts(roles: Mapping[str, tuple[str, ...]], hosts: Collection[str]) -> list[tuple[Place, str]]:
-    """A finding for every host that the network does not have."""
+def unknown_hosts(roles: Mapping[str, tuple[str, ...]], hosts: Collection[str]) -> list[Issue]:
+    """Return an issue for each host in `roles` that is not in `hosts`."""
     return [
-        ((role,) if len(placed) == 1 else (role, rank), unknown(host, "a host of this network", hosts))
-        for role, placed in roles.items()
-        for rank, host in enumerate(placed)
+        ((role,) if len(members) == 1 else (role, rank), unknown(host, "a host of this network", hosts))
+        for role, members in roles.items()
+        for rank, host in enumerate(members)
         if host not in hosts
     ]
 
 
 def with_roles(network: Network, roles: Mapping[str, tuple[str, ...]]) -> Network:
-    """The network with these roles. A single server is the network's `server`, however it was written."""
+    """Return a copy of `network` with `roles` placed. A single server is stored only in `Network.server`."""
     servers = roles.get("server", ())
-    kept = tuple(Placement(role, hosts) for role, hosts in roles.items() if role != "server" or len(hosts) > 1)
-    return replace(network, server=servers[0] if servers else network.server, roles=kept)
+    placements = tuple(Placement(role, hosts) for role, hosts in roles.items() if role != "server" or len(hosts) > 1)
+    return replace(network, server=servers[0] if servers else network.server, roles=placements)

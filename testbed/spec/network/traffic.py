@@ -1,9 +1,9 @@
-"""The `traffic` of a network: other senders that share its links.
+"""The `network.traffic` section: background flows that compete for the links.
 
 traffic:
-- {between: [w1, w5], rate: 10 Mbit/s}                          steady, from the first host to the second
-- {between: [w2, w5], rate: 20 Mbit/s, on: 5 s, off: 20 s}      on and off, both exponential with these means
-- {between: [w3, w5], rate: 5 Mbit/s, size: 1 MB}               transfers at random, their sizes heavy-tailed
+- {between: [w1, w5], bandwidth: 10 Mbit/s}                       constant rate, from the first host to the second
+- {between: [w2, w5], bandwidth: 20 Mbit/s, on: 5 s, off: 20 s}   exponential on/off periods with these means
+- {between: [w3, w5], bandwidth: 5 Mbit/s, size: 1 MB}            random transfers with heavy-tailed sizes
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from pydantic import Field, PlainValidator, TypeAdapter, model_validator
 
 from testbed.network.model import Network
 from testbed.network.traffic import Traffic
-from testbed.spec.parsing.diagnostics import Place, refusal, refusals, shown, unknown
+from testbed.spec.parsing.diagnostics import Issue, Place, raise_issues, refusal, unknown, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Rate, Size
 
-SAMPLE = "{between: [w1, w5], rate: 10 Mbit/s}"
+SAMPLE = "{between: [w1, w5], bandwidth: 10 Mbit/s}"
 
 
 class TrafficSection(Section):
@@ -27,48 +27,45 @@ class TrafficSection(Section):
 
     between: Annotated[tuple[str, str], Field(strict=False, examples=["[w1, w5]"])]
     rate: Annotated[Rate, Field(examples=["10 Mbit/s"])]
-    """of payload, while it sends; with a `size`, the average over time."""
+    """Payload rate while sending, or the long-term average if `size` is set."""
     on: Annotated[Duration | None, Field(gt=0, examples=["5 s"])] = None
     off: Annotated[Duration | None, Field(gt=0, examples=["20 s"])] = None
     size: Annotated[Size | None, Field(gt=0, examples=["1 MB"])] = None
-    """mean bytes of a transfer."""
+    """Mean transfer size in bytes."""
 
     @model_validator(mode="after")
-    def _is_of_one_kind(self) -> Self:
+    def _check_pattern(self) -> Self:
         if (self.on is None) != (self.off is None):
             key = "off" if self.off is None else "on"
-            raise refusal('is missing; a sender that pauses needs both, like "on: 5 s, off: 20 s".', key)
+            raise refusal('"on" and "off" must be set together, e.g. "on: 5 s, off: 20 s".', key)
         if self.size is not None and self.on is not None:
-            raise refusal(
-                'cannot be combined with "on", as transfers with a size start at random; keep one of the two.', "size"
-            )
+            raise refusal('cannot be combined with "on": sized transfers start at random times; remove one.', "size")
         return self
 
     def traffic(self) -> Traffic:
-        """The sender as a run holds it."""
+        """Convert the section to a `Traffic` source."""
         return Traffic(*self.between, self.rate, self.on or math.inf, self.off or 0.0, self.size)
 
 
-def _sections(value: Any) -> tuple[TrafficSection, ...]:
+def _parse_flows(value: Any) -> tuple[TrafficSection, ...]:
     if not isinstance(value, list):
-        raise ValueError(f"{shown(value)} is not a list of senders; write each like {SAMPLE}.")
+        raise value_error(f"a list of flows such as [{SAMPLE}]", value)
     return tuple(TypeAdapter(list[TrafficSection]).validate_python(value))
 
 
 OtherTraffic: TypeAlias = Annotated[
-    tuple[TrafficSection, ...], PlainValidator(_sections), Field(examples=[f"[{SAMPLE}]"])
+    tuple[TrafficSection, ...], PlainValidator(_parse_flows), Field(examples=[f"[{SAMPLE}]"])
 ]
-"""In the order of the file."""
+"""Background flows in file order."""
 
 
 def validate_traffic(senders: OtherTraffic, network: Network) -> None:
-    """Raise a ValidationError below `traffic` for each sender that is not between two hosts of the network."""
-    findings: list[tuple[Place, str]] = []
-    for number, sender in enumerate(senders):
-        place: Place = ("traffic", number, "between")
+    """Raise a `ValidationError` under `traffic` unless each flow connects two distinct hosts of the network."""
+    issues: list[Issue] = []
+    for index, sender in enumerate(senders):
+        loc: Place = ("traffic", index, "between")
         unknown_ends = [(i, end) for i, end in enumerate(sender.between) if end not in network.hosts]
-        findings += [((*place, i), unknown(end, "a host of this network", network.hosts)) for i, end in unknown_ends]
+        issues += [((*loc, i), unknown(end, "a host of this network", network.hosts)) for i, end in unknown_ends]
         if len(set(sender.between)) == 1:
-            findings.append((place, f'leads from "{sender.between[0]}" to itself; name two hosts.'))
-    if findings:
-        raise refusals(findings)
+            issues.append((loc, f'source and destination must differ, got "{sender.between[0]}" for both.'))
+    raise_issues(issues)

@@ -26,7 +26,7 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, model_v
 
 from testbed.spec.catalogue import Context
 from testbed.spec.importers.step_trace import read_step_trace
-from testbed.spec.parsing.diagnostics import Issue, refusal, shown, unknown, value_error
+from testbed.spec.parsing.diagnostics import Issue, Place, refusal, shown, unknown, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import DURATION, Duration, parse
@@ -156,10 +156,10 @@ class ComputeSection(Section):
 
     def findings(self, workers: Sequence[str]) -> list[Issue]:
         """Return issues for unknown workers and for a slowdown list of the wrong length."""
-        references: list[Issue] = [(("changes", i, "worker"), c.worker) for i, c in enumerate(self.changes)]
+        names: list[tuple[Place, str]] = [(("changes", i, "worker"), c.worker) for i, c in enumerate(self.changes)]
         if isinstance(self.slowdown, dict):
-            references += [(("slowdown", name), name) for name in self.slowdown]
-        issues = [(loc, unknown(name, "a worker", workers)) for loc, name in references if name not in workers]
+            names += [(("slowdown", name), name) for name in self.slowdown]
+        issues = [(loc, unknown(name, "a worker", workers)) for loc, name in names if name not in workers]
         if isinstance(self.slowdown, tuple) and len(self.slowdown) != len(workers):
             problem = f"expected one factor per worker ({len(workers)}), got {len(self.slowdown)}"
             issues.append((("slowdown",), f'{problem}; to slow down selected workers, use e.g. "{{w3: 2}}".'))

@@ -1,4 +1,4 @@
-"""Sections on how an experiment is carried out: settings of single engines, and trials of learning rates."""
+"""Execution sections of an experiment: engine settings, containers and learning rate tuning."""
 
 from __future__ import annotations
 
@@ -10,117 +10,119 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo
 
 from testbed.spec.catalogue import Context
-from testbed.spec.parsing.diagnostics import shown
+from testbed.spec.engines import ENGINES
+from testbed.spec.parsing.diagnostics import value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Size
 from testbed.spec.run import REAL_TIME, Fidelity, FlowModel
 from testbed.spec.sections.algorithms import MOST_LR
-from testbed.spec.sections.seeds import seeds as read_seeds
+from testbed.spec.sections.seeds import parse_seeds
 
 SMALLEST_MEMORY = 300_000_000
-"""bytes; PyTorch alone takes most of it."""
+"""Minimum container memory in bytes, most of which PyTorch uses."""
 MIN_GUEST_MEMORY = 256_000_000
-"""Bytes that the guest kernel and the session need."""
+"""Minimum memory in bytes for the guest kernel and the emulation."""
 LearningRate = Annotated[float, Field(gt=0, le=MOST_LR, strict=False)]
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*")
 
 
-def _distinct(rates: tuple[float, ...]) -> tuple[float, ...]:
-    """At least two rates with different names, since these name the folders of trials."""
+def _check_distinct(rates: tuple[float, ...]) -> tuple[float, ...]:
+    """Require at least two learning rates that remain distinct when formatted as directory names."""
     if len(rates) < 2:
-        raise ValueError(f"has too few values: {len(rates)}; write 2 or more.")
+        raise ValueError(f"too few values: expected at least 2, got {len(rates)}.")
     names = [f"{rate:g}" for rate in rates]
-    if duplicates := [name for number, name in enumerate(names) if name in names[:number]]:
-        raise ValueError(f"{duplicates[0]} is listed twice; keep one.")
+    if duplicates := [name for index, name in enumerate(names) if name in names[:index]]:
+        raise ValueError(f"duplicate learning rate {duplicates[0]}.")
     return rates
 
 
-def _image(name: str, info: ValidationInfo) -> str:
-    """Return a path in absolute form, and a name as it is."""
+def _resolve_image(name: str, info: ValidationInfo) -> str:
+    """Make an image path absolute, or validate an image name."""
     if name.startswith(("./", "../", "/", "~/")) or name.endswith(".tar"):
         return str((Context.of(info).folder / Path(name).expanduser()).resolve())
     if not _IMAGE.fullmatch(name):
-        raise ValueError(f'{shown(name)} cannot name an image; write it like "wan-testbed".')
+        raise value_error('an image path or a name such as "wan-testbed"', name)
     return name
 
 
-def _enough(memory: int) -> int:
+def _check_worker_memory(memory: int) -> int:
     if memory < SMALLEST_MEMORY:
-        raise ValueError(f"is less than a worker needs; write {SMALLEST_MEMORY / 1e6:g} MB or more.")
+        raise ValueError(f"a worker requires at least {SMALLEST_MEMORY / 1e6:g} MB.")
     return memory
 
 
 def _check_guest_memory(memory: int) -> int:
     if memory < MIN_GUEST_MEMORY:
-        raise ValueError(f"is too small for a guest; write {MIN_GUEST_MEMORY / 1e6:g} MB or more.")
+        raise ValueError(f"a guest requires at least {MIN_GUEST_MEMORY / 1e6:g} MB.")
     return memory
 
 
 class TorchSection(Section):
-    """What computes the gradients."""
+    """Gradient computation settings."""
 
     device: Annotated[Literal["cpu", "cuda"], Field(examples=["cuda"])] = "cpu"
     processes: Annotated[int | None, Field(ge=1, le=256, examples=["2"])] = None
 
 
 class SimSection(Section):
-    """What the `sim` engine's network model takes into account; other engines ignore this section."""
+    """Options of the `sim` engine's network model; ignored by other engines."""
 
     slow_start: Annotated[bool, Field(examples=["false"])] = True
 
     def flow_model(self) -> FlowModel:
-        """The settings as a run holds them."""
+        """Convert the section to a `FlowModel`."""
         return FlowModel(self.slow_start)
 
 
 class FidelitySection(Section):
-    """How accurate the emulated network must be; a run that measures a larger error does not train."""
+    """Tolerances of the emulated network. A run that exceeds them stops before training."""
 
     round_trip: Annotated[Duration | None, Field(gt=0, examples=["0.1 ms"])] = None
     goodput: Annotated[Percent | None, Field(gt=0, examples=["1 %"])] = None
     flows: Annotated[int | None, Field(ge=0, examples=["20"])] = None
-    """bulk transfers at most, a random selection if more ports than that limit traffic."""
+    """Maximum number of bulk transfers. If there are more bottleneck ports, a random sample is tested."""
     memory: Annotated[Annotated[Size, AfterValidator(_check_guest_memory)] | None, Field(examples=["8 GB"])] = None
-    """Size of a guest of the virtual engine, instead of the size derived from the experiment."""
+    """Guest memory on the virtual engine, overriding the amount derived from the experiment."""
 
     def fidelity(self, engine: str) -> Fidelity:
-        """The limits of a run on that engine; defaults are wider if other programs use the processor too."""
-        return replace(REAL_TIME if engine == "live" else Fidelity(), **self.model_dump(exclude_none=True))
+        """Return the tolerances for `engine`. Real-time engines share the CPU and have looser defaults."""
+        return replace(REAL_TIME if ENGINES[engine].real_time else Fidelity(), **self.model_dump(exclude_none=True))
 
 
 class TuneSection(Section):
-    """Learning rates that every algorithm tries first, with seeds and samples that no reported result uses."""
+    """Learning rate search for each algorithm, using separate seeds and held-out data."""
 
     lr: Annotated[
-        tuple[LearningRate, ...], AfterValidator(_distinct), Field(strict=False, examples=["[0.05, 0.1, 0.2]"])
+        tuple[LearningRate, ...], AfterValidator(_check_distinct), Field(strict=False, examples=["[0.05, 0.1, 0.2]"])
     ]
-    seeds: Annotated[tuple[int, ...], PlainValidator(read_seeds), Field(examples=["[101, 102]"])] = (1001,)
+    seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[101, 102]"])] = (1001,)
     engine: Annotated[Literal["virtual", "sim"], Field(examples=["sim"])] = "sim"
     validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10 %"])] = 0.1
-    """The fraction of the training data that trials hold out to compare rates, as He et al. 2016 did with CIFAR-10
-    (45,000 and 5,000). 0 is what trials of earlier versions had: they compared rates by the test set."""
+    """Fraction of the training data held out for validation, following the 45,000/5,000 CIFAR-10 split of He et al.
+    (2016). Legacy trials, which used the test set, have 0.
+    """
     finalists: Annotated[int | None, Field(ge=1, examples=["5"])] = None
-    """how many algorithms go on to the experiment itself, the fastest in trials; by default all."""
+    """Number of fastest algorithms that advance from tuning to the full experiment; all by default."""
 
 
 class ContainerSection(Section):
     """A container for each worker."""
 
-    image: Annotated[str, AfterValidator(_image), Field(examples=["wan-testbed"])] = ""
+    image: Annotated[str, AfterValidator(_resolve_image), Field(examples=["wan-testbed"])] = ""
     """Without an image, the root file system is assembled from the installed environment."""
     cpus: Annotated[float | None, Field(ge=0.01, le=1024, strict=False, examples=["0.5"])] = None
-    memory: Annotated[Annotated[Size, AfterValidator(_enough)] | None, Field(examples=["1 GB"])] = None
+    memory: Annotated[Annotated[Size, AfterValidator(_check_worker_memory)] | None, Field(examples=["1 GB"])] = None
 
 
 def _expand_installed(value: object) -> object:
     """Read `container: installed` as a container without an image."""
     if isinstance(value, str) and value != "installed":
-        raise ValueError(f'{shown(value)} is not a container; write "installed", or a mapping like "{{image: NAME}}".')
+        raise value_error('"installed" or a mapping such as {image: NAME}', value)
     return {} if value == "installed" else value
 
 
 class WorkersSection(Section):
-    """What workers run in; the `sim` engine ignores this section."""
+    """Worker isolation settings; ignored by the `sim` engine."""
 
     container: Annotated[
         ContainerSection,

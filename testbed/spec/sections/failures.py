@@ -1,54 +1,44 @@
-"""The `failures` of an experiment: hosts whose processes die during a run, like `{w3: 30 s}`."""
+"""The `failures` section: scheduled host crashes, such as `{w3: 30 s}`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Annotated, Any, TypeAlias
 
-from pydantic import Field, PlainValidator
+from pydantic import Field, PlainValidator, TypeAdapter
 
 from testbed.network.model import Network
-from testbed.spec.parsing.diagnostics import Place, refusals, shown, unknown
-from testbed.spec.parsing.units import DURATION, parse
+from testbed.spec.parsing.diagnostics import Issue, unknown, value_error
+from testbed.spec.parsing.units import Duration
 from testbed.spec.run import Failure
 
 SAMPLE = "{w3: 30 s}"
 
 
-def _failures(value: Any) -> tuple[Failure, ...]:
-    """The time at which each host fails, sorted by time and then by name."""
+def _parse_failures(value: Any) -> tuple[Failure, ...]:
+    """Parse a mapping from hosts to failure times."""
     if not isinstance(value, dict):
-        raise ValueError(f"{shown(value)} is not a mapping of hosts to times; write it like {SAMPLE}.")
-    failures: list[Failure] = []
-    findings: list[tuple[Place, str]] = []
-    for host, time in value.items():
-        try:
-            failures.append(Failure(host, parse(time, DURATION)))
-        except ValueError as error:
-            findings.append(((host,), str(error)))
-    if findings:
-        raise refusals(findings)
+        raise value_error(f"a mapping of hosts to times such as {SAMPLE}", value)
+    failures = [Failure(*item) for item in TypeAdapter(dict[str, Duration]).validate_python(value).items()]
     return tuple(sorted(failures, key=lambda failure: (failure.time, failure.host)))
 
 
-Failures: TypeAlias = Annotated[tuple[Failure, ...], PlainValidator(_failures), Field(examples=[SAMPLE])]
-"""Sorted by time, then by name."""
+Failures: TypeAlias = Annotated[tuple[Failure, ...], PlainValidator(_parse_failures), Field(examples=[SAMPLE])]
+"""Failures sorted by time, then by host."""
 
 
-def failure_findings(
-    failures: Sequence[Failure], network: Network | None, end: float | None
-) -> list[tuple[Place, str]]:
-    """A finding for each host that takes no part, and for each time outside the run; None skips a check."""
-    findings: list[tuple[Place, str]] = []
+def failure_findings(failures: Sequence[Failure], network: Network | None, end: float | None) -> list[Issue]:
+    """Return issues for hosts without a role and for times outside the run. A None argument skips its check."""
+    issues: list[Issue] = []
     for failure in failures:
-        if network is not None and failure.host not in (nodes := _taking_part(network)):
-            findings.append(((failure.host,), unknown(failure.host, "a host that takes part", nodes)))
+        if network is not None and failure.host not in (nodes := _list_participants(network)):
+            issues.append(((failure.host,), unknown(failure.host, "a participating host", nodes)))
         if failure.time <= 0 or (end is not None and failure.time >= end):
-            limit = "" if end is None else f" and less than {end:g} s, the run's end"
-            findings.append(((failure.host,), f"{failure.time:g} s must be more than 0 s{limit}."))
-    return findings
+            limit = "" if end is None else f" and less than horizon.time ({end:g} s)"
+            issues.append(((failure.host,), f"must be greater than 0 s{limit}, got {failure.time:g} s."))
+    return issues
 
 
-def _taking_part(network: Network) -> list[str]:
-    placed = [host for placement in network.roles for host in placement.hosts]
-    return list(dict.fromkeys([*network.workers, *network.hosts_of("server"), *placed]))
+def _list_participants(network: Network) -> list[str]:
+    role_hosts = [host for placement in network.roles for host in placement.hosts]
+    return list(dict.fromkeys([*network.workers, *network.hosts_of("server"), *role_hosts]))

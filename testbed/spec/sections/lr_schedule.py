@@ -1,7 +1,7 @@
-"""Drops of the learning rate: `lr_drops: {100000: 0.1, 200000: 0.1}`.
+"""Step decay of the learning rate, such as `lr_drops: {100000: 0.1, 200000: 0.1}`.
 
-The keys are samples processed by all workers together, so that every algorithm has the same schedule, however many
-steps or rounds it needs for them.
+Milestones are sample counts summed over all workers, so the schedule does not depend on how an algorithm groups samples
+into steps or rounds.
 """
 
 from __future__ import annotations
@@ -10,28 +10,27 @@ from typing import Annotated, Any, TypeAlias
 
 from pydantic import Field, PlainValidator
 
-from testbed.spec.parsing.diagnostics import Place, refusals, shown
+from testbed.spec.parsing.diagnostics import Issue, format_expected, raise_issues, value_error
 
 SAMPLE = "{100000: 0.1}"
 
 
-def _lr_drops(value: Any) -> tuple[tuple[int, float], ...]:
-    """The factor from each number of samples on, sorted by samples."""
+def _parse_lr_drops(value: Any) -> tuple[tuple[int, float], ...]:
+    """Parse a mapping from sample counts to decay factors."""
     if not isinstance(value, dict) or not value:
-        raise ValueError(f"{shown(value)} is not a schedule of drops; write it like {SAMPLE}.")
-    findings: list[tuple[Place, str]] = []
+        raise value_error(f"a mapping of sample counts to factors such as {SAMPLE}", value)
+    issues: list[Issue] = []
     drops: list[tuple[int, float]] = []
-    for samples, factor in value.items():  # keys of a file are strings
+    for samples, factor in value.items():  # YAML keys are always strings
         if not str(samples).isdecimal() or int(samples) == 0:
-            findings.append(((samples,), f"{shown(samples)} is not a number of samples; write it like {SAMPLE}."))
+            issues.append(((samples,), format_expected("a positive sample count", samples)))
         elif type(factor) not in (int, float) or not 0 < factor < 1:
-            findings.append(((samples,), f"{shown(factor)} must be a factor between 0 and 1, like {SAMPLE}."))
+            issues.append(((samples,), format_expected("a factor in (0, 1)", factor)))
         else:
             drops.append((int(samples), float(factor)))
-    if findings:
-        raise refusals(findings)
+    raise_issues(issues)
     return tuple(sorted(drops))
 
 
-LrDrops: TypeAlias = Annotated[tuple[tuple[int, float], ...], PlainValidator(_lr_drops), Field(examples=[SAMPLE])]
-"""Sorted by samples."""
+LrDrops: TypeAlias = Annotated[tuple[tuple[int, float], ...], PlainValidator(_parse_lr_drops), Field(examples=[SAMPLE])]
+"""Sorted (sample count, factor) pairs."""

@@ -1,4 +1,4 @@
-"""What a device uses while it computes, waits, sends and receives, as an experiment file or a device's profile says it.
+"""Device power model, as specified in an experiment or a device profile.
 
 {computing: 10 W, waiting: 3 W, sent: 5 J/MB, received: 4 J/MB}
 """
@@ -16,20 +16,20 @@ from testbed.spec.parsing.units import JoulesPerByte, Watts
 
 @dataclass(frozen=True)
 class Power:
-    """What one device uses."""
+    """Power model of one device."""
 
     computing: float
-    """watts."""
+    """Power in watts while computing."""
     waiting: float
-    """watts whenever it does not compute, also while its messages travel."""
+    """Power in watts at all other times, including during communication."""
     sent: float = 0.0
-    """joules per byte, in addition."""
+    """Additional joules per byte sent."""
     received: float = 0.0
-    """joules per byte, in addition."""
+    """Additional joules per byte received."""
 
 
 class PowerSection(Section):
-    """The same in a file."""
+    """YAML schema of `Power`."""
 
     computing: Annotated[Watts, Field(examples=["10 W"])]
     waiting: Annotated[Watts, Field(examples=["3 W"])]
@@ -38,5 +38,5 @@ class PowerSection(Section):
 
     @property
     def power(self) -> Power:
-        """Without the means of a file."""
+        """Section values as a plain dataclass."""
         return Power(self.computing, self.waiting, self.sent, self.received)

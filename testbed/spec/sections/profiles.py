@@ -1,12 +1,12 @@
-"""Profiles of devices: how long a mini-batch takes, `compute: {step: ./laptop.yaml}`, and what they use meanwhile.
+"""Device profiles: step time and power consumption, as used by `compute: {step: ./laptop.yaml}`.
 
     device: Raspberry Pi 4
     model: MobileNetV2
-    step: {base: 10 ms, sample: 90 ms}       base + sample x batch
-    samples_per_s: {8: 10.4, 32: 11}         or, as papers report it, the throughput at one batch size or more
+    step: {base: 10 ms, sample: 90 ms}       base + sample x batch size
+    samples_per_s: {8: 10.4, 32: 11}         or the throughput at one or more batch sizes
     energy: {computing: 7 W, waiting: 2 W}   see `testbed.spec.sections.power`
 
-`testbed measure-step --write` writes such a file. `profiles.yaml` beside this module has published profiles by name.
+`testbed measure-step --write` generates such a file. The built-in profiles are in `profiles.yaml`.
 """
 
 from __future__ import annotations
@@ -17,10 +17,9 @@ from functools import cache
 from pathlib import Path
 from typing import Annotated, Any, Self
 
-from pydantic import Field, PlainValidator, ValidationError, model_validator
-from pydantic_core import InitErrorDetails
+from pydantic import Field, PlainValidator, model_validator
 
-from testbed.spec.parsing.diagnostics import refusal, shown
+from testbed.spec.parsing.diagnostics import format_expected, refusal, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import DURATION, Duration, format_quantity
 from testbed.spec.parsing.yaml_loader import read, validated
@@ -28,28 +27,28 @@ from testbed.spec.sections.power import PowerSection
 from testbed.spec.sections.throughput import CompressionKey, ThroughputKey
 
 PUBLISHED = Path(__file__).with_name("profiles.yaml")
-_SAMPLE = "{32: 195, 64: 219}"
+_EXAMPLE = "{32: 195, 64: 219}"
 
 
 def short(seconds: float) -> str:
-    """A duration with three digits and a unit, as in an experiment file."""
+    """Format a duration with three significant digits, in experiment file syntax."""
     return format_quantity(float(f"{seconds:.3g}"), DURATION)
 
 
 class PerSample(Section):
-    """A step whose time is base + sample x batch."""
+    """Linear step time model: base + sample x batch size."""
 
     base: Annotated[Duration, Field(examples=["10 ms"])]
     sample: Annotated[Duration, Field(examples=["1 ms"])]
 
     @model_validator(mode="after")
-    def _takes_time(self) -> Self:
+    def _check_positive(self) -> Self:
         if self.base + self.sample == 0:
-            raise refusal('must be more than 0; write it like "1 ms".', "sample")
+            raise refusal('must be greater than 0 if base is 0, e.g. "1 ms".', "sample")
         return self
 
     def of(self, batch: int) -> float:
-        """Seconds of a step with that many samples."""
+        """Return the step time in seconds for the batch size `batch`."""
         return self.base + self.sample * batch
 
     def __str__(self) -> str:
@@ -57,12 +56,12 @@ class PerSample(Section):
 
 
 def fitted(times: Mapping[int, float]) -> PerSample:
-    """Fit a line to measured times, in seconds by batch size; neither part is negative.
+    """Fit a linear model with non-negative coefficients to step times in seconds, keyed by batch size.
 
-    Least squares of relative errors, so that small batches count as much as large ones. With a single size the base is
-    unknown and taken as 0.
+    The fit minimises squared relative errors, so all batch sizes have equal weight. With a single measurement, the base
+    is set to 0.
     """
-    from scipy.optimize import nnls  # takes a third of a second, and most files do not need it
+    from scipy.optimize import nnls  # takes 0.3 s to import and is rarely needed
 
     if len(times) == 1:
         ((batch, seconds),) = times.items()
@@ -72,35 +71,37 @@ def fitted(times: Mapping[int, float]) -> PerSample:
     return PerSample.model_construct(base=float(base), sample=float(sample))
 
 
-def _throughput(value: Any) -> dict[int, float]:
-    """Samples per second by batch size."""
+def _parse_throughput(value: Any) -> dict[int, float]:
+    """Parse a mapping from batch sizes to samples per second."""
     if not isinstance(value, dict) or not value:
-        raise ValueError(f"{shown(value)} is not a throughput; write samples per second by batch size: {_SAMPLE}.")
+        raise value_error(f"samples per second by batch size, such as {_EXAMPLE}", value)
     for batch, rate in value.items():
         if not re.fullmatch(r"[1-9]\d{0,6}", str(batch)):
-            raise refusal(f"{shown(batch)} is not a batch size; write it like {_SAMPLE}.", batch)
+            raise refusal(format_expected("a positive integer batch size", batch), batch)
         if isinstance(rate, bool) or not isinstance(rate, (int, float)) or not 1e-6 <= rate <= 1e12:
-            raise refusal(f"{shown(rate)} is not a number of samples per second; write more than 0, like 195.", batch)
+            raise refusal(format_expected("a throughput from 1e-6 to 1e12 samples/s", rate), batch)
     rates = {int(batch): float(rate) for batch, rate in sorted(value.items(), key=lambda entry: int(entry[0]))}
     times = [batch / rate for batch, rate in rates.items()]
     if times != sorted(times):
-        raise refusal("a larger batch would take less time than a smaller one; correct the numbers.")
+        raise refusal("the implied step time decreases with the batch size; check the throughputs.")
     return rates
 
 
 class Profile(Section):
-    """The time that a device needs for a mini-batch of one model, or what it uses, or both."""
+    """Step time of a model on a device, the device's power consumption, or both."""
 
     device: Annotated[str, Field(examples=["Raspberry Pi 4"])]
     model: Annotated[str, Field(examples=["MobileNetV2"])] = ""
     step: Annotated[PerSample | None, Field(examples=["{base: 10 ms, sample: 1 ms}"])] = None
-    samples_per_s: Annotated[dict[int, float] | None, PlainValidator(_throughput), Field(examples=[_SAMPLE])] = None
+    samples_per_s: Annotated[dict[int, float] | None, PlainValidator(_parse_throughput), Field(examples=[_EXAMPLE])] = (
+        None
+    )
     energy: Annotated[PowerSection | None, Field(examples=["{computing: 7 W, waiting: 2 W}"])] = None
     compression: CompressionKey = None
     aggregation: ThroughputKey = None
     source: str = ""
 
-    # Added by `testbed measure-step` for readers of the file.
+    # Informational fields written by `testbed measure-step`.
     data: str = ""
     cores: int = 1
     measured: Any = None
@@ -108,20 +109,18 @@ class Profile(Section):
     date: str = ""
 
     @model_validator(mode="after")
-    def _says_how_long(self) -> Self:
+    def _check_step(self) -> Self:
         if self.energy is not None and not self.tells_time:
             return self
         if not self.model:
-            missing = InitErrorDetails(type="missing", loc=("model",), input=None)
-            raise ValidationError.from_exception_data("faults", [missing])
+            raise refusal('missing required key; use e.g. "model: MobileNetV2".', "model")
         if (self.step is None) == (self.samples_per_s is None):
-            ways = f'"step: {{base: 10 ms, sample: 1 ms}}" or "samples_per_s: {_SAMPLE}"'
-            raise refusal(f"must say how long a step takes, in exactly one way; write {ways}.")
+            raise refusal(f'expected exactly one of "step: {PerSample.example()}" and "samples_per_s: {_EXAMPLE}".')
         return self
 
     @property
     def tells_time(self) -> bool:
-        """Whether it says how long a step takes."""
+        """Whether the profile specifies a step time."""
         return self.step is not None or self.samples_per_s is not None
 
     @property
@@ -131,17 +130,21 @@ class Profile(Section):
 
     @property
     def name(self) -> str:
-        """For captions."""
+        """Display name for captions."""
         return f"{self.model} on {self.device}" if self.model else self.device
 
 
 def read_profile(path: Path) -> Profile:
-    """Read a profile; SpecError says what is wrong with it."""
+    """Read a device profile.
+
+    Raises:
+        SpecError: If the file is invalid.
+    """
     document = read(path)
     return validated(document, lambda: Profile.model_validate(document.value))
 
 
 @cache
 def published() -> dict[str, Profile]:
-    """The profiles that come with the project, by name, each with its source."""
+    """Return the built-in profiles by name."""
     return {name: Profile.model_validate(value) for name, value in read(PUBLISHED).value.items()}

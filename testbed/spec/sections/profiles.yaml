@@ -1,5 +1,5 @@
-# How fast common devices train, as published: samples per second at each batch size. And what others use.
-# `testbed profiles` lists them. An experiment file names them: `compute: {step: p100/resnet-50}`, `energy: orange-pi-5`.
+# Published training throughput (samples per second by batch size) and power consumption of common devices.
+# List them with `testbed profiles`. Usage: `compute: {step: p100/resnet-50}` or `energy: orange-pi-5`.
 
 k80/alexnet:
   device: &k80 Tesla K80
@@ -24,8 +24,8 @@ v100/resnet-50:
   model: ResNet-50 v1.5
   samples_per_s: {96: 384}
   source: &nvidia >-
-    NVIDIA's ResNet-50 v1.5 for MXNet, container 20.12, ImageNet, one GPU of a DGX. Mixed precision where "-amp" is
-    written, else FP32 (V100) and TF32 (A100).
+    NVIDIA's ResNet-50 v1.5 for MXNet, container 20.12, ImageNet, one GPU of a DGX. Mixed precision for "-amp"
+    profiles, otherwise FP32 (V100) and TF32 (A100).
     https://github.com/NVIDIA/DeepLearningExamples/blob/134510b4b7ff/MxNet/Classification/RN50v1.5/README.md
 v100/resnet-50-amp: {device: *v100, model: ResNet-50 v1.5 (mixed precision), samples_per_s: {192: 1376}, source: *nvidia}
 a100/resnet-50: {device: &a100 A100 80 GB, model: ResNet-50 v1.5, samples_per_s: {256: 1022}, source: *nvidia}
@@ -36,7 +36,7 @@ jetson-nano/ssd-mobilenet:
   model: SSD-Mobilenet
   samples_per_s: {4: 4.77}
   source: &jetson >-
-    NVIDIA's "Hello AI World", re-training on the board, with loading.
+    NVIDIA's "Hello AI World", on-device retraining, including data loading.
     https://github.com/dusty-nv/jetson-inference/blob/f0cd8e2df534/docs/pytorch-ssd.md
 xavier-nx/ssd-mobilenet:
   device: Jetson Xavier NX
@@ -48,7 +48,7 @@ raspberry-pi-4:
   device: Raspberry Pi 4 B
   energy: {computing: 7.2 W, waiting: 1.6 W}
   source: &boards >-
-    Jeff Geerling's reviews of single-board computers, at the wall, while they run the HPL benchmark and idle.
+    Jeff Geerling's reviews of single-board computers, wall power under the HPL benchmark and at idle.
     https://github.com/geerlingguy/sbc-reviews (issues 4, 58, 5 and 3, in this order)
 raspberry-pi-cm5:
   device: Raspberry Pi Compute Module 5

@@ -1,4 +1,4 @@
-"""The target that algorithms are to reach: `target: 80 %` or `target: {loss: 0.5}`."""
+"""The `horizon.target` key, such as `80%` or `{loss: 0.5}`."""
 
 from __future__ import annotations
 
@@ -9,58 +9,61 @@ from typing import Annotated, Any, ClassVar, TypeAlias
 from pydantic import Field, PlainValidator, ValidationError
 
 from testbed.spec.metric import METRICS
-from testbed.spec.parsing.diagnostics import shown, unknown
+from testbed.spec.parsing.diagnostics import shown, unknown, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import SHARE, Percent, parse
 
 
-class _Target(Section):
+class _TargetSection(Section):
     key_kind: ClassVar[str] = "a metric"
 
     accuracy: Annotated[Percent, Field(gt=0, examples=["80 %"])] = 0.0
     worst: Annotated[Percent, Field(gt=0, examples=["70 %"])] = 0.0
-    """accuracy for the worker that the model serves worst."""
+    """Lowest per-worker accuracy."""
     loss: Annotated[float, Field(gt=0, examples=["0.5"])] = 0.0
     perplexity: Annotated[float, Field(gt=1, examples=["6"])] = 0.0
 
 
-def _goal(value: Any) -> tuple[str, float]:
-    """The metric and its target value."""
+def _parse_target(value: Any) -> tuple[str, float]:
+    """Parse a target into a metric name and a value."""
     if not isinstance(value, dict):
-        share = parse(value, SHARE)
-        if share == 0:
-            raise ValueError(f'{shown(value)} must be more than 0; write it like "80 %".')
-        return "accuracy", share
+        accuracy = parse(value, SHARE)
+        if accuracy == 0:
+            raise ValueError(f"must be greater than 0, got {shown(value)}.")
+        return "accuracy", accuracy
     if len(value) != 1:
-        raise ValueError(f'{shown(value)} is not one target; write "80 %", or one like "{{loss: 0.5}}".')
-    ((metric, target),) = _Target.model_validate(value).model_dump(exclude_unset=True).items()
+        raise value_error('a single target such as "80%" or {loss: 0.5}', value)
+    ((metric, target),) = _TargetSection.model_validate(value).model_dump(exclude_unset=True).items()
     return metric, target
 
 
-Goal: TypeAlias = Annotated[tuple[str, float], PlainValidator(_goal), Field(examples=["80 %"])]
+Goal: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80 %"])]
 
-_NAMED = re.compile(r"\{?\s*([A-Za-z_]+)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
+_METRIC_AND_VALUE = re.compile(r"\{?\s*([A-Za-z_]+)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
 
 
 def read_goal(text: str, metric: str) -> tuple[str, float]:
-    """Read a target from a command line: "75 %", "0.75", "loss 0.5", "perplexity: 6".
+    """Parse a command-line target such as "75%", "0.75", "loss 0.5" or "perplexity: 6".
 
-    Where none is named, it is of the experiment's own `metric`. ValueError says what to write instead.
+    `metric` is the default if the text does not name one.
+
+    Raises:
+        ValueError: If the metric or the value is invalid.
     """
-    named = _NAMED.fullmatch(text.strip())
-    name, value = (named[1], named[2]) if named else (metric, text.strip())
+    match = _METRIC_AND_VALUE.fullmatch(text.strip())
+    name, value = (match[1], match[2]) if match else (metric, text.strip())
     if name not in METRICS:
         raise ValueError(unknown(name, "a metric", METRICS))
-    if not named and value.endswith("%") and not METRICS[name].rises:
+    if not match and value.endswith("%") and not METRICS[name].rises:
         name = "accuracy"
     try:
         number = Decimal(value)
     except InvalidOperation:
-        checked: Any = value
+        target: Any = value
     else:
-        share = METRICS[name].rises and number.is_finite() and 0 < number < 1
-        checked = f"{100 * number:f} %" if share else value if METRICS[name].rises else float(number)
+        is_fraction = METRICS[name].rises and number.is_finite() and 0 < number < 1
+        target = f"{100 * number:f} %" if is_fraction else value if METRICS[name].rises else float(number)
     try:
-        return _goal({name: checked})
+        return _parse_target({name: target})
     except ValidationError as error:
         raise ValueError(str(error.errors()[0]["msg"])) from None

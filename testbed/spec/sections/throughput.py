@@ -6,19 +6,19 @@ from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator
 
-from testbed.spec.parsing.diagnostics import shown
+from testbed.spec.parsing.diagnostics import value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import RATE, parse
 from testbed.spec.throughput import COMPRESSION_METHODS, Compression
 
 MIN_THROUGHPUT = 8e3
-"""In bit/s."""
+"""Minimum throughput in bit/s."""
 
 
 def _parse_throughput(value: Any) -> float:
     rate = parse(value, RATE)
     if rate < MIN_THROUGHPUT:
-        raise ValueError(f'{shown(value)} is too low for a throughput; write 1 kB/s or more, like "2 GB/s".')
+        raise value_error("a throughput of at least 1 kB/s", value)
     return rate
 
 
