@@ -158,8 +158,8 @@ def test_aggregation_queue_preserves_order_after_sender_failure() -> None:
     ("compute", "message"),
     [
         ({"aggregation": 5}, "compute.aggregation: 5 has no unit"),
-        ({"aggregation": "1 bit/s"}, "1 kB/s or more"),
-        ({"compression": "0 GB/s"}, "more than 0"),
+        ({"aggregation": "1 bit/s"}, "at least 1 kB/s"),
+        ({"compression": "0 GB/s"}, "greater than 0"),
         ({"compression": {"topk": "1 GB/s"}}, 'did you mean "top_k"'),
         ({"compression": {"dct": "1 ms"}}, "compute.compression.dct: .* is a duration"),
     ],

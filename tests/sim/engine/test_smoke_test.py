@@ -118,8 +118,8 @@ def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        ("node.train(model[1:], 1)", "float32[649]; this workload needs float32[650]"),  # 64 pixels, 10 classes
-        ("node.train(model.astype(float), 1)", "float64[650]; this workload needs float32[650]"),
+        ("node.train(model[1:], 1)", "expected float32[650], got float32[649]"),  # 64 pixels, 10 classes
+        ("node.train(model.astype(float), 1)", "expected float32[650], got float64[650]"),
         ('node.send("sever", "model", model)', "no such node"),
     ],
 )

@@ -76,9 +76,9 @@ def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:
     run = replace(with_link(loss=0.01, jitter=0.001), engine="sim")
     folder = MadeUp("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
     assert without_effect(run, folder.path) == ["loss", "jitter"]
-    assert truth_in_words(load_results(tmp_path, "demo")).endswith("; the model leaves out: loss, jitter")
+    assert truth_in_words(load_results(tmp_path, "demo")).endswith("; not simulated: loss, jitter")
     (folder.path / "env.json").write_text(json.dumps({"left_out": ["jitter"]}))
     assert without_effect(run, folder.path) == ["jitter"]
     assert without_effect(replace(run, engine="virtual"), folder.path) == []
     (folder.path / "env.json").write_text(json.dumps({"left_out": []}))
-    assert "leaves out" not in truth_in_words(load_results(tmp_path, "demo"))
+    assert "not simulated" not in truth_in_words(load_results(tmp_path, "demo"))

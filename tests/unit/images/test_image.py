@@ -115,9 +115,9 @@ def test_rejects_invalid_images(tmp_path: Path, cache: Path) -> None:
 def test_finds_orphaned_staging_directory(tmp_path: Path, cache: Path) -> None:
     image = unpacked(str(write_oci(tmp_path / "image", [BASE])))
     staging = image.root.rename(image.root.with_suffix(".part"))
-    assert f"the folder {staging}" in [orphan.what for orphan in leftovers()]
+    assert f"directory {staging}" in [orphan.what for orphan in leftovers()]
     with open(staging.with_suffix(".lock")) as lock:  # simulates an unpack in progress
         fcntl.flock(lock, fcntl.LOCK_EX)
-        assert f"the folder {staging}" not in [orphan.what for orphan in leftovers()]
-    next(orphan for orphan in leftovers() if orphan.what == f"the folder {staging}").remove()
+        assert f"directory {staging}" not in [orphan.what for orphan in leftovers()]
+    next(orphan for orphan in leftovers() if orphan.what == f"directory {staging}").remove()
     assert not staging.exists()

@@ -63,11 +63,12 @@ def test_parses_traffic() -> None:
     ("sender", "message"),
     [
         ({"between": ["w1", "w9"], "rate": "1 Mbit/s"},
-         'between[1]: "w9" is not a host of this network. Known: server, w1, w2, w3.'),
-        ({"between": ["w1", "w1"], "rate": "1 Mbit/s"}, 'between: leads from "w1" to itself; name two hosts.'),
+         'between[1]: "w9" is not a host of this network. Choices: server, w1, w2, w3.'),
+        ({"between": ["w1", "w1"], "rate": "1 Mbit/s"},
+         'between: source and destination must differ, got "w1" for both.'),
         ({"between": ["w1", "w2"], "rate": "1 Mbit/s", "on": "1 s"},
-         'off: is missing; a sender that pauses needs both, like "on: 5 s, off: 20 s".'),
-        ({"between": ["w1", "w2"]}, 'rate: is missing; write it like "rate: 10 Mbit/s".'),
+         'off: "on" and "off" must be set together, e.g. "on: 5 s, off: 20 s".'),
+        ({"between": ["w1", "w2"]}, 'bandwidth: missing required key; use e.g. "bandwidth: 10 Mbit/s".'),
     ],
 )  # fmt: skip
 def test_rejects_invalid_traffic(sender: object, message: str) -> None:
