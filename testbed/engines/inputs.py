@@ -9,13 +9,14 @@ from pathlib import Path
 from testbed.images.archive import saved
 from testbed.images.errors import ImageFault
 from testbed.record.provenance.collect import Provenance, list_content_digests, own_part
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets.registry import content, get_installed_digest
 
 
 def describe_inputs(run: RunSpec) -> dict[str, str]:
     """Return the entries of `env.json` for the run's data and image. An empty digest is unknown or does not apply."""
-    image = run.container.image if run.container and run.engine != "sim" else ""
+    image = run.container.image if run.container and ENGINES[run.engine].emulated else ""
     return {
         "data": content(run.workload.data),
         "installed_data": get_installed_digest(run.workload.data),
@@ -37,8 +38,8 @@ def _hash_image(name: str) -> str:
         else:
             from testbed.images.docker_export import asked, description_of
 
-            with asked(name) as found:
-                description = description_of(name, found)
+            with asked(name) as docker_image:
+                description = description_of(name, docker_image)
     except (ImageFault, ImportError):
         return ""  # stored results stay usable without the image; a run that needs it reports the error
     return hashlib.sha256(

@@ -1,17 +1,16 @@
-"""What every engine needs that builds its networks with Mininet, in a guest or on this machine's own kernel."""
+"""Host checks shared by the Mininet-based engines."""
 
 from __future__ import annotations
 
 from importlib.metadata import PackageNotFoundError, version
 
-from testbed.emulation.sdn.checks import missing
+from testbed.emulation.sdn.checks import find_missing_dependency
 from testbed.engines.host.checks import Need
 from testbed.engines.host.dependencies import install
-from testbed.paths import SETUP
 
 
 def mininet() -> Need:
-    """Mininet, checked by importing it: the distribution's package may lack its own dependencies."""
+    """Check Mininet by importing it, because the distribution package may lack dependencies."""
     try:
         import testbed.emulation.mininet_compat  # noqa: F401
     except ImportError as error:
@@ -23,11 +22,9 @@ def mininet() -> Need:
 
 
 def switches(optional: bool = True) -> Need:
-    """What networks of switches need in addition."""
-    fault = missing()
-    what = 'Open vSwitch and os-ken, for "forwarding: sdn"'
-    if fault is None:
-        return Need(what, True, "installed", "", optional)
-    lacked = fault.partition(" needs ")[2].partition(",")[0]
-    remedy = install("os-ken") if "os-ken" in lacked else SETUP
-    return Need(what, False, f"there is no {lacked.removeprefix('the ')}", remedy, optional)
+    """Check the dependencies of SDN forwarding."""
+    label = 'Open vSwitch and os-ken, for "forwarding: sdn"'
+    if missing := find_missing_dependency():
+        name, command = missing
+        return Need(label, False, f"{name} is not installed", command, optional)
+    return Need(label, True, "installed", "", optional)

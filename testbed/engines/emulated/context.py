@@ -1,4 +1,4 @@
-"""What all participants of a run share, loaded once before they are forked. Needs nothing that builds networks."""
+"""State shared by all participants of a run, loaded once before they are forked. This does not import Mininet."""
 
 from __future__ import annotations
 
@@ -23,33 +23,32 @@ from testbed.workload.partition.iid import node_stream
 
 
 class Computing(ABC):
-    """How participants compute, and keep time."""
+    """Provider of the compute backend and event loop of participants."""
 
     loop: ClassVar[type[ExactLoop]] = ExactLoop
-    """Their event loop."""
 
     @abstractmethod
     def slots(self, layout: Slots) -> list[Slot]:
-        """Map the memory that all participants and the command share."""
+        """Map the memory shared by the participants and the host process."""
 
     @abstractmethod
     def computer(self, slots: list[Slot], tensors: tuple[Tensor, ...]) -> Callable[[Place], Computer]:
-        """Return the function that makes a participant's computer, to be called in the participant's own process."""
+        """Return a compute backend factory, to be called in each participant's process."""
 
 
-def run_context(order: dict[str, Any], records: Path, computing: Computing) -> RunContext:
-    """Return what all participants of the run share."""
-    run, plan = from_plain(RunSpec, order["run"]), from_plain(Plan, order["plan"])
+def run_context(config: dict[str, Any], records: Path, provider: Computing) -> RunContext:
+    """Build the shared context of a run from its launch config."""
+    run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
     participants = places(run, find_algorithm(run.algorithm))
-    tensors = from_plain(tuple[Tensor, ...], order["tensors"])
-    slots = computing.slots(Slots(len(participants), tensors[-1].stop, run.workload.has_state))
+    tensors = from_plain(tuple[Tensor, ...], config["tensors"])
+    slots = provider.slots(Slots(len(participants), tensors[-1].stop, run.workload.has_state))
     hosts = {host.name: host.address for host in plan.hosts}
-    addresses = {place.name: (hosts[place.host], PORT + place.number) for place in participants}
-    return RunContext(run, participants, addresses, slots, computing.computer(slots, tensors), computing.loop, records)
+    addresses = {node.name: (hosts[node.host], PORT + node.number) for node in participants}
+    return RunContext(run, participants, addresses, slots, provider.computer(slots, tensors), provider.loop, records)
 
 
 def warm_up(run: RunSpec) -> None:
-    """Load once, before participants are forked from here, what each of them would load."""
+    """Preload modules and freeze the heap, so that forked participants share them."""
     make_algorithm(run.algorithm)
     node_stream(run.seed, 0).random()  # numpy loads its generators on first use
     gc.collect()

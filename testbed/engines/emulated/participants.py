@@ -1,4 +1,4 @@
-"""A run's participant processes, as seen by the process that forked them: their reports, and how they end."""
+"""Parent-side management of participant processes: forking, status reports and exit handling."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from typing import Any
 from testbed.node.participant import Pipes
 
 STAGE_LIMIT = 120.0
-"""seconds for all participants to reach the next stage."""
+"""Seconds for all participants to reach the next stage."""
 
 
 class RunFailed(Exception):
-    """The run cannot go on; the message says why."""
+    """A fatal error in a run."""
 
 
 @dataclass
@@ -29,7 +29,7 @@ class Child:
     down: int
     up: int
     cause: Callable[[], str]
-    """Wait for its end and return what ended it."""
+    """Function that waits for the process and describes its exit status."""
     rest: bytes = b""
     ended: bool = False
 
@@ -42,20 +42,19 @@ def fork(name: str, main: Callable[[Pipes], None]) -> Child:
     if pid == 0:
         main(Pipes(up_write, down_read))
     os.close(down_read)
-    os.close(up_write)  # the child has the only writing end, so the pipe closes when it dies
+    os.close(up_write)  # the child holds the only write end, so its death causes EOF
 
     return Child(name, down_write, up_read, ended_by(pid))
 
 
-def ended_by(process: int) -> Callable[[], str]:
-    """Return what waits for the end of a child process, and says what ended it."""
+def ended_by(pid: int) -> Callable[[], str]:
+    """Return a function that waits for a child process and describes its exit status."""
 
-    def cause() -> str:
-        _, status = os.waitpid(process, 0)
-        code = os.waitstatus_to_exitcode(status)
+    def wait() -> str:
+        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         return signal.Signals(-code).name if code < 0 else f"exit code {code}"
 
-    return cause
+    return wait
 
 
 class Participants:
@@ -71,25 +70,32 @@ class Participants:
         self._selector.register(child.up, selectors.EVENT_READ, child)
 
     def broadcast(self, line: str) -> None:
-        """Send a line to every participant that has not ended."""
+        """Send a line to every running participant."""
         for child in self.children:
-            if child.ended:
-                continue
-            os.write(child.down, line.encode() + b"\n")
+            if not child.ended:
+                os.write(child.down, line.encode() + b"\n")
 
-    def expect(self, state: str, within: float = STAGE_LIMIT) -> None:
-        """Wait until every participant is in `state`. RunFailed if one fails, dies or takes over `within` seconds."""
-        missing = {child.name for child in self.children}
-        limit = time.monotonic() + within
-        while missing:
-            missing -= {report["node"] for report in self.reports(limit) if report["state"] == state}
-            if missing and time.monotonic() >= limit:
-                raise RunFailed(f"not {state} after {within:g} s: {', '.join(sorted(missing))}")
+    def expect(self, state: str, timeout: float = STAGE_LIMIT) -> None:
+        """Wait until every participant has reported `state`.
 
-    def reports(self, until: float) -> list[dict[str, Any]]:
-        """Return the next reports, or none at the monotonic time `until`. RunFailed if a participant fails or dies."""
+        Raises:
+            RunError: If a participant fails, dies or takes more than `timeout` seconds.
+        """
+        pending = {child.name for child in self.children}
+        deadline = time.monotonic() + timeout
+        while pending:
+            pending -= {report["node"] for report in self.reports(deadline) if report["state"] == state}
+            if pending and time.monotonic() >= deadline:
+                raise RunFailed(f"not {state} after {timeout:g} s: {', '.join(sorted(pending))}")
+
+    def reports(self, deadline: float) -> list[dict[str, Any]]:
+        """Wait for reports until the monotonic time `deadline`, and return any that arrive.
+
+        Raises:
+            RunError: If a participant fails or dies.
+        """
         reports: list[dict[str, Any]] = []
-        for key, _ in self._selector.select(max(until - time.monotonic(), 0)):
+        for key, _ in self._selector.select(max(deadline - time.monotonic(), 0)):
             child: Child = key.data
             data = os.read(child.up, 1 << 16)
             if not data:
@@ -106,7 +112,7 @@ class Participants:
         return reports
 
     def _reap(self, child: Child) -> None:
-        """Wait for a process that closed its pipe. RunFailed unless it had reported its end."""
+        """Reap a process that closed its pipe, and fail the run if the exit was unexpected."""
         cause = child.cause()
         if not child.ended:
             raise RunFailed(f"{child.name} exited unexpectedly ({cause})")

@@ -1,4 +1,4 @@
-"""What differs between a run in a guest and one on this machine's own kernel."""
+"""Abstraction over the kernel on which a run executes: a guest or the host."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ from testbed.node.placement import Place
 
 
 class Platform(Computing):
-    """The kernel that a run takes place on."""
+    """Kernel-specific operations of a run."""
 
     probe_settings: ClassVar[ProbeSettings] = DEFAULT_SETTINGS
-    """how carefully the network is measured."""
+    """Settings for measuring the network before training."""
 
     @abstractmethod
     def timestamps(self) -> dict[str, int]:
-        """Return `host_ns`, the command's clock, and `held_ns`, how long this side was paused so far; for profiles."""
+        """Return the host clock (`host_ns`) and the total time spent paused (`held_ns`), for profiling."""
 
     @abstractmethod
     def network(self, plan: Plan) -> Any:
-        """Build the network of `plan`, not shaped yet."""
+        """Build the network, without traffic shaping."""
 
     @abstractmethod
     def bell(self, slots: list[Slot]) -> Bell:
-        """Return the bell of the last slot, whose jobs are snapshots of all replicas."""
+        """Open the job channel of the last slot, which is used for snapshots of all replicas."""
 
-    def start_participant(self, net: Any, context: RunContext, place: Place) -> Child:
+    def start_participant(self, net: Any, context: RunContext, placement: Place) -> Child:
         """Fork a participant from this warmed-up process into its host's network namespace."""
-        enter_host = partial(enter, namespace_fd(net[place.host]))
-        return fork(place.name, partial(live, context, place, enter=enter_host))
+        enter_host = partial(enter, namespace_fd(net[placement.host]))
+        return fork(placement.name, partial(live, context, placement, enter=enter_host))
 
-    def tick(self, late: float) -> None:
-        """Called at every reading of the port counters; `late` is the delay of the call in seconds."""
+    def tick(self, lag: float) -> None:
+        """Do periodic work after each port reading. `lag` is the delay of that reading in seconds."""
 
     def verdict(self, slots: list[Slot]) -> dict[str, Any]:
-        """Return what to add to the fidelity record after training."""
+        """Return the entries to add to `fidelity.json` after training."""
         return {}

@@ -1,4 +1,4 @@
-"""What the ports of a network carry during a run, and how they change, written down as it happens."""
+"""Recording of port counters and link changes during a run."""
 
 from __future__ import annotations
 
@@ -14,68 +14,62 @@ from testbed.node.journal import Journal
 from testbed.spec.horizon import Horizon
 
 LEAST_SAMPLES = 40
-"""readings of the port counters from start to horizon, for runs with fewer seconds than that."""
+"""Minimum number of sampling intervals in a run."""
 
 
 def sample_times(horizon: Horizon) -> list[float]:
-    """Return when port counters are read, in seconds since training began: every second, and at the end."""
+    """Return evenly spaced sampling times from 0 to the horizon, at most one second apart."""
     count = max(LEAST_SAMPLES, math.ceil(horizon.time))
     return [horizon.time * i / count for i in range(count + 1)]
 
 
 class Utilisation:
-    """How much of a port's capacity was used between two readings, also while its rate changed."""
+    """Utilisation meter for a port whose bandwidth may change between samples."""
 
     def __init__(self, rate: float | None) -> None:
-        self._rate, self._since, self._bits, self._carried = rate, 0.0, 0.0, 0
+        self._rate, self._last_time, self._capacity_bits, self._last_bytes = rate, 0.0, 0.0, 0
 
     def change(self, now: float, rate: float | None) -> None:
-        """Set the port's rate, in bit/s, from `now` on."""
-        self._bits += (self._rate or 0.0) * (now - self._since)
-        self._rate, self._since = rate, now
+        """Set the bandwidth in bit/s, effective from `now`."""
+        self._capacity_bits += (self._rate or 0.0) * (now - self._last_time)
+        self._rate, self._last_time = rate, now
 
-    def used(self, now: float, carried: int) -> float | None:
-        """Return the share used since the last reading. None at the start and without a rate.
-
-        `carried` counts bytes since the start.
-        """
+    def used(self, now: float, total_bytes: int) -> float | None:
+        """Return the utilisation since the last sample, or None for an empty interval or an unlimited port."""
         self.change(now, self._rate)
-        bits, size = self._bits, carried - self._carried
-        self._bits, self._carried = 0.0, carried
+        bits, size = self._capacity_bits, total_bytes - self._last_bytes
+        self._capacity_bits, self._last_bytes = 0.0, total_bytes
         return 8 * size / bits if bits > 0 and self._rate is not None else None
 
 
 class PortRecorder:
-    """Fills the tables `links` and `changes` of a run; `now` returns seconds since it began."""
+    """Writer of the `links` and `changes` tables. `now` returns the seconds since the start of the run."""
 
     def __init__(self, net: Any, plan: Plan, journal: Journal, now: Callable[[], float]) -> None:
         self._net, self._plan, self._journal, self._now = net, plan, journal, now
         self._wan = {port.name for port in plan.ports if port.wan}
-        self._before = port_counters(net, plan)  # what the probe and the handshakes sent is not the run's
-        self._utilisations = {port.name: Utilisation(port.channel.rate) for port in plan.ports}
+        self._baseline = port_counters(net, plan)  # exclude probe and handshake traffic
+        self._meters = {port.name: Utilisation(port.channel.rate) for port in plan.ports}
         self.sent_bytes = 0
-        """bytes that have left the WAN ports."""
+        """Total bytes sent by the WAN ports."""
 
     def change(self, link: Link) -> None:
-        """Change a link."""
+        """Apply and record a link change."""
         for port, channel in change_link(self._net, self._plan, link):
             self._journal.write("changes", time=self._now(), port=port.name, **asdict(channel))
-            self._utilisations[port.name].change(self._now(), channel.rate)
+            self._meters[port.name].change(self._now(), channel.rate)
 
-    def read(self, due: float) -> list[float | None]:
-        """Read the counters of all ports, and return how much of each one's capacity was used since the last reading.
-
-        `due` is the time for which the reading counts.
-        """
-        sent, used = 0, []
+    def read(self, timestamp: float) -> list[float | None]:
+        """Record all port counters at `timestamp`, and return each port's utilisation since the last reading."""
+        sent, utilisations = 0, []
         for port, count in port_counters(self._net, self._plan).items():
-            before = self._before[port]
-            size = count.bytes - before.bytes
+            baseline = self._baseline[port]
+            size = count.bytes - baseline.bytes
             sent += size if port in self._wan else 0
-            used.append(self._utilisations[port].used(due, size))
+            utilisations.append(self._meters[port].used(timestamp, size))
             self._journal.write(
-                "links", time=due, port=port, bytes=size, packets=count.packets - before.packets,
-                drops=count.drops - before.drops, queue=count.backlog, utilisation=used[-1],
+                "links", time=timestamp, port=port, bytes=size, packets=count.packets - baseline.packets,
+                drops=count.drops - baseline.drops, queue=count.backlog, utilisation=utilisations[-1],
             )  # fmt: skip
         self.sent_bytes = sent
-        return used
+        return utilisations

@@ -59,4 +59,4 @@ def guard_resources(net: Any, record: Path | None, *, in_guest: bool, keep_going
 
 def _suggest_memory() -> str:
     size = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 1e9
-    return f'the guest has {size:.1f} GB: raise that with "fidelity: {{memory: {math.ceil(2 * size)} GB}}"'
+    return f'the guest has {size:.1f} GB: increase it with "fidelity: {{memory: {math.ceil(2 * size)} GB}}"'

@@ -1,6 +1,6 @@
-"""A run from the start of its kernel to its end: build and measure the network, start participants, train.
+"""The main sequence of an emulated run: build and measure the network, start the participants, and train.
 
-It is the same in a guest and on this machine's own kernel; `Platform` has what differs.
+The same code runs in a guest and on the host kernel; `Platform` abstracts the differences.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.node.participant import Pipes
 from testbed.node.tasks import reason
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
 
@@ -38,68 +39,68 @@ SYN_RETRY_ALLOWANCE = 3.0
 """Seconds per handshake for two retransmissions, after 1 s and 2 s."""
 
 
-def carry_out(order: dict[str, Any], results: Path, platform: Platform) -> None:
-    """Carry out a whole run on `platform`; `results` is the run's folder."""
+def carry_out(config: dict[str, Any], results: Path, platform: Platform) -> None:
+    """Execute a run on `platform` and write its records to the directory `results`."""
 
-    def stage(state: str, **more: object) -> None:
-        say(state, **platform.timestamps(), **more)
+    def report_stage(state: str, **fields: object) -> None:
+        say(state, **platform.timestamps(), **fields)
 
-    stage("booted")
-    run, plan = from_plain(RunSpec, order["run"]), from_plain(Plan, order["plan"])
+    report_stage("booted")
+    run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
     net = platform.network(plan)
     shape(net, plan)
-    stage("built")
-    fidelity, faults = measure(net, plan, run.fidelity, run.seed, lambda: say("probing"), platform.probe_settings)
-    _write(results, fidelity)
-    stage("probed")
-    if faults and not order["keep_going"]:
-        raise RunFailed(f"the network does not match the file ({len(faults)} faults): {faults[0]}\n{listed(faults)}")
-    record, in_guest = results / "fidelity.json", run.engine != "live"
-    with guard_resources(net, record, in_guest=in_guest, keep_going=order["keep_going"]) as sample:
+    report_stage("built")
+    fidelity, errors = measure(net, plan, run.fidelity, run.seed, lambda: say("probing"), platform.probe_settings)
+    _write_fidelity(results, fidelity)
+    report_stage("probed")
+    if errors and not config["keep_going"]:
+        raise RunFailed(f"the network is out of tolerance ({len(errors)} deviations): {errors[0]}\n{listed(errors)}")
+    record, in_guest = results / "fidelity.json", not ENGINES[run.engine].real_time
+    with guard_resources(net, record, in_guest=in_guest, keep_going=config["keep_going"]) as sample:
 
-        def tick(late: float) -> None:
-            platform.tick(late)
+        def tick(lag: float) -> None:
+            platform.tick(lag)
             sample()
 
-        context = run_context(order, results / "records", platform)
+        context = run_context(config, results / "records", platform)
         participants = Participants()
         warm_up(run)
-        for place in context.participants:
-            participants.add(platform.start_participant(net, context, place))
+        for placement in context.participants:
+            participants.add(platform.start_participant(net, context, placement))
         participants.expect("listening")
         participants.broadcast("connect")
-        participants.expect("ready", _connection_timeout(run, plan, len(context.participants)))
+        participants.expect("ready", _compute_connect_timeout(run, plan, len(context.participants)))
         if run.traffic:
             participants.add(_fork_traffic(run, net))
-        stage("ready")
+        report_stage("ready")
         start = np.ceil(time.monotonic() + 1.0)
         participants.broadcast(repr(float(start)))
-        stage("training")
+        report_stage("training")
         journal = Journal(results / "records", "network")
-        spectator = Spectator(run, context.slots, platform.bell(context.slots))
-        watch = Watch(run, plan, net, spectator, float(start), journal, tick)
+        monitor = Spectator(run, context.slots, platform.bell(context.slots))
+        schedule = Watch(run, plan, net, monitor, float(start), journal, tick)
         if net.fabric is not None:
             net.fabric.count(results / "records", float(start), sample_times(run.horizon))
-        watch.follow_to_end(participants)
+        schedule.follow_to_end(participants)
         if net.fabric is not None:
             net.fabric.finish()
-        if verdict := platform.verdict(context.slots):
-            _write(results, {**fidelity, **verdict, "degraded": [*fidelity["degraded"], *verdict["degraded"]]})
-    stage("done", time=watch.now(), sent_bytes=watch.sent_bytes)
+        if extra := platform.verdict(context.slots):
+            _write_fidelity(results, {**fidelity, **extra, "degraded": [*fidelity["degraded"], *extra["degraded"]]})
+    report_stage("done", time=schedule.now(), sent_bytes=schedule.sent_bytes)
 
 
-def _connection_timeout(run: RunSpec, plan: Plan, nodes: int) -> float:
-    """Return the seconds allowed for opening connections, which a server does for one peer after another."""
-    round_trip = max((path.round_trip + 4 * path.jitter for path in plan.expectations), default=0.0)
-    return STAGE_LIMIT + nodes * (run.tcp.streams + 1) * (round_trip + SYN_RETRY_ALLOWANCE)
+def _compute_connect_timeout(run: RunSpec, plan: Plan, num_nodes: int) -> float:
+    """Return the seconds allowed for opening connections, which a server does sequentially."""
+    rtt = max((path.round_trip + 4 * path.jitter for path in plan.expectations), default=0.0)
+    return STAGE_LIMIT + num_nodes * (run.tcp.streams + 1) * (rtt + SYN_RETRY_ALLOWANCE)
 
 
-def _write(results: Path, fidelity: dict[str, Any]) -> None:
+def _write_fidelity(results: Path, fidelity: dict[str, Any]) -> None:
     (results / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
 
 
 def _fork_traffic(run: RunSpec, net: Any) -> Child:
-    """Fork a process that sends the background traffic. It begins and ends with the participants."""
+    """Fork the background traffic generator, which starts and stops with the participants."""
     background = Background(net, run.traffic, run.transfers(), run.tcp.congestion)
 
     def main(pipes: Pipes) -> NoReturn:
@@ -107,7 +108,7 @@ def _fork_traffic(run: RunSpec, net: Any) -> Child:
         try:
             start = float(os.read(pipes.down, 4096))
             background.send(start, start + run.horizon.time)
-        except BaseException as error:  # this process ends here, so every error has to be reported
+        except BaseException as error:  # report every error before exiting
             report = {"state": "failed", "reason": reason(error), "trace": traceback.format_exc()[-3000:]}
         finally:
             os.write(pipes.up, json.dumps({"node": TRAFFIC, **report}).encode() + b"\n")

@@ -1,8 +1,7 @@
-"""Orphaned processes and private folders of killed commands; running commands are not touched.
+"""Removal of the processes and directories orphaned by killed commands.
 
-Everything that a run starts names the run's private folder, and the lock in that folder is free once the command is
-dead. Everything else (namespaces, links, bridges, queues) is removed by the kernel, because only processes of the run
-held it.
+Every process of a run refers to the run's working directory, whose lock is released when the command dies. The kernel
+removes namespaces, links, bridges and qdiscs once those processes are gone.
 """
 
 from __future__ import annotations
@@ -24,106 +23,107 @@ from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
 from testbed.images.cache import half_unpacked
 
 SESSIONS = ("testbed.engines.virtual.init", "testbed.engines.live.session", "testbed.engines.programs.live_session")
-"""Modules whose processes have a file in their run's folder on the command line: the order that they carry out."""
+"""Modules whose command line contains the path of a launch config in the working directory."""
 COMPUTING = "testbed.compute.process"
-"""Module whose processes have the folder's shared memory mapped."""
+"""Module whose processes map the shared memory file in the working directory."""
 KILL_TIMEOUT = 5.0
-"""seconds for a killed process to disappear."""
+"""Seconds to wait for a killed process to exit."""
 
 
 @dataclass(frozen=True)
 class Leftover:
-    """An orphaned process or folder."""
+    """An orphaned process, directory or container."""
 
     what: str
-    """For example "the folder /dev/shm/wan-testbed-run-1a2b3c4d"."""
+    """Text for messages, such as "directory /dev/shm/wan-testbed-run-1a2b3c4d"."""
     remove: Callable[[], None]
-    """Removes it. OSError if that fails; if it is gone already, nothing happens."""
+    """Idempotent removal function, which raises OSError on failure."""
     command: str
-    """The shell command that removes it."""
+    """Equivalent shell command."""
 
 
 def leftovers() -> Iterator[Leftover]:
-    """Yield processes first, as they may still write to folders, which are searched only after that."""
-    if _in_a_guest():
-        return  # a guest is new, and sees its host's files without their locks
-    for entry in Path("/proc").glob("[0-9]*"):
-        if module := _orphaned_module(entry):
-            pid = entry.name
-            yield Leftover(f"process {pid} ({module})", partial(_kill, entry), f"kill -KILL {pid}")
+    """Yield orphaned processes, then orphaned directories, to which those processes may still have been writing."""
+    if _is_guest():
+        return  # a guest sees the host's files but not their locks
+    for proc in Path("/proc").glob("[0-9]*"):
+        if module := _identify_orphan(proc):
+            pid = proc.name
+            yield Leftover(f"process {pid} ({module})", partial(_kill, proc), f"kill -KILL {pid}")
     for folder in abandoned():
-        removal = as_root(f"rm -r {shlex.quote(str(folder))}")
-        unmounting = [as_root(f"umount {shlex.quote(place)}") for place in mounts_below(folder)]
-        yield Leftover(f"the folder {folder}", partial(erase, folder), " && ".join([*unmounting, removal]))
+        rm = as_root(f"rm -r {shlex.quote(str(folder))}")
+        umounts = [as_root(f"umount {shlex.quote(mount)}") for mount in mounts_below(folder)]
+        yield Leftover(f"directory {folder}", partial(erase, folder), " && ".join([*umounts, rm]))
     for folder in half_unpacked():
-        yield Leftover(f"the folder {folder}", partial(shutil.rmtree, folder), f"rm -r {shlex.quote(str(folder))}")
+        yield Leftover(f"directory {folder}", partial(shutil.rmtree, folder), f"rm -r {shlex.quote(str(folder))}")
 
 
 @contextmanager
-def without_leftovers(others: Callable[[], Iterator[Leftover]] = lambda: iter(())) -> Iterator[None]:
-    """Silently remove all leftovers before the body, as far as possible, and what `others` finds again after it.
+def without_leftovers(find_extra: Callable[[], Iterator[Leftover]] = lambda: iter(())) -> Iterator[None]:
+    """Remove all orphans before the body, and those from `find_extra` again after it, ignoring errors.
 
-    A session that is killed while the daemon creates its container leaves one that never starts, and so never ends.
+    The second pass is needed because a session that is killed while Docker creates a container leaves one that never
+    starts and is therefore never removed automatically.
     """
-    _remove_all(others())
+    _remove_all(find_extra())
     _remove_all(leftovers())
     try:
         yield
     finally:
-        _remove_all(others())
+        _remove_all(find_extra())
 
 
-def _remove_all(items: Iterator[Leftover]) -> None:
-    for leftover in items:
+def _remove_all(orphans: Iterator[Leftover]) -> None:
+    for orphan in orphans:
         with suppress(OSError):
-            leftover.remove()
+            orphan.remove()
 
 
-def _in_a_guest() -> bool:
+def _is_guest() -> bool:
     try:
         return "rootfstype=hostfs" in Path("/proc/cmdline").read_text()
     except OSError:
         return False
 
 
-def _orphaned_module(entry: Path) -> str:
-    """Return the module that a process of this user runs, if its command is dead; `entry` is its folder in /proc."""
+def _identify_orphan(proc: Path) -> str:
+    """Return the main module of a process if it is an orphan of the current user, else an empty string."""
     try:
-        if entry.stat().st_uid != os.getuid():
+        if proc.stat().st_uid != os.getuid():
             return ""
-        words = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
-        if COMPUTING in words:
-            # The lock file must exist, as a running command removes the folders of its finished runs.
-            mapped = [folder for folder in _mapped(entry) if not is_held(folder) and (folder / OWNER).exists()]
+        argv = (proc / "cmdline").read_bytes().decode(errors="replace").split("\0")
+        if COMPUTING in argv:
+            # Require the lock file, because a running command deletes the directories of its finished runs.
+            mapped = [folder for folder in _find_mapped(proc) if not is_held(folder) and (folder / OWNER).exists()]
             return COMPUTING if mapped else ""
-        module = next((word for word in words if word in SESSIONS), "")
-        orders = [Path(word) for word in words if PREFIX in word and word.endswith("/order.json")]
-        left = any(not is_held(_seen_by(entry, order.parent)) for order in orders)
-        return module if left and (entry / "root").exists() else ""  # `root` is gone once the process has ended
+        module = next((arg for arg in argv if arg in SESSIONS), "")
+        configs = [Path(arg) for arg in argv if PREFIX in arg and arg.endswith("/order.json")]
+        orphaned = any(not is_held(_resolve(proc, config.parent)) for config in configs)
+        return module if orphaned and (proc / "root").exists() else ""  # `root` vanishes when the process exits
     except OSError:
         return ""
 
 
-def _mapped(entry: Path) -> list[Path]:
-    """Return the private folders whose shared memory the process has mapped."""
-    lines = (entry / "maps").read_text(errors="replace").splitlines()
-    memories = [line.split(maxsplit=5)[-1] for line in lines if PREFIX in line and line.endswith("/slots")]
-    return [_seen_by(entry, Path(memory).parent) for memory in memories]
+def _find_mapped(proc: Path) -> list[Path]:
+    """Return the working directories whose shared memory a process has mapped."""
+    lines = (proc / "maps").read_text(errors="replace").splitlines()
+    files = [line.split(maxsplit=5)[-1] for line in lines if PREFIX in line and line.endswith("/slots")]
+    return [_resolve(proc, Path(file).parent) for file in files]
 
 
-def _seen_by(entry: Path, folder: Path) -> Path:
-    """Return the folder as that process sees it, which may be in a container with other file systems."""
-    return entry / "root" / folder.relative_to("/")
+def _resolve(proc: Path, folder: Path) -> Path:
+    """Resolve a path in the root file system of a process, which may be in a container."""
+    return proc / "root" / folder.relative_to("/")
 
 
-def _kill(entry: Path) -> None:
-    """Kill the process, unless its number belongs to another one by now."""
+def _kill(proc: Path) -> None:
+    """Kill an orphaned process, guarding against PID reuse."""
     with suppress(ProcessLookupError):
-        process = pidfd_open(int(entry.name))
+        pidfd = pidfd_open(int(proc.name))
         try:
-            if _orphaned_module(entry):
-                pidfd_send_signal(process, signal.SIGKILL)
-                if not select.select([process], [], [], KILL_TIMEOUT)[0]:
+            if _identify_orphan(proc):
+                pidfd_send_signal(pidfd, signal.SIGKILL)
+                if not select.select([pidfd], [], [], KILL_TIMEOUT)[0]:
                     raise TimeoutError(f"still running {KILL_TIMEOUT:g} s after SIGKILL")
         finally:
-            os.close(process)
+            os.close(pidfd)

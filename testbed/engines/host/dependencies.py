@@ -1,4 +1,4 @@
-"""The running Python and the packages that the project depends on. Every engine needs them."""
+"""Checks of the installed Python packages, and commands to install them."""
 
 from __future__ import annotations
 
@@ -18,52 +18,52 @@ PROJECT = "wan-testbed"
 
 
 def python_need() -> Need:
-    """Return one need for all packages, as one command installs them; Mininet is a need of the engines that use it."""
-    wanted = [requirement for requirement in map(Requirement, _wanted()) if requirement.name != "mininet"]
-    faults = [fault for requirement in wanted if (fault := _fault(requirement))]
-    status = ", ".join(faults) or f"Python {platform.python_version()}, torch {version('torch')}"
-    return Need("Python and its packages", not faults, status, install() if faults else "")
+    """Check all required packages except Mininet, which only some engines use."""
+    required = [requirement for requirement in map(Requirement, _read_requirements()) if requirement.name != "mininet"]
+    errors = [error for requirement in required if (error := _check_version(requirement))]
+    status = ", ".join(errors) or f"Python {platform.python_version()}, torch {version('torch')}"
+    return Need("Python and its packages", not errors, status, install() if errors else "")
 
 
 def install(package: str = "") -> str:
-    """Return the command that installs `package`, or all that the project needs, for the running Python."""
+    """Return the command that installs `package`, or all dependencies, for the running interpreter."""
     stamp = Path(sys.prefix) / "wan-testbed.key"
-    if stamp.exists() and not package:  # without this file, the set-up installs everything again
-        elsewhere = "" if Path.cwd() == IMPORTED_FROM else f"-C {from_here(IMPORTED_FROM)} "
-        return f"rm {from_here(stamp)} && make {elsewhere}setup"
-    if not package:  # a checkout is installed in place, anything else by the project's name
+    if stamp.exists() and not package:  # removing the stamp forces a reinstall
+        chdir = "" if Path.cwd() == IMPORTED_FROM else f"-C {from_here(IMPORTED_FROM)} "
+        return f"rm {from_here(stamp)} && make {chdir}setup"
+    if not package:  # use an editable install for a checkout
         checkout = (IMPORTED_FROM / "pyproject.toml").is_file()
         package = f"-e {from_here(IMPORTED_FROM)}" if checkout else PROJECT
     return f"{from_here(sys.executable)} -m pip install {package}"
 
 
 def this_command() -> str:
-    """Return the running command as one would type it again."""
+    """Return the shell command that invokes this program."""
     program = Path(sys.argv[0])
     return f"{from_here(sys.executable)} -m testbed" if program.name == "__main__.py" else from_here(program)
 
 
-def from_here(place: str | Path) -> str:
-    """Return a path as one would type it in the current folder."""
-    path, here = Path(os.path.abspath(place)), Path.cwd()
-    return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)
+def from_here(location: str | Path) -> str:
+    """Return a path relative to the current directory if it is below it, else as an absolute path."""
+    path, cwd = Path(os.path.abspath(location)), Path.cwd()
+    return str(path.relative_to(cwd)) if path.is_relative_to(cwd) else str(path)
 
 
-def _wanted() -> list[str]:
+def _read_requirements() -> list[str]:
     try:
         return requires(PROJECT) or []
-    except PackageNotFoundError:  # it runs from a checkout with only its dependencies installed
+    except PackageNotFoundError:  # running from a checkout that is not installed
         with (IMPORTED_FROM / "pyproject.toml").open("rb") as file:
             return list(tomllib.load(file)["project"]["dependencies"])
 
 
-def _fault(wanted: Requirement) -> str:
-    if wanted.marker is not None and not wanted.marker.evaluate({"extra": ""}):
+def _check_version(requirement: Requirement) -> str:
+    if requirement.marker is not None and not requirement.marker.evaluate({"extra": ""}):
         return ""
     try:
-        installed = version(wanted.name)
+        installed = version(requirement.name)
     except PackageNotFoundError:
-        return f"{wanted.name} is not installed"
-    if wanted.specifier.contains(installed, prereleases=True):
+        return f"{requirement.name} is not installed"
+    if requirement.specifier.contains(installed, prereleases=True):
         return ""
-    return f"{wanted.name} is {installed} and should be {wanted.specifier}"
+    return f"{requirement.name} {installed} does not satisfy {requirement.specifier}"

@@ -1,4 +1,4 @@
-"""Process file descriptors. Pythons that were built against old kernel headers, like conda's, lack these calls."""
+"""pidfd system calls, which Python builds against old kernel headers (such as conda's) do not expose."""
 
 from __future__ import annotations
 

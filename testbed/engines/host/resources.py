@@ -1,4 +1,4 @@
-"""Resources of this machine: cores, free memory, and whether it is a container."""
+"""Host resource queries: CPU count, available memory and container detection."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-_GROUP = Path("/sys/fs/cgroup")
+_CGROUP = Path("/sys/fs/cgroup")
 _LIMITS = {"memory.max": "memory.current", "memory/memory.limit_in_bytes": "memory/memory.usage_in_bytes"}
-"""A container's memory limit and its current usage, in both versions of control groups."""
-_FIRST_PROCESSES = 0xEFFFFFFC
+"""Memory limit files and the matching usage files, for cgroup v2 and v1."""
+_INIT_PID_NS_INODE = 0xEFFFFFFC
 """Inode of Linux's initial PID namespace."""
 
 
 def cores() -> int:
-    """Return how many cores this process may run on."""
+    """Return the number of CPUs available to this process."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def free_memory() -> int | None:
-    """Return the bytes still available to programs on this machine or in this container; None if unknown."""
+    """Return the available memory in bytes, respecting cgroup limits, or None if it is unknown."""
     try:
         fields = dict(line.split(":", 1) for line in Path("/proc/meminfo").read_text().splitlines())
     except OSError:
@@ -27,26 +27,26 @@ def free_memory() -> int | None:
     free = 1024 * int(fields["MemAvailable"].split()[0])
     for limit, used in _LIMITS.items():
         try:
-            maximum, usage = ((_GROUP / name).read_text().strip() for name in (limit, used))
+            maximum, usage = ((_CGROUP / name).read_text().strip() for name in (limit, used))
         except OSError:
             continue
         if maximum != "max":
-            free = min(free, max(0, int(maximum) - int(usage) + _reclaimable((_GROUP / used).parent / "memory.stat")))
+            free = min(free, max(0, int(maximum) - int(usage) + _read_cached((_CGROUP / used).parent / "memory.stat")))
     return free
 
 
-def _reclaimable(statistics: Path) -> int:
-    """Return the bytes of page cache that the kernel frees when memory is needed."""
+def _read_cached(stat_file: Path) -> int:
+    """Return the bytes of reclaimable page cache."""
     with suppress(OSError):
-        for line in statistics.read_text().splitlines():
+        for line in stat_file.read_text().splitlines():
             if line.startswith("inactive_file "):
                 return int(line.split()[1])
     return 0
 
 
 def is_container() -> bool:
-    """Whether this process is in a PID namespace of its own. Marker files of container programs prove little."""
+    """Return whether this process is outside the initial PID namespace. Marker files are less reliable."""
     try:
-        return os.stat("/proc/self/ns/pid").st_ino != _FIRST_PROCESSES
+        return os.stat("/proc/self/ns/pid").st_ino != _INIT_PID_NS_INODE
     except OSError:
         return False

@@ -1,4 +1,4 @@
-"""What the live engine needs of this machine, found out by trying it, for all experiments or for given networks."""
+"""Host checks for the live engine, based on probing the kernel."""
 
 from __future__ import annotations
 
@@ -18,48 +18,48 @@ from testbed.network.plan import Plan
 
 CONGESTION = ("cubic", "bbr", "reno")
 PARTS = {
-    "veth": ("veth, the wires between hosts", "veth"),
-    "sysctl": ("settings of a network namespace", None),
-    "netem": ("netem, which delays and loses packets", "sch_netem"),
-    "htb": ("htb, which limits rates", "sch_htb"),
-    "bfifo": ("bfifo, the plain queue", None),
+    "veth": ("veth, for links between hosts", "veth"),
+    "sysctl": ("network namespace sysctls", None),
+    "netem": ("netem, for latency and packet loss", "sch_netem"),
+    "htb": ("htb, for bandwidth limits", "sch_htb"),
+    "bfifo": ("bfifo, for drop-tail queues", None),
     "red": ('red, for "discipline: red"', "sch_red"),
     "fq_codel": ('fq_codel, for "discipline: fq_codel"', "sch_fq_codel"),
     "openvswitch": ('openvswitch, for "forwarding: sdn"', "openvswitch"),
     **{name: (f'{name}, for "congestion: {name}"', f"tcp_{name}") for name in CONGESTION},
 }
-"""Parts of the kernel, by their names in `trial`: what each is for, and the module that may contain it."""
+"""Label and kernel module of each feature, keyed by its name in `kernel_probe`."""
 
 RESTRICTED = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
-_WRITABLE = "start the container with --security-opt systempaths=unconfined"
+_SYSCTL_HINT = "start the container with --security-opt systempaths=unconfined"
 
 
 def needs(
     plans: Sequence[Plan] | None = None, congestion: Sequence[str] = CONGESTION[:1], containers: Sequence[str] = ()
 ) -> list[Need]:
-    """Return what these networks, congestion controls and container images need.
+    """Check the requirements of the given networks, congestion control algorithms and container images.
 
-    Without plans it is what any experiment may need; what only some need is then optional.
+    If `plans` is None, check all features and mark those that only some experiments use as optional.
     """
     if sys.platform != "linux":
         return [python_need(), Need("Linux", False, f"this is {sys.platform}", "use the sim engine: --engine sim")]
-    required = [python_need(), mininet(), *_of_the_kernel(_wanted(plans, congestion))]
+    checks = [python_need(), mininet(), *_check_kernel(_select_features(plans, congestion))]
     if plans is None or any(plan.switched is not None for plan in plans):
-        required.append(switches(optional=plans is None))
+        checks.append(switches(optional=plans is None))
     if containers and os.geteuid() != 0:
-        command = f"{as_root(this_command())} run FILE --engine live; results are handed back to you"
-        required.append(Need("root, to join containers to the network", False, "this is an ordinary user", command))
+        command = f"{as_root(this_command())} run FILE --engine live; the results will be owned by you"
+        checks.append(Need("root, to attach containers to the network", False, "not running as root", command))
     if plans is None or containers:
-        required += docker_needs(containers or [IMAGE], optional=plans is None)
-    return required
+        checks += docker_needs(containers or [IMAGE], optional=plans is None)
+    return checks
 
 
-def _wanted(plans: Sequence[Plan] | None, congestion: Sequence[str]) -> dict[str, bool]:
-    """Return the parts of the kernel that are needed, and whether each is optional."""
-    always = dict.fromkeys(("veth", "sysctl", *congestion), False)
+def _select_features(plans: Sequence[Plan] | None, congestion: Sequence[str]) -> dict[str, bool]:
+    """Map each required kernel feature to whether it is optional."""
+    mandatory = dict.fromkeys(("veth", "sysctl", *congestion), False)
     if plans is None:
-        special = [name for name in PARTS if name not in (*always, "netem", "htb", "bfifo")]
-        return always | dict.fromkeys(("netem", "htb", "bfifo"), False) | dict.fromkeys(special, True)
+        mandatory |= dict.fromkeys(("netem", "htb", "bfifo"), False)
+        return mandatory | {name: True for name in PARTS if name not in mandatory}
     ports = [port for plan in plans for port in plan.ports]
     queues = {port.channel.discipline for port in ports if port.channel.rate is not None}
     used = {
@@ -70,29 +70,29 @@ def _wanted(plans: Sequence[Plan] | None, congestion: Sequence[str]) -> dict[str
         "fq_codel": "fq_codel" in queues,
         "openvswitch": any(plan.switched is not None for plan in plans),
     }
-    return always | {name: False for name, wanted in used.items() if wanted}
+    return mandatory | {name: False for name, enabled in used.items() if enabled}
 
 
-def _of_the_kernel(wanted: dict[str, bool]) -> Iterator[Need]:
-    """Yield the right to make networks and, if this process has it, the parts of the kernel that they are made of."""
+def _check_kernel(features: dict[str, bool]) -> Iterator[Need]:
+    """Check the permission to create networks and, if it is granted, each kernel feature."""
     kernel = this_kernel()
-    what = "the right to make networks"
+    label = "permission to create networks"
     try:
-        errors = try_parts(list(wanted))
+        errors = try_parts(list(features))
     except CannotTry as error:
-        yield Need(what, False, str(error), _rights_remedy(kernel))
+        yield Need(label, False, str(error), _suggest_privileges(kernel))
         return
-    yield Need(what, True, "in a user namespace" if missing_rights() else "root")
-    for name, optional in wanted.items():
-        what, module = PARTS[name]
-        fix = "" if not errors[name] else remedy(module, kernel) if module else _WRITABLE
+    yield Need(label, True, "in a user namespace" if missing_rights() else "root")
+    for name, optional in features.items():
+        label, module = PARTS[name]
+        fix = "" if not errors[name] else remedy(module, kernel) if module else _SYSCTL_HINT
         if fix and name == "netem":
-            fix += '; or do without delays: "rtt: 0 ms" for every link'
-        yield Need(what, not errors[name], errors[name] or "works", fix, optional)
+            fix += '; or disable latency with "rtt: 0 ms" for every link'
+        yield Need(label, not errors[name], errors[name] or "works", fix, optional)
 
 
-def _rights_remedy(kernel: Kernel) -> str:
-    if kernel.contained:
+def _suggest_privileges(kernel: Kernel) -> str:
+    if kernel.in_container:
         return "start the container as root with " + " ".join(f"--cap-add {name}" for name in RIGHTS)
     if os.geteuid() != 0 and RESTRICTED.exists() and RESTRICTED.read_text().strip() == "1":  # as on Ubuntu 24.04
         return as_root(f"sysctl kernel.{RESTRICTED.name}=0") + f", or {as_root(this_command())} run FILE --engine live"

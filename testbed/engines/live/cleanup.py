@@ -1,4 +1,4 @@
-"""Workers' containers whose run is over. They end by themselves, unless they hang or their daemon was killed."""
+"""Removal of orphaned worker containers, which remain if they hang or the Docker daemon is killed."""
 
 from __future__ import annotations
 
@@ -16,23 +16,27 @@ from testbed.engines.host.resources import is_container
 from testbed.engines.live.docker_checks import TIMEOUT, docker_needs
 
 SOCKET = Path("/var/run/docker.sock")
-"""The daemon's address unless DOCKER_HOST names another."""
+"""Default address of the Docker daemon."""
 GONE_WITHIN = 10.0
-"""seconds for the daemon to remove a container."""
+"""Seconds to wait for a container to be removed."""
 _CONFLICT = 409
-"""The daemon's HTTP status while it is already removing the container."""
+"""HTTP status returned if removal is already in progress."""
 
 
 class NoDocker(Exception):
-    """No Docker daemon can be reached; the message says why."""
+    """The Docker daemon is unreachable."""
 
 
 def left_containers() -> Iterator[Leftover]:
-    """Yield the containers whose private folder is abandoned. NoDocker after a few seconds if no daemon answers."""
+    """Yield the containers whose working directory is orphaned.
+
+    Raises:
+        DockerUnavailableError: If the daemon does not respond.
+    """
     if "DOCKER_HOST" not in os.environ and not SOCKET.exists():
         return  # without a daemon there are no containers
-    if missing := [need for need in docker_needs(()) if not need.met]:
-        raise NoDocker(f"{missing[0].what.partition(',')[0]} is missing ({missing[0].found})")
+    if failed := [check for check in docker_needs(()) if not check.met]:
+        raise NoDocker(f"{failed[0].name} is unavailable ({failed[0].found})")
     import docker
 
     from testbed.engines.live.containers import LABEL
@@ -41,11 +45,11 @@ def left_containers() -> Iterator[Leftover]:
     try:
         for container in client.containers.list(all=True, filters={"label": LABEL}, ignore_removed=True):
             folder = Path(container.labels[LABEL])
-            # Seen from inside a container, a missing folder may still exist on the machine.
+            # If this process is in a container, a missing directory may still exist on the host.
             if not is_held(folder) and (folder.exists() or not is_container()):
                 name = container.id[:12]
-                what = f"container {name} of {folder}"
-                yield Leftover(what, partial(_remove, container), f"docker rm --force {name}")
+                description = f"container {name} of {folder}"
+                yield Leftover(description, partial(_remove, container), f"docker rm --force {name}")
     except (docker.errors.DockerException, OSError) as error:
         raise NoDocker(str(error)) from None
     finally:
@@ -55,14 +59,14 @@ def left_containers() -> Iterator[Leftover]:
 def _remove(container: Any) -> None:
     import docker
 
-    limit = time.monotonic() + GONE_WITHIN
+    deadline = time.monotonic() + GONE_WITHIN
     with suppress(docker.errors.NotFound):
         try:
             container.remove(force=True)
         except docker.errors.APIError as error:
             if error.status_code != _CONFLICT:
                 raise
-        while time.monotonic() < limit:
+        while time.monotonic() < deadline:
             container.reload()
             time.sleep(0.1)
         raise TimeoutError(f"the daemon has not removed it after {GONE_WITHIN:g} s")

@@ -1,6 +1,6 @@
-"""The first process in a worker's container: `python -m testbed.engines.live.container_main WORKER FOLDER RECORDS`.
+"""Init process of a worker container: `python -m testbed.engines.live.container_main WORKER WORKDIR RECORDS`.
 
-It starts the worker and watches the session: when the session ends, so does the container, whatever the worker does.
+It forks the worker and monitors the session, so that the container stops with the session even if the worker hangs.
 """
 
 from __future__ import annotations
@@ -16,48 +16,48 @@ from typing import NoReturn
 
 
 def main(name: str, folder: Path, records: Path) -> int:
-    """Wait until the worker or the session has ended, and return the worker's exit code.
+    """Wait for the worker or the session to exit, and return the worker's exit code.
 
-    `folder` is the session's, and `records` that of the run's records, as the container sees them.
+    `folder` and `records` are the container paths of the session's working directory and of the run's records.
     """
-    # Non-blocking: if the session has gone, opening its pipe fails at once instead of waiting for it.
-    up = os.open(folder / f"{name}.up", os.O_WRONLY | os.O_NONBLOCK)
-    down = os.open(folder / f"{name}.down", os.O_RDONLY | os.O_NONBLOCK)
-    worker = os.fork()
-    if worker == 0:
-        for pipe in (up, down):
+    # O_NONBLOCK makes the open fail immediately if the session has already exited.
+    report_fd = os.open(folder / f"{name}.up", os.O_WRONLY | os.O_NONBLOCK)
+    command_fd = os.open(folder / f"{name}.down", os.O_RDONLY | os.O_NONBLOCK)
+    pid = os.fork()
+    if pid == 0:
+        for pipe in (report_fd, command_fd):
             os.set_blocking(pipe, True)
-        _work(name, folder, records, up, down)
-    ended = os.pidfd_open(worker)
+        _run_worker(name, folder, records, report_fd, command_fd)
+    pidfd = os.pidfd_open(pid)
     poll = select.poll()
-    poll.register(down, 0)  # no events but hang-up
-    poll.register(ended, select.POLLIN)
-    if ended not in dict(poll.poll()):
+    poll.register(command_fd, 0)  # POLLHUP only
+    poll.register(pidfd, select.POLLIN)
+    if pidfd not in dict(poll.poll()):
         return 1
-    code = os.waitstatus_to_exitcode(os.waitpid(worker, 0)[1])
+    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     if code < 0:
-        hint = ": was it short of memory?" if code == -signal.SIGKILL else ""
+        hint = ", possibly out of memory" if code == -signal.SIGKILL else ""
         reason = f"killed by {signal.Signals(-code).name}{hint}"
-        os.write(up, json.dumps({"node": name, "state": "failed", "reason": reason}).encode() + b"\n")
+        os.write(report_fd, json.dumps({"node": name, "state": "failed", "reason": reason}).encode() + b"\n")
     return abs(code)
 
 
-def _work(name: str, folder: Path, records: Path, up: int, down: int) -> NoReturn:
-    """Run the worker and end this process."""
+def _run_worker(name: str, folder: Path, records: Path, report_fd: int, command_fd: int) -> NoReturn:
+    """Run the worker and exit."""
     try:
         from testbed.engines.emulated.context import run_context
         from testbed.engines.live.platform import HostPlatform
         from testbed.node.participant import Pipes, live
 
-        order = json.loads((folder / "order.json").read_text())
-        context = run_context(order, records, HostPlatform(folder, order))
-        place = next(place for place in context.participants if place.name == name)
-        os.write(up, json.dumps({"node": name, "state": "warm"}).encode() + b"\n")
-        os.read(down, 4096)  # returns once the network is built
-        live(context, place, Pipes(up, down), enter=lambda: None)
-    except Exception as error:  # reported over the pipe, because nobody reads what a container prints
+        config = json.loads((folder / "order.json").read_text())
+        context = run_context(config, records, HostPlatform(folder, config))
+        placement = next(placement for placement in context.participants if placement.name == name)
+        os.write(report_fd, json.dumps({"node": name, "state": "warm"}).encode() + b"\n")
+        os.read(command_fd, 4096)  # returns once the network is built
+        live(context, placement, Pipes(report_fd, command_fd), enter=lambda: None)
+    except Exception as error:  # report through the pipe, as container output is not collected
         report = {"node": name, "state": "failed", "reason": f"{type(error).__name__}: {error}"}
-        os.write(up, json.dumps({**report, "trace": traceback.format_exc()[-3000:]}).encode() + b"\n")
+        os.write(report_fd, json.dumps({**report, "trace": traceback.format_exc()[-3000:]}).encode() + b"\n")
     finally:
         os._exit(1)
 

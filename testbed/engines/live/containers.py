@@ -1,7 +1,7 @@
-"""Workers in Docker containers: one each, started without a network and then joined to the experiment's.
+"""Docker containers for workers, started without networking and then attached to the emulated network.
 
-A container sees only those files of the machine that a worker reads and writes: the project, the session's folder, the
-records. It ends when the session does, because the pipe to it closes then, and the daemon removes it.
+A container mounts only the host files that its worker uses, such as the project, the working directory and the records.
+It exits when its pipe to the session closes, and the daemon then removes it.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,65 +18,66 @@ import docker
 from testbed.compute.determinism import SETTINGS
 from testbed.engines.emulated.participants import Child, Participants, RunFailed
 from testbed.engines.emulated.status import say
+from testbed.engines.host.resources import cores
 from testbed.images.docker_export import handed_in
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE, cache_folder
 from testbed.record.provenance.user_code import own_files
 from testbed.spec.run import Container, RunSpec
 
 LABEL = "wan-testbed.folder"
-"""The label that names the private folder of a container's run."""
+"""Container label that holds the run's working directory."""
 PROJECT, CACHE = "/run/testbed/project", "/run/testbed/cache"
-"""Where a container has this project and the data sets."""
+"""Mount points of the project and the dataset cache."""
 FOLDER, RECORDS = "/run/testbed/session", "/run/testbed/records"
-"""Where it has the session's folder and the run's records."""
+"""Mount points of the working directory and the run's records."""
 TIMEOUT = 30
-"""seconds for the daemon to answer."""
+"""Timeout of Docker API calls, in seconds."""
 SHORT_PERIOD, LONG_PERIOD, LEAST_QUOTA = 10_000, 100_000, 1000
-"""Microseconds: periods of the CPU quota, and the least quota that the kernel accepts. The shorter the period, the
-shorter the pauses of a worker that has used up its quota."""
+"""CFS periods and the kernel's minimum quota, in microseconds. A shorter period means shorter throttling pauses."""
 WARM_WITHIN = 100.0
-"""seconds for the containers that start together to load PyTorch and their data."""
+"""Seconds for one batch of containers to load PyTorch and the dataset."""
 ENVIRONMENT = {
     **SETTINGS, "PYTHONPATH": PROJECT, "XDG_CACHE_HOME": CACHE, "HOME": "/tmp", "PYTHONDONTWRITEBYTECODE": "1",
     "PYTHONHASHSEED": "0",
-    "PYTHONSAFEPATH": "1",  # or code in the image's working directory would shadow the project's
+    "PYTHONSAFEPATH": "1",  # keep the image's working directory from shadowing the project
 }  # fmt: skip
 VERSIONS = """
 import json, platform, sys
 from importlib.metadata import PackageNotFoundError, version
 if sys.version_info < (3, 11):
-    sys.exit(f"its Python is {platform.python_version()}, and 3.11 or later is needed")
+    sys.exit(f"Python 3.11 or later is required, found {platform.python_version()}")
 try:
     print(json.dumps({"python": platform.python_version(), **{name: version(name) for name in ("numpy", "torch")}}))
 except PackageNotFoundError as error:
-    sys.exit(f"it has no {error.name}")
+    sys.exit(f"{error.name} is not installed")
 """
 ALLOWED = Path("/proc/sys/net/ipv4/tcp_allowed_congestion_control")
 
 
 class Containers:
-    """The containers of one run, by worker. `folder` is the session's, `results` the run's."""
+    """The worker containers of a run. `folder` is the working directory and `results` the run directory."""
 
     def __init__(self, run: RunSpec, folder: Path, results: Path) -> None:
         assert run.container is not None
         self._run, self._folder, self._results = run, folder, results
         self._image = run.container.image
         self._docker = docker.from_env(timeout=TIMEOUT)
-        self._started: dict[str, Any] = {}
+        self._containers: dict[str, Any] = {}
         self.children: dict[str, Child] = {}
 
     def start(self) -> dict[str, int]:
-        """Start all containers, wait until they are ready, and return a descriptor of each one's network namespace.
+        """Start the containers in batches of one per CPU, and return their network namespace descriptors.
 
-        As many start at a time as there are processors: more would only slow each other down. RunFailed if one ends.
+        Raises:
+            RunError: If a container exits before it is ready.
         """
         self._check_image()
-        workers, together = self._run.network.workers, len(os.sched_getaffinity(0))
+        workers, batch_size = self._run.network.workers, cores()
         namespaces = {}
-        for first in range(0, len(workers), together):
+        for offset in range(0, len(workers), batch_size):
             participants = Participants()
-            for name in workers[first : first + together]:
-                self.children[name] = self._pipes(name)
+            for name in workers[offset : offset + batch_size]:
+                self.children[name] = self._create_pipes(name)
                 namespaces[name] = self._start(name)
                 participants.add(self.children[name])
             participants.expect("warm", WARM_WITHIN)
@@ -83,43 +85,41 @@ class Containers:
         return namespaces
 
     def start_worker(self, name: str) -> Child:
-        """Let the worker begin, now that its network is built. From here on its share of the processors is limited."""
-        child, wanted = self.children[name], self._run.container
-        if wanted is not None and wanted.cpus is not None:
-            period = SHORT_PERIOD if wanted.cpus * SHORT_PERIOD >= LEAST_QUOTA else LONG_PERIOD
-            self._started[name].update(cpu_period=period, cpu_quota=round(wanted.cpus * period))
+        """Apply the worker's CPU quota and let it proceed. The network must already be built."""
+        child, spec = self.children[name], self._run.container
+        if spec is not None and spec.cpus is not None:
+            period = SHORT_PERIOD if spec.cpus * SHORT_PERIOD >= LEAST_QUOTA else LONG_PERIOD
+            self._containers[name].update(cpu_period=period, cpu_quota=round(spec.cpus * period))
         os.write(child.down, b"begin\n")
         return child
 
     def remove(self) -> None:
-        """Kill and remove all containers; without a daemon they end by themselves."""
-        for container in self._started.values():
-            try:
+        """Remove all containers. If the daemon is unreachable, they exit with the session."""
+        for container in self._containers.values():
+            with suppress(docker.errors.DockerException, OSError):
                 container.remove(force=True)
-            except (docker.errors.DockerException, OSError):
-                continue
         self._docker.close()
 
     def _check_image(self) -> None:
-        """Raise RunFailed if workers cannot run in the image, and record its versions with the run's others."""
+        """Verify that the image can run workers, and add its package versions to `env.json`."""
         name = self._image
         if name.startswith("/"):
             self._image = handed_in(name)
         try:
             image = self._docker.images.get(self._image)
-            code, output = self._versions(self._image)
+            code, output = self._query_versions(self._image)
         except (docker.errors.DockerException, OSError) as error:
             raise RunFailed(f"workers cannot run in {name}: {error}") from None
         if code:
             raise RunFailed(f"workers cannot run in {name}: {output.strip()}")
         path = self._results / "env.json"
-        found = {"name": name, "id": image.id, **json.loads(output.splitlines()[-1])}
-        path.write_text(json.dumps({**json.loads(path.read_text()), "image": found}, indent=1) + "\n")
+        info = {"name": name, "id": image.id, **json.loads(output.splitlines()[-1])}
+        path.write_text(json.dumps({**json.loads(path.read_text()), "image": info}, indent=1) + "\n")
 
-    def _versions(self, image: str) -> tuple[int, str]:
-        """Run VERSIONS in a container and return its exit code and output.
+    def _query_versions(self, image: str) -> tuple[int, str]:
+        """Run the version script in a container and return its exit code and output.
 
-        The output is read while it runs, because only some logging drivers let a container's log be read afterwards.
+        The output is streamed, because not all logging drivers support reading logs afterwards.
         """
         container = self._docker.containers.create(
             image, ["-c", VERSIONS], entrypoint=["python"], network_mode="none", labels={LABEL: str(self._folder)}
@@ -132,50 +132,50 @@ class Containers:
         finally:
             container.remove(force=True)
 
-    def _pipes(self, name: str) -> Child:
-        up, down = (self._folder / f"{name}.{way}" for way in ("up", "down"))
+    def _create_pipes(self, name: str) -> Child:
+        up, down = (self._folder / f"{name}.{suffix}" for suffix in ("up", "down"))
         for pipe in (up, down):
             os.mkfifo(pipe, 0o600)
-        reports = os.open(up, os.O_RDONLY | os.O_NONBLOCK)
-        # Read and write, because opening only one end would block until the other is opened.
-        return Child(name, os.open(down, os.O_RDWR), reports, lambda: "its container stopped")
+        report_fd = os.open(up, os.O_RDONLY | os.O_NONBLOCK)
+        # Opening a FIFO with O_RDWR avoids blocking until the other end is opened.
+        return Child(name, os.open(down, os.O_RDWR), report_fd, lambda: "its container stopped")
 
     def _start(self, name: str) -> int:
         """Start a worker's container and return a descriptor of its network namespace."""
-        wanted = self._run.container
-        assert wanted is not None
+        spec = self._run.container
+        assert spec is not None
         try:
             container = self._docker.containers.run(
-                self._image, ["-m", "testbed.engines.live.container_main", name, FOLDER, RECORDS], entrypoint=["python"],
-                detach=True, auto_remove=True, labels={LABEL: str(self._folder)}, network_mode="none",
-                user=f"{os.getuid()}:{os.getgid()}", read_only=True, cap_drop=["ALL"], cap_add=self._capabilities(),
-                security_opt=["no-new-privileges"], mounts=self._mounts(), environment=ENVIRONMENT,
-                **_memory(wanted),
+                self._image, ["-m", "testbed.engines.live.container_main", name, FOLDER, RECORDS],
+                entrypoint=["python"], detach=True, auto_remove=True, labels={LABEL: str(self._folder)},
+                network_mode="none", user=f"{os.getuid()}:{os.getgid()}", read_only=True, cap_drop=["ALL"],
+                cap_add=self._get_capabilities(), security_opt=["no-new-privileges"], mounts=self._build_mounts(),
+                environment=ENVIRONMENT, **_get_memory_options(spec),
             )  # fmt: skip
-            self._started[name] = container
+            self._containers[name] = container
             pid = self._docker.api.inspect_container(container.id)["State"]["Pid"]
             return os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         except (docker.errors.DockerException, OSError) as error:
             raise RunFailed(f"the container of {name} failed to start: {error}") from None
 
-    def _capabilities(self) -> list[str]:
-        """Return NET_ADMIN if the machine reserves the run's congestion control for it, else none."""
+    def _get_capabilities(self) -> list[str]:
+        """Return NET_ADMIN if the host restricts the run's congestion control algorithm to privileged processes."""
         return [] if self._run.tcp.congestion in ALLOWED.read_text().split() else ["NET_ADMIN"]
 
-    def _mounts(self) -> Sequence[Any]:
-        read = {f"{PROJECT}/{folder.relative_to(IMPORTED_FROM)}": folder for folder in (PACKAGE, ALGORITHMS)}
-        read |= {f"{CACHE}/{cache_folder().name}": cache_folder()}
-        read |= {str(file): file for file in own_files(self._run).values()}
-        written = {FOLDER: self._folder, RECORDS: self._results / "records"}
+    def _build_mounts(self) -> Sequence[Any]:
+        readonly = {f"{PROJECT}/{folder.relative_to(IMPORTED_FROM)}": folder for folder in (PACKAGE, ALGORITHMS)}
+        readonly |= {f"{CACHE}/{cache_folder().name}": cache_folder()}
+        readonly |= {str(file): file for file in own_files(self._run).values()}
+        writable = {FOLDER: self._folder, RECORDS: self._results / "records"}
         return [
-            docker.types.Mount("/tmp", None, type="tmpfs"),  # in this list, or it would hide the mounts below it
+            docker.types.Mount("/tmp", None, type="tmpfs"),  # listed here so that it does not hide mounts below /tmp
             *(
-                docker.types.Mount(target, str(source), type="bind", read_only=target in read)
-                for target, source in {**read, **written}.items()
+                docker.types.Mount(target, str(source), type="bind", read_only=target in readonly)
+                for target, source in {**readonly, **writable}.items()
             ),
         ]
 
 
-def _memory(wanted: Container) -> dict[str, int]:
-    """Return the memory limit. It rules out swap, which would only be slow."""
-    return {} if wanted.memory is None else {"mem_limit": wanted.memory, "memswap_limit": wanted.memory}
+def _get_memory_options(spec: Container) -> dict[str, int]:
+    """Return the Docker options that limit memory and disable swap, which would distort timing."""
+    return {} if spec.memory is None else {"mem_limit": spec.memory, "memswap_limit": spec.memory}

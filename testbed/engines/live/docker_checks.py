@@ -1,4 +1,4 @@
-"""What workers in Docker containers need: the Python package, a daemon that answers, the images."""
+"""Host checks for Docker workers: the Python SDK, the daemon and the images."""
 
 from __future__ import annotations
 
@@ -15,37 +15,37 @@ from testbed.engines.host.checks import Need, as_root
 from testbed.engines.host.dependencies import install
 
 IMAGE = "wan-testbed"
-"""The project's own image, built from its Dockerfile."""
+"""Name of the image built from the project's Dockerfile."""
 TIMEOUT = 5
-"""seconds for the daemon to answer."""
+"""Timeout of Docker API calls, in seconds."""
 
 
 def docker_needs(images: Sequence[str], optional: bool = False) -> list[Need]:
-    """Return what containers with these images need, up to the first unmet need, as each needs the one before."""
-    what = "the Python package docker, for workers in containers"
+    """Check the SDK, the daemon and the images, skipping checks whose prerequisite failed."""
+    label = "Docker SDK for Python, for workers in containers"
     try:
         docker: Any = importlib.import_module("docker")
     except ImportError as error:
-        return [Need(what, False, str(error), install("docker"), optional)]
-    needs = [Need(what, True, docker.__version__, "", optional)]
-    what = "a Docker daemon, for workers in containers"
+        return [Need(label, False, str(error), install("docker"), optional)]
+    checks = [Need(label, True, docker.__version__, "", optional)]
+    label = "Docker daemon, for workers in containers"
     try:
         client = docker.from_env(timeout=TIMEOUT)
-        needs.append(Need(what, True, client.version()["Version"], "", optional))
+        checks.append(Need(label, True, client.version()["Version"], "", optional))
     except (docker.errors.DockerException, OSError) as error:
-        # the system's message is buried in those of several libraries
-        inner = re.search(r"(?:Error\(\d+, '|\[Errno \d+\] )([\w ]+)", str(error))
-        why = inner[1] if inner else str(error)
-        return [*needs, Need(what, False, f"no answer: {why}", _daemon_remedy(why), optional)]
+        # Extract the OS error from the nested messages of several libraries.
+        match = re.search(r"(?:Error\(\d+, '|\[Errno \d+\] )([\w ]+)", str(error))
+        cause = match[1] if match else str(error)
+        return [*checks, Need(label, False, f"cannot connect: {cause}", _suggest_daemon_fix(cause), optional)]
     try:
-        return needs + [_image(docker, client, image, optional) for image in images]
+        return checks + [_check_image(docker, client, image, optional) for image in images]
     finally:
         client.close()
 
 
-def _daemon_remedy(why: str) -> str:
-    """Return the command or step that makes the daemon answer."""
-    if why == os.strerror(errno.EACCES):
+def _suggest_daemon_fix(cause: str) -> str:
+    """Return the fix for a connection error."""
+    if cause == os.strerror(errno.EACCES):
         return as_root("usermod --append --groups docker $USER") + ", then log in again"
     if "DOCKER_HOST" in os.environ:
         return f"correct or unset DOCKER_HOST, which is {os.environ['DOCKER_HOST']}"
@@ -54,14 +54,14 @@ def _daemon_remedy(why: str) -> str:
     return as_root("systemctl start docker" if Path("/run/systemd/system").is_dir() else "dockerd &")
 
 
-def _image(docker: Any, client: Any, image: str, optional: bool) -> Need:
-    what = f"the image {image}, for workers in containers"
+def _check_image(docker: Any, client: Any, image: str, optional: bool) -> Need:
+    label = f"image {image}, for workers in containers"
     try:
         if image.startswith("/"):
-            from testbed.images.docker_export import handed_in  # which needs docker
+            from testbed.images.docker_export import handed_in  # requires the Docker SDK
 
-            return Need(what, True, handed_in(image), "", optional)
-        return Need(what, True, client.images.get(image).short_id, "", optional)
+            return Need(label, True, handed_in(image), "", optional)
+        return Need(label, True, client.images.get(image).short_id, "", optional)
     except docker.errors.ImageNotFound:
-        remedy = f"docker build --tag {IMAGE} ." if image == IMAGE else f"docker pull {image}"
-        return Need(what, False, "not found", remedy, optional)
+        hint = f"docker build --tag {IMAGE} ." if image == IMAGE else f"docker pull {image}"
+        return Need(label, False, "not found", hint, optional)

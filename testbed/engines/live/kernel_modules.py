@@ -1,4 +1,4 @@
-"""Remedies for parts that this machine's kernel lacks: a module to load, a package to install, or another kernel."""
+"""Suggested fixes for missing host kernel modules."""
 
 from __future__ import annotations
 
@@ -11,38 +11,38 @@ from testbed.engines.host.checks import as_root
 from testbed.engines.host.resources import is_container
 
 RED_HAT = {"fedora", "rhel", "centos", "rocky", "almalinux"}
-ANOTHER_KERNEL = "this kernel was built without it; the virtual engine has its own"
+ANOTHER_KERNEL = "this kernel was built without it; use --engine virtual, which provides a guest kernel"
 
 
 @dataclass(frozen=True)
 class Kernel:
-    """The facts about the running kernel that decide how a missing part can be added."""
+    """Properties of the running kernel that determine how a module can be added."""
 
     release: str
-    loads_modules: bool
+    supports_modules: bool
     """Whether it was built with support for modules."""
     locked: bool
     """Whether loading modules is disabled until the next boot."""
-    contained: bool
-    """Whether this is a container, whose modules are its host's."""
+    in_container: bool
+    """Whether this process is in a container, where modules must be loaded on the host."""
     distributions: frozenset[str]
-    """IDs from os-release: this distribution's and those that it is like."""
+    """The ID and ID_LIKE values from os-release."""
     modules: Path = Path("/lib/modules")
 
 
 def this_kernel() -> Kernel:
-    """Return the facts about the kernel that runs here."""
+    """Inspect the running kernel."""
     locked = Path("/proc/sys/kernel/modules_disabled")
     return Kernel(
         release=os.uname().release,
-        loads_modules=Path("/proc/modules").exists(),
+        supports_modules=Path("/proc/modules").exists(),
         locked=locked.exists() and locked.read_text().strip() == "1",
-        contained=is_container(),
-        distributions=_distributions(),
+        in_container=is_container(),
+        distributions=_read_distributions(),
     )
 
 
-def _distributions() -> frozenset[str]:
+def _read_distributions() -> frozenset[str]:
     try:
         release = platform.freedesktop_os_release()
     except OSError:
@@ -51,16 +51,16 @@ def _distributions() -> frozenset[str]:
 
 
 def remedy(module: str, kernel: Kernel) -> str:
-    """Return what makes `module` available, given that the kernel could not load it by itself."""
+    """Return the fix for a module that the kernel could not load automatically."""
     load = as_root(f"modprobe {module}")
     folder = kernel.modules / kernel.release
-    if not kernel.loads_modules:
+    if not kernel.supports_modules:
         return ANOTHER_KERNEL
     if kernel.locked:
-        keep = f"sh -c 'echo {module} >> /etc/modules-load.d/wan-testbed.conf'"
-        return f"{as_root(keep)}, then restart the machine: its kernel loads no more modules until then"
-    if kernel.contained:
-        return f"on the machine itself, outside this container: sudo modprobe {module}"
+        persist = f"sh -c 'echo {module} >> /etc/modules-load.d/wan-testbed.conf'"
+        return f"{as_root(persist)}, then restart the machine: module loading is disabled until the next boot"
+    if kernel.in_container:
+        return f"on the host, outside this container: sudo modprobe {module}"
     if any(folder.rglob(f"{module}.ko*")):
         return load
     if not folder.is_dir() and kernel.modules.is_dir() and any(kernel.modules.iterdir()):

@@ -1,4 +1,4 @@
-"""The machine's own kernel as a run's platform: time never stops, and all participants compute at the same time."""
+"""Platform for the host kernel, on which participants compute in parallel and in real time."""
 
 from __future__ import annotations
 
@@ -34,21 +34,24 @@ if TYPE_CHECKING:
     from testbed.engines.live.containers import Containers
 
 REAL_TIME = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
-"""The scheduling policy of participants, but not of their trainers, so that they are woken in time: beside three busy
-programs they were 0.3 ms late with it, and up to 4 ms as ordinary processes."""
+"""Scheduling policy of participants, not inherited by their training processes. With three busy programs running, it
+reduced wake-up latency from up to 4 ms to 0.3 ms.
+"""
 
 
 class HostPlatform(Platform):
-    """A run on this machine's own kernel. `folder` is the session's, where participants find slots and spool."""
+    """The host kernel platform. `folder` is the working directory, which holds the shared memory and the spool."""
 
     loop = RealTimeLoop
     probe_settings = ProbeSettings(echoes=9, max_seconds=1.0, attempts=3)
 
-    def __init__(self, folder: Path, order: dict[str, Any], ring: int = -1) -> None:
-        """`ring` tells the evaluating process of new models; only the session has one."""
-        self._folder, self._ring = folder, ring
-        self._run, self._results = from_plain(RunSpec, order["run"]), Path(order["results"])
-        self._punctuality = Punctuality()
+    def __init__(self, folder: Path, config: dict[str, Any], notify_fd: int = -1) -> None:
+        """Initialise the platform. Only the session passes `notify_fd`, which signals new snapshots to the
+        evaluator.
+        """
+        self._folder, self._notify_fd = folder, notify_fd
+        self._run, self._results = from_plain(RunSpec, config["run"]), Path(config["results"])
+        self._timing = Punctuality()
         self._containers: Containers | None = None
 
     @cached_property
@@ -69,7 +72,7 @@ class HostPlatform(Platform):
             return build(plan)
         from testbed.engines.live.containers import Containers
 
-        assert self._objective  # loads it, so that its data are decoded once for all containers
+        assert self._objective  # load it now, so that the dataset is decoded once for all containers
         self._containers = Containers(self._run, self._folder, self._results)
         return build(plan, self._containers.start())
 
@@ -83,31 +86,34 @@ class HostPlatform(Platform):
     def computer(self, slots: list[Slot], tensors: tuple[Tensor, ...]) -> Callable[[Place], Computer]:
         objective, spool = self._objective, self._folder / "spool"
 
-        def of(place: Place) -> Computer:
-            rank = place.rank if place.role == "worker" else -1
-            return RealTimeComputer(slots, place.number, rank, tensors, objective, Spool(spool, str(place.number)).keep)
+        def create(placement: Place) -> Computer:
+            rank = placement.rank if placement.role == "worker" else -1
+            return RealTimeComputer(
+                slots, placement.number, rank, tensors, objective, Spool(spool, str(placement.number)).keep
+            )
 
-        return of
+        return create
 
-    def start_participant(self, net: Any, context: RunContext, place: Place) -> Child:
-        if self._containers is not None and place.role == "worker":
-            return self._containers.start_worker(place.name)
+    def start_participant(self, net: Any, context: RunContext, placement: Place) -> Child:
+        if self._containers is not None and placement.role == "worker":
+            return self._containers.start_worker(placement.name)
 
-        def enter(namespace: int) -> None:
-            with suppress(PermissionError):  # ordinary users may not, and keep the default policy
+        def enter() -> None:
+            with suppress(PermissionError):  # unprivileged users keep the default policy
                 os.sched_setscheduler(0, REAL_TIME, os.sched_param(1))
             namespaces.enter(namespace)
 
-        return fork(place.name, partial(live, context, place, enter=partial(enter, namespace_fd(net[place.host]))))
+        namespace = namespace_fd(net[placement.host])
+        return fork(placement.name, partial(live, context, placement, enter=enter))
 
     def close(self) -> None:
         """Remove the run's containers."""
         if self._containers is not None:
             self._containers.remove()
 
-    def tick(self, late: float) -> None:
-        os.write(self._ring, b"look")
-        self._punctuality.woke(late)
+    def tick(self, lag: float) -> None:
+        os.write(self._notify_fd, b"look")
+        self._timing.woke(lag)
 
     def verdict(self, slots: list[Slot]) -> dict[str, Any]:
-        return self._punctuality.verdict(slots)
+        return self._timing.verdict(slots)

@@ -1,6 +1,6 @@
-"""The first process of a run on this machine's own kernel: `python -m testbed.engines.live.session ORDER RING`.
+"""Init process of a live run: `python -m testbed.engines.live.session CONFIG NOTIFY_FD`.
 
-RING is a descriptor that notifies the evaluating process of new models.
+NOTIFY_FD is a descriptor that signals new snapshots to the evaluator.
 """
 
 from __future__ import annotations
@@ -9,30 +9,27 @@ import json
 import os
 import resource
 import sys
-import traceback
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from testbed.engines.emulated.session import carry_out
-from testbed.engines.emulated.status import say
+from testbed.engines.emulated.status import report_failure
 from testbed.engines.live.platform import HostPlatform
 
 
-def main(path: str, ring: str) -> None:
-    """Carry out the order in the file at `path` and report how it went."""
-    os.set_inheritable(int(ring), False)
+def main(path: str, notify_fd: str) -> None:
+    """Execute the run in the launch config at `path` and report the outcome."""
+    os.set_inheritable(int(notify_fd), False)
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))  # each worker takes some six descriptors
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))  # each worker needs about six descriptors
     try:
-        order: dict[str, Any] = json.loads(Path(path).read_text())
-        platform = HostPlatform(Path(path).parent, order, int(ring))
-        try:
-            carry_out(order, Path(order["results"]), platform)
-        finally:
-            platform.close()
-    except BaseException as error:  # whatever it is, the command has to be told
-        say("failed", reason=f"{type(error).__name__}: {error}", trace=traceback.format_exc()[-3000:])
-    os._exit(0)  # kills the processes that still run, as this is the first of their namespace
+        config: dict[str, Any] = json.loads(Path(path).read_text())
+        with closing(HostPlatform(Path(path).parent, config, int(notify_fd))) as platform:
+            carry_out(config, Path(config["results"]), platform)
+    except BaseException as error:
+        report_failure(error)
+    os._exit(0)  # the exit of PID 1 kills all other processes in the namespace
 
 
 if __name__ == "__main__":

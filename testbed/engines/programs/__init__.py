@@ -1,1 +1,1 @@
-"""People's own distributed programs, unmodified, on the hosts of an emulated network."""
+"""Execution of unmodified distributed programs on the hosts of an emulated network."""

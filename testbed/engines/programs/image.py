@@ -1,4 +1,4 @@
-"""Programs in the file system of an image: whether they are there, and may run in the user's folder."""
+"""Validation of programs and working directories against a container image."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ from testbed.images.symlinks import which
 
 
 def is_in(folder: str, program: str) -> bool:
-    """Whether a program is given by its path, and lies in the user's folder, which every container has."""
-    return "/" in program and _holds(folder, os.path.abspath(os.path.join(folder, program)))
+    """Return whether `program` is a path inside the working directory, which every container mounts."""
+    return "/" in program and _contains(folder, os.path.abspath(os.path.join(folder, program)))
 
 
 def require_program(image: Image, path: str, program: str) -> None:
     """Raise UserError if the image has no such program."""
     if which(str(image.root), program, path) is None:
-        raise UserError(f"the image {image.name} has no program {program}; install it there, or give its path")
+        raise UserError(f"image {image.name}: {program} not found; install it in the image, or give its path")
 
 
 def require_place(image: Image, path: str, folder: str) -> None:
-    """Raise UserError if the user's folder, which keeps its path in containers, would hide what they need."""
-    for needed in (*path.split(":"), "/etc"):
-        if _holds(folder, needed):
-            raise UserError(f"in a container, {folder} would hide {needed} of the image {image.name}; work elsewhere")
+    """Raise UserError if mounting the working directory would hide /etc or a PATH entry of the image."""
+    for required in (*path.split(":"), "/etc"):
+        if _contains(folder, required):
+            raise UserError(f"mounting {folder} would hide {required} in image {image.name}; use another directory")
 
 
-def _holds(folder: str, path: str) -> bool:
+def _contains(folder: str, path: str) -> bool:
     return os.path.commonpath([folder, path]) == folder if path.startswith("/") else False

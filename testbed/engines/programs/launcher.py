@@ -1,6 +1,7 @@
-"""In the guest: start a process on each host. Python programs that import the same large modules share the import.
+"""Guest-side launching of one process per host.
 
-Importing PyTorch takes a guest some ten seconds, and most of that is looking for files.
+Importing PyTorch takes about ten seconds in a guest, mostly in file lookups, so Python programs are forked from a
+process that has preloaded their large modules.
 """
 
 from __future__ import annotations
@@ -23,134 +24,131 @@ from testbed.engines.virtual.containers import IMAGE, namespaces, visiting
 from testbed.images.symlinks import inside, which
 
 LARGE = ("numpy", "pandas", "scipy", "sklearn", "torch", "torchvision", "transformers")
-"""Modules that take long to import, and do not yet look at who or where they are."""
+"""Modules that are slow to import and do not read the rank or host name at import time."""
 SPANS = "spans"
-"""Folder of a file for each host, with the monotonic times at which its training steps began and ended."""
+"""Directory with one file per host, holding the monotonic start and end times of its training steps."""
 FORKING = {
     "torchrun": ("torch", "torch.distributed.run"),
     "flower-superlink": ("numpy", "flwr.superlink.cli"),
     "flower-supernode": ("numpy", "flwr.supernode.cli"),
 }
-"""Programs that start Python processes, which can be forked instead, and modules that all of them import."""
+"""Launchers whose Python subprocesses can be forked, with the modules to preload for them."""
 
 
 class Started(NamedTuple):
-    """A process, and the ends of its output to read from."""
+    """A running process and the read ends of its output pipes."""
 
     name: str
     pid: int
-    output: int
-    errors: int
+    stdout_fd: int
+    stderr_fd: int
 
 
 def start(processes: Sequence[Process]) -> list[Started]:
-    """Start all processes, each on its host. The first one is also the first to run."""
+    """Start each process on its host, such that they are scheduled in the given order."""
     command = as_script(processes[0])
     modules = shared_imports(command) if len(processes) > 1 or launches(command) else []
-    last_first = processes[::-1]  # who comes down to the priority of programs is put before all others that have it
-    return ((modules and _start_warm(last_first, modules)) or [_start_one(each) for each in last_first])[::-1]
+    reverse = processes[::-1]  # lowering a SCHED_FIFO priority moves a task to the front of its new queue
+    return ((modules and _start_warm(reverse, modules)) or [_spawn(process) for process in reverse])[::-1]
 
 
 def as_script(process: Process) -> Sequence[str]:
-    """Return the command; that of a launcher, which is a Python script itself, as `python /path/torchrun ...`."""
+    """Return the command, with a known launcher rewritten as `python /path/to/launcher ...`."""
     root = str(IMAGE) if namespaces(process.host) else ""
     program = which(root, process.command[0], process.environment["PATH"])
     if program is None or os.path.basename(program) not in FORKING:
         return process.command
-    first = Path(inside(root, program)).read_bytes().partition(b"\n")[0].decode(errors="replace")
-    return [first[2:].strip(), program, *process.command[1:]] if first.startswith("#!") else process.command
+    shebang = Path(inside(root, program)).read_bytes().partition(b"\n")[0].decode(stderr_fd="replace")
+    return [shebang[2:].strip(), program, *process.command[1:]] if shebang.startswith("#!") else process.command
 
 
 def shared_imports(command: Sequence[str]) -> list[str]:
-    """Return the large modules that a script imports, if the command is that of a Python script.
-
-    For a launcher these are its own, and those of the scripts that it is given.
-    """
+    """Return the large modules that a Python command imports. For a launcher, include those of its scripts."""
     if len(command) < 2 or not re.fullmatch(r"python[\d.]*", os.path.basename(command[0])):
         return []
-    own = launches(command)
-    scripts = [word for word in command[2:] if word.endswith(".py")] if own else command[1:2]
+    preloads = launches(command)
+    scripts = [word for word in command[2:] if word.endswith(".py")] if preloads else command[1:2]
     try:
-        tree = ast.parse(b"\n".join(_source(script) for script in scripts))
-    except (OSError, SyntaxError, ValueError):  # an option, or something that Python itself will explain
-        return [*own]
+        tree = ast.parse(b"\n".join(_read_source(script) for script in scripts))
+    except (OSError, SyntaxError, ValueError):  # an option, or an error that Python will report
+        return [*preloads]
     imported = [alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
     imported += [node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and node.module]
-    return [*own, *(name for name in LARGE if name in {each.partition(".")[0] for each in imported})]
+    return [*preloads, *(name for name in LARGE if name in {module.partition(".")[0] for module in imported})]
 
 
-def _source(script: str) -> bytes:
-    """Return the source code of a script, which may lie in the image."""
+def _read_source(script: str) -> bytes:
+    """Read a script from the working directory or the image."""
     return Path(script if os.path.exists(script) else inside(str(IMAGE), script)).read_bytes()
 
 
 def launches(command: Sequence[str]) -> Sequence[str]:
-    """Return the modules of a launcher; none if the command, as `as_script` gives it, is not that of one."""
+    """Return the modules to preload if a resolved command runs a known launcher."""
     return FORKING.get(os.path.basename(command[1]), ()) if len(command) > 1 else ()
 
 
-def _start_one(process: Process) -> Started:
-    (output, out), (errors, err) = os.pipe(), os.pipe()
-    numbers, *_ = entrances(process.host)
-    with forking_apart(numbers) if numbers else nullcontext():
+def _spawn(process: Process) -> Started:
+    (stdout_fd, out), (stderr_fd, err) = os.pipe(), os.pipe()
+    pid_namespace, *_ = entrances(process.host)
+    with forking_apart(pid_namespace) if pid_namespace else nullcontext():
         child = subprocess.Popen(
-            process.command, env=_environment(process), start_new_session=True,
+            process.command, env=_build_env(process), start_new_session=True,
             preexec_fn=settling(process),  # noqa: PLW1509 there are no other threads
             stdin=subprocess.DEVNULL, stdout=out, stderr=err,
         )  # fmt: skip
     os.close(out)
     os.close(err)
-    child.returncode = 0  # whoever follows the process waits for it
-    return Started(process.name, child.pid, output, errors)
+    child.returncode = 0  # the session reaps the process, not Popen
+    return Started(process.name, child.pid, stdout_fd, stderr_fd)
 
 
 def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[Started]:
-    """Let the user's interpreter import the modules, and fork a process for each host; none if it cannot do that."""
+    """Preload modules in the user's interpreter and fork one process per host. Return an empty list on failure."""
     pipes = [(os.pipe(), os.pipe()) for _ in processes]
-    writing = [end for pair in pipes for _, end in pair]
-    listed = [
+    write_fds = [fd for pair in pipes for _, fd in pair]
+    entries = [
         {
             "host": process.host, "namespaces": entrances(process.host), "command": as_script(process)[1:],
-            "environment": _environment(process), "output": [out, err], "close": writing,
+            "environment": _build_env(process), "output": [out, err], "close": write_fds,
             "priority": own_clock() * PRIORITY, "memory": process.memory,
         }
         for process, ((_, out), (_, err)) in zip(processes, pipes, strict=True)
     ]  # fmt: skip
-    order = folder("start") / "order.json"
+    config = folder("start") / "order.json"
     command = as_script(processes[0])
-    order.write_text(json.dumps({"modules": modules, "launcher": bool(launches(command)), "processes": listed}))
+    config.write_text(json.dumps({"modules": modules, "launcher": bool(launches(command)), "processes": entries}))
     first = next((process for process in processes if process.pace is not None), processes[0])
-    warm = subprocess.run(
-        [command[0], str(HOOKS / "warm_start.py"), str(order)], env=_environment(first), pass_fds=writing,
+    result = subprocess.run(
+        [command[0], str(HOOKS / "warm_start.py"), str(config)], env=_build_env(first), pass_fds=write_fds,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
         preexec_fn=visiting(first.host),
     )  # fmt: skip
-    for end in writing:
-        os.close(end)
-    if warm.returncode:
+    for fd in write_fds:
+        os.close(fd)
+    if result.returncode:
         return []
-    pids = json.loads(warm.stdout.rpartition(b"\n")[2])  # a module may print something
+    pids = json.loads(result.stdout.rpartition(b"\n")[2])  # a module may print something
     return [
-        Started(process.name, pid, output, errors)
-        for process, pid, ((output, _), (errors, _)) in zip(processes, pids, pipes, strict=True)
+        Started(process.name, pid, stdout_fd, stderr_fd)
+        for process, pid, ((stdout_fd, _), (stderr_fd, _)) in zip(processes, pids, pipes, strict=True)
     ]
 
 
-def _environment(process: Process) -> dict[str, str]:
+def _build_env(process: Process) -> dict[str, str]:
     environment = process.environment | own_variables(process.host, process.environment["PATH"])
     if process.pace is None:
         return environment
     now = time.monotonic()
-    slow = [(now + begin, factor) for begin, factor in process.pace.slow]
-    pace = {"steps": process.pace.steps, "slow": slow, "spans": str(folder(SPANS) / process.host)}
+    slowdowns = [(now + begin, factor) for begin, factor in process.pace.slow]
+    schedule = {"steps": process.pace.steps, "slow": slowdowns, "spans": str(folder(SPANS) / process.host)}
     file = folder("pace") / process.host
-    file.write_text(json.dumps(pace))
+    file.write_text(json.dumps(schedule))
     path = [str(HOOKS), *filter(None, [environment.get("PYTHONPATH")])]
     return environment | {"TESTBED_PACE": str(file), "PYTHONPATH": ":".join(path)}
 
 
 def training_steps() -> Iterator[tuple[str, float, float]]:
-    """Yield the host of each of PyTorch's training steps so far, and when it began and ended."""
+    """Yield the host, start time and end time of each recorded training step."""
     for file in sorted(folder(SPANS).iterdir()):
         for line in file.read_text().splitlines():
             begin, end = line.split()

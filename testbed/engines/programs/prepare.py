@@ -1,4 +1,4 @@
-"""Programs of the user's own, with the hosts and variables that they are given, checked before anything starts."""
+"""Validation of user programs, and resolution of their hosts and environment."""
 
 from __future__ import annotations
 
@@ -16,81 +16,88 @@ from testbed.spec.run import OwnProgram, RunSpec
 
 
 def prepare(
-    programs: Sequence[OwnProgram], run: RunSpec, folder: str, asked: Iterable[str] = (), file: str = ""
+    programs: Sequence[OwnProgram], run: RunSpec, folder: str, extra_env: Iterable[str] = (), file: str = ""
 ) -> list[Program]:
-    """Return the programs with all that their processes are given.
+    """Validate programs and expand each into its processes.
 
-    They run in `folder`. `asked` are further variables to pass on, as NAME or NAME=VALUE. UserError if something does
-    not exist; it names the `file` with the programs, if there is one.
+    Args:
+        programs: Programs in start order.
+        run: The run that provides the network and the container image.
+        folder: Working directory of the programs.
+        extra_env: Additional variables, as NAME or NAME=VALUE.
+        file: Source of the programs, for error messages.
+
+    Raises:
+        UserError: If an executable, host or variable does not exist.
     """
     image = None if run.container is None else unpacked(run.container.image)
-    shell = _variables(asked, image)
+    env = _build_env(extra_env, image)
     if image is not None:
-        require_place(image, shell["PATH"], folder)
+        require_place(image, env["PATH"], folder)
     prepared: list[Program] = []
-    taken: set[str] = set()
-    for number, program in enumerate(programs):
-        words = program.words
+    used_names: set[str] = set()
+    for index, program in enumerate(programs):
+        argv = program.words
         try:
-            if image is None or is_in(folder, words[0]):
-                _require(words[0], shell["PATH"], folder)
+            if image is None or is_in(folder, argv[0]):
+                _require_executable(argv[0], env["PATH"], folder)
             else:
-                require_program(image, shell["PATH"], words[0])
-            hosts = _hosts(program.on, run.network)
-            if not program.on and os.path.basename(words[0]) in LAUNCHERS:
+                require_program(image, env["PATH"], argv[0])
+            hosts = _resolve_hosts(program.on, run.network)
+            if not program.on and os.path.basename(argv[0]) in LAUNCHERS:
                 hosts = hosts[:1]
         except UserError as error:
-            raise UserError(f"{file}: programs[{number}]: {error}" if file else str(error)) from None
-        found = processes(words, hosts, run, shell)
+            raise UserError(f"{file}: programs[{index}]: {error}" if file else str(error)) from None
+        expanded = processes(argv, hosts, run, env)
         if len(programs) > 1:
-            found = tuple(_named(process, taken) for process in found)
-        prepared.append(Program(found, program.after, program.service))
+            expanded = tuple(_assign_name(process, used_names) for process in expanded)
+        prepared.append(Program(expanded, program.after, program.service))
     return prepared
 
 
-def _named(process: Process, taken: set[str]) -> Process:
-    """Name a process after its host and program, and number what would have the same name."""
-    name = plain = f"{process.host} {os.path.basename(process.command[0])}"
+def _assign_name(process: Process, used_names: set[str]) -> Process:
+    """Name a process after its host and executable, adding a number to duplicates."""
+    name = base = f"{process.host} {os.path.basename(process.command[0])}"
     number = 1
-    while name in taken:
+    while name in used_names:
         number += 1
-        name = f"{plain} {number}"
-    taken.add(name)
+        name = f"{base} {number}"
+    used_names.add(name)
     return replace(process, name=name)
 
 
-def _hosts(named: Sequence[str], network: Network) -> Sequence[str]:
+def _resolve_hosts(names: Sequence[str], network: Network) -> Sequence[str]:
     from testbed.spec.parsing.diagnostics import unknown
 
-    for name in named:
+    for name in names:
         if name not in network.hosts:
             raise UserError(unknown(name, "a host of this network", network.hosts))
-    if len(set(named)) < len(named):
-        raise UserError(f"{', '.join(named)}: a host is named twice; one process runs on each")
-    return named or network.workers
+    if len(set(names)) < len(names):
+        raise UserError(f"{', '.join(names)}: duplicate host; list each host once")
+    return names or network.workers
 
 
-def _variables(asked: Iterable[str], image: Image | None) -> Mapping[str, str]:
+def _build_env(extra_env: Iterable[str], image: Image | None) -> Mapping[str, str]:
     if image is None:
-        found = {name: os.environ[name] for name in INHERITED if name in os.environ}
+        env = {name: os.environ[name] for name in INHERITED if name in os.environ}
     else:
-        found = {"HOME": "/root", **image.environment}
-    found.setdefault("PATH", os.defpath)
-    for written in asked:
-        name, assigned, value = written.partition("=")
-        if not name or (not assigned and name not in os.environ):
-            raise UserError(f"--env {written}: this shell has no such variable; write NAME=VALUE to set one")
-        found[name] = value if assigned else os.environ[name]
-    return found
+        env = {"HOME": "/root", **image.environment}
+    env.setdefault("PATH", os.defpath)
+    for entry in extra_env:
+        name, separator, value = entry.partition("=")
+        if not name or (not separator and name not in os.environ):
+            raise UserError(f"--env {entry}: variable is not set; use NAME=VALUE")
+        env[name] = value if separator else os.environ[name]
+    return env
 
 
-def _require(program: str, path: str, folder: str) -> None:
-    """Raise UserError if the program is not there or cannot be executed."""
+def _require_executable(program: str, path: str, folder: str) -> None:
+    """Raise UserError if the program is missing or not executable."""
     file = os.path.join(folder, program)
     if shutil.which(file if "/" in program else program, path=path):
         return
     if os.path.isfile(file):
-        remedy = f"write: python {program}" if program.endswith(".py") else f"make it so: chmod +x {program}"
-        raise UserError(f"{program} is not executable; {remedy}")
-    remedy = "write it without quotes" if " " in program else "give its path, or install it"
-    raise UserError(f"there is no program {program or 'with an empty name'}; {remedy}")
+        hint = f"use: python {program}" if program.endswith(".py") else f"run: chmod +x {program}"
+        raise UserError(f"{program} is not executable; {hint}")
+    hint = "remove the quotes" if " " in program else "give its path, or install it"
+    raise UserError(f"{program or '(empty name)'}: command not found; {hint}")

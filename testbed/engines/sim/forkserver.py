@@ -1,4 +1,4 @@
-"""The process that simulated runs are forked from, which has imported what they need."""
+"""The fork server for simulated runs, which preloads their modules."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from testbed.workload.backends.base import slow_imports
 
 FORKED = multiprocessing.get_context("forkserver")
 PRELOADED = ("testbed.engines.sim.process", "testbed.engines.sim.simulate", "pyarrow.parquet", "pandas")
-"""pandas because Arrow imports it for any list, which takes as long as a small run."""
+"""Modules to preload. Arrow imports pandas when converting a list, which takes as long as a small run."""
 
 
 def start_server(runs: Iterable[RunSpec]) -> None:
-    """Start the server for these runs unless there is one. It takes half a second, in which the caller can go on."""
+    """Start the fork server unless it is running. It loads in the background, in about half a second."""
     pin_arithmetic()
     FORKED.set_forkserver_preload([*PRELOADED, *slow_imports(runs)])
-    resource_tracker.ensure_running()  # now, as starting it unblocks ^C for the process that is started with it
-    with defer_signals():  # or ^C could end a run's process before it can ignore it
+    resource_tracker.ensure_running()  # start it first, because doing so unblocks SIGINT
+    with defer_signals():  # children inherit a blocked SIGINT, so it cannot kill them before they ignore it
         forkserver.ensure_running()

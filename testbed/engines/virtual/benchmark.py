@@ -1,4 +1,4 @@
-"""How much emulated traffic a guest carries on this machine, measured with a real one in a few seconds."""
+"""A short benchmark of the emulated network throughput of a guest."""
 
 from __future__ import annotations
 
@@ -15,53 +15,57 @@ from testbed.network.planner import plan
 from testbed.spec.serialisation import to_plain
 
 TIMEOUT = 30.0
-"""seconds for a guest to boot; half of one is usual."""
+"""Seconds allowed for booting, which typically takes half a second."""
 LIMIT = 3.0
-"""seconds for transfers at most."""
+"""Maximum measurement time in seconds."""
 ENOUGH = 1.0
-"""seconds of transfers that are enough for a measurement."""
-_PAUSE = 0.01
+"""Minimum measurement time in seconds."""
+_POLL_INTERVAL = 0.01
 _LINK = Channel(rate=1e9, delay=0.005)
 
 
 class NoGuest(Exception):
-    """The guest did not get to send anything; the message says why, or ends with its last console line."""
+    """The benchmark guest failed or stopped reporting."""
 
 
 def speed(kernel: Path) -> float:
-    """Return the bytes that one host sends to another per second of wall-clock time. NoGuest if the guest fails."""
+    """Measure the throughput between two hosts, in bytes per wall-clock second.
+
+    Raises:
+        BenchmarkError: If the guest fails.
+    """
     sites = (Site("a", ("h1",)), Site("b", ("h2",)))
     network = Network("speed", sites, (Link("a", "b", _LINK, _LINK),), ("h1", "h2"))
     guest = Guest("speed", kernel, core=min(os.sched_getaffinity(0)))
     try:
         arguments = [json.dumps(to_plain(plan(network, Tcp())))]
-        order = {"results": str(guest.folder), "script": bulk_transfer.__file__, "arguments": arguments}
-        guest.boot("script", order, seed=1)
-        return _follow(guest)
+        config = {"results": str(guest.folder), "script": bulk_transfer.__file__, "arguments": arguments}
+        guest.boot("script", config, seed=1)
+        return _measure(guest)
     finally:
         guest.close()
 
 
-def _follow(guest: Guest) -> float:
-    """Return bytes per second, from the first report on traffic to the last one that there is time for."""
-    began, sent = _next(guest, time.monotonic() + TIMEOUT)
-    now, first = began, sent
-    while now - began < ENOUGH:
-        now, sent = _next(guest, began + LIMIT)
-    return (sent - first) / (now - began)
+def _measure(guest: Guest) -> float:
+    """Compute the throughput from the guest's progress reports."""
+    start, sent = _wait_for_report(guest, time.monotonic() + TIMEOUT)
+    now, baseline = start, sent
+    while now - start < ENOUGH:
+        now, sent = _wait_for_report(guest, start + LIMIT)
+    return (sent - baseline) / (now - start)
 
 
-def _next(guest: Guest, deadline: float) -> tuple[float, int]:
-    """Wait for the guest's next report; return when it came, and how many bytes had arrived by then."""
+def _wait_for_report(guest: Guest, deadline: float) -> tuple[float, int]:
+    """Wait for the next report, and return its arrival time and total byte count."""
     pidfd = guest.pidfd()
     try:
         while time.monotonic() < deadline:
-            ended = select.select([pidfd], [], [], _PAUSE)[0]
+            exited = select.select([pidfd], [], [], _POLL_INTERVAL)[0]
             if reports := guest.lines():
                 if reports[-1]["state"] == "failed":
                     raise NoGuest(reports[-1]["reason"])
                 return time.monotonic(), reports[-1]["bytes"]
-            if ended:
+            if exited:
                 raise NoGuest(guest.tail(1) or guest.exit_reason())
     finally:
         os.close(pidfd)

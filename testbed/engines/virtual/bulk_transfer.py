@@ -1,4 +1,4 @@
-"""In the guest: bulk transfers between two hosts until the guest is killed, with reports of how much has arrived."""
+"""Guest side of the throughput benchmark: repeated bulk transfers between two hosts."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
 SIZE = 20_000_000
-"""bytes of a transfer; a tenth of a second on a usual machine."""
+"""Bytes per transfer, which take about 0.1 s on a typical machine."""
 
 
-def main(order: str) -> None:
-    """Send between the two hosts of the plan that `order` holds as JSON."""
-    plan = from_plain(Plan, json.loads(order))
+def main(plan_json: str) -> None:
+    """Send data between the two hosts of a network plan and report progress, until killed."""
+    plan = from_plain(Plan, json.loads(plan_json))
     widen_tcp_memory()
     net = build(plan)
     shape(net, plan)
     source, target = (host.name for host in plan.hosts)
-    for number in count():
-        say("sent", bytes=number * SIZE)
+    for index in count():
+        say("sent", bytes=index * SIZE)
         goodput(net, plan, source, target, SIZE)
 
 

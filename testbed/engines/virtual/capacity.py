@@ -1,4 +1,4 @@
-"""How many guests fit into this machine's memory side by side, and how many workers into one of them."""
+"""Limits that host memory places on the number of parallel guests and of workers per guest."""
 
 from __future__ import annotations
 
@@ -12,24 +12,25 @@ from testbed.engines.virtual.guest import guest_memory
 from testbed.engines.virtual.sizing import MODELS_IN_HAND, expected_memory, message_size
 from testbed.errors import UserError
 from testbed.network.plan import MOST_SITES
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 GUEST_BYTES = 1_500_000_000
-"""memory set aside for one guest and its share of the compute service, while its models are small."""
+"""Memory reserved per guest, including its part of the compute service but excluding large models."""
 SMALL_MODEL = 50_000
-"""parameters of a model that adds little to a worker's own memory, like the quickstart's."""
+"""Parameter count of a model with negligible memory use, such as that of the quickstart."""
 
 
 def memory_for_guests() -> int:
-    """Return the bytes available to guests: free memory, or the space in their folder, which containers often limit."""
+    """Return the bytes available to guests: the lesser of free memory and free space in the temporary directory."""
     free = free_memory()
     assert free is not None, "guests run on Linux only"
     return min(free, shutil.disk_usage(temporary_root()).free)
 
 
-def max_guests(memory: int, models: int = 0) -> int:
-    """Return how many runs fit side by side, at most one per core; `models` are bytes of all nodes' models in a run."""
-    return max(1, min(cores(), memory // (GUEST_BYTES + MODELS_IN_HAND * models)))
+def max_guests(memory: int, model_bytes: int = 0) -> int:
+    """Return how many guests fit in memory, at most one per core. `model_bytes` is summed over a run's nodes."""
+    return max(1, min(cores(), memory // (GUEST_BYTES + MODELS_IN_HAND * model_bytes)))
 
 
 def max_parallel_runs(runs: Sequence[RunSpec]) -> int:
@@ -48,7 +49,8 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
     Raises:
         UserError: If the largest run does not fit, or the `jobs` largest do not fit together.
     """
-    largest = sorted((run for run in runs if run.engine == "virtual"), key=expected_memory, reverse=True)[: jobs or 1]
+    guests = [run for run in runs if ENGINES[run.engine].needs_kernel]
+    largest = sorted(guests, key=expected_memory, reverse=True)[: jobs or 1]
     if not largest or (free := free_memory()) is None:
         return
     run, folder = largest[0], temporary_root()
@@ -58,9 +60,9 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
         return
     limit = f"only {available / 1e9:,.1f} GB is available"
     if space < min(free, sum(needed)):
-        limit += f" in {folder} (TMPDIR selects another folder)"
+        limit += f" in {folder} (TMPDIR selects another directory)"
     if needed[0] <= available:
-        cause, hint = f"{len(needed)} parallel runs need about {sum(needed) / 1e9:,.1f} GB of memory", "lower --at-once"
+        cause, hint = f"{len(needed)} parallel runs need about {sum(needed) / 1e9:,.1f} GB of memory", "lower --jobs"
     elif run.fidelity.memory is not None:
         cause, hint = f"fidelity.memory is {needed[0] / 1e9:,.1f} GB", "lower or remove it"
     else:
@@ -73,8 +75,8 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
 
 
 def max_workers(memory: int) -> int:
-    """Return how many workers fit into one run with a small model, besides a server, each on its own site."""
-    fitting = 0
-    while fitting < MOST_SITES - 1 and guest_memory(Slots(fitting + 2, SMALL_MODEL, False)) * 2**20 <= memory:
-        fitting += 1
-    return fitting
+    """Return the maximum number of workers in a run with a small model, a server and one site per node."""
+    count = 0
+    while count < MOST_SITES - 1 and guest_memory(Slots(count + 2, SMALL_MODEL, False)) * 2**20 <= memory:
+        count += 1
+    return count

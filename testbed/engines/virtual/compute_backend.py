@@ -1,4 +1,4 @@
-"""How participants in a guest compute: outside of it, while its clock stands still."""
+"""Compute backend of guests: jobs execute on the host while virtual time is paused."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from testbed.node.placement import Place
 
 
 class GuestComputing(Computing):
-    """Through the compute service, which shares memory with the guest."""
+    """Provider that submits jobs to the compute service through shared memory."""
 
     def slots(self, layout: Slots) -> list[Slot]:
         return open_slots(layout)
 
     def computer(self, slots: list[Slot], tensors: tuple[Tensor, ...]) -> Callable[[Place], Computer]:
-        def of(place: Place) -> Computer:
-            jobs, shots = (Doorbell(slots[2 * place.number + which]) for which in (0, 1))
-            return SlotComputer(slots, place.rank if place.role == "worker" else -1, tensors, jobs, shots)
+        def create(node: Place) -> Computer:
+            jobs, snapshots = (Doorbell(slots[2 * node.number + offset]) for offset in (0, 1))
+            return SlotComputer(slots, node.rank if node.role == "worker" else -1, tensors, jobs, snapshots)
 
-        return of
+        return create

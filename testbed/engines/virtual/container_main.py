@@ -1,4 +1,4 @@
-"""In a container of a guest, by the image's Python: load what workers need, and fork each into its own container."""
+"""Worker launcher that runs in an image's Python: it preloads modules and forks each worker into its container."""
 
 from __future__ import annotations
 
@@ -13,37 +13,37 @@ import numpy as np
 
 from testbed.emulation.namespaces import forking_apart, join
 from testbed.engines.emulated.context import run_context, warm_up
+from testbed.engines.emulated.status import RESULTS
 from testbed.engines.virtual.compute_backend import GuestComputing
-from testbed.engines.virtual.init import RESULTS
 from testbed.node.participant import Pipes, live
 
 
 def main(path: str) -> None:
-    """Start the workers of the order in a file, print their process ids and the versions that they use, and end."""
-    order = json.loads(Path(path).read_text())
-    context = run_context(order, RESULTS / "records", GuestComputing())
+    """Start the workers in a launch config, print their PIDs and the package versions, and exit."""
+    config = json.loads(Path(path).read_text())
+    context = run_context(config, RESULTS / "records", GuestComputing())
     warm_up(context.run)
     container = context.run.container
     memory = None if container is None else container.memory
-    processes = {}
-    for place in context.participants:
-        if place.role == "worker":
-            worker = order["workers"][place.name]
-            numbers, *others = worker["namespaces"]
-            with forking_apart(numbers):
-                process = os.fork()
-            if process == 0:
-                for stream in (1, 2):  # whoever reads those of this process waits until all have closed them
-                    os.dup2(order["console"], stream)
-                live(context, place, Pipes(*worker["pipes"]), enter=partial(_enter, others, memory))
-            processes[place.name] = process
+    pids = {}
+    for placement in context.participants:
+        if placement.role == "worker":
+            worker = config["workers"][placement.name]
+            pid_namespace, *namespaces = worker["namespaces"]
+            with forking_apart(pid_namespace):
+                pid = os.fork()
+            if pid == 0:
+                for stream in (1, 2):  # release the launcher's pipes, whose reader waits for EOF
+                    os.dup2(config["console"], stream)
+                live(context, placement, Pipes(*worker["pipes"]), enter=partial(_enter, namespaces, memory))
+            pids[placement.name] = pid
     versions = {"python": platform.python_version(), "numpy": np.__version__}
-    os.write(1, json.dumps([processes, versions]).encode())
-    os._exit(0)  # the first process of the guest takes over the workers
+    os.write(1, json.dumps([pids, versions]).encode())
+    os._exit(0)  # reparent the workers to init
 
 
-def _enter(others: list[str], memory: int | None) -> None:
-    for namespace in others:
+def _enter(namespaces: list[str], memory: int | None) -> None:
+    for namespace in namespaces:
         join(namespace)
     if memory is not None:
         resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))

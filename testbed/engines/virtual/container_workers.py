@@ -1,4 +1,4 @@
-"""In the guest: the workers of a run in containers, all forked from one process in the image's own Python."""
+"""Guest-side start-up of workers in image containers, all forked from one process of the image's Python."""
 
 from __future__ import annotations
 
@@ -10,66 +10,70 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.emulated.participants import Child, RunFailed, ended_by
+from testbed.engines.emulated.status import RESULTS
 from testbed.engines.virtual.containers import SHARED, namespaces, start_containers, visiting
-from testbed.engines.virtual.init import RESULTS
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
 
 PROJECT = SHARED / "project"
-"""Where containers have this project."""
+"""Mount point of the project in containers."""
 START = """
 import platform, sys
 if sys.version_info < (3, 11):
-    sys.exit(f"its Python is {platform.python_version()}, and 3.11 or later is needed")
+    sys.exit(f"Python 3.11 or later is required, found {platform.python_version()}")
 try:
     import annotated_types, numpy
 except ImportError as error:
-    sys.exit(f"its Python has no {error.name}; it needs numpy and annotated-types")
-import testbed.engines.virtual.container_main as contained
-contained.main(sys.argv[1])
+    sys.exit(f"{error.name} is not installed; workers require numpy and annotated-types")
+from testbed.engines.virtual.container_main import main
+main(sys.argv[1])
 """
 
 
-def start_workers(net: Any, order: dict[str, Any]) -> dict[str, Child]:
-    """Start all workers of the run that `order` describes. RunFailed if the image does not have what they need."""
-    run, image = from_plain(RunSpec, order["run"]), order["image"]
+def start_workers(net: Any, config: dict[str, Any]) -> dict[str, Child]:
+    """Start all workers of a run and return them by host.
+
+    Raises:
+        RunError: If the image lacks a dependency.
+    """
+    run, image = from_plain(RunSpec, config["run"]), config["image"]
     hosts = run.network.workers
-    start_containers(net, hosts, image["root"], {}, _shown(run))
+    start_containers(net, hosts, image["root"], {}, _get_mounts(run))
     down, up = ({host: os.pipe() for host in hosts} for _ in range(2))
     pipes = {host: (up[host][1], down[host][0]) for host in hosts}
     workers = {host: {"pipes": pipes[host], "namespaces": namespaces(host)} for host in hosts}
-    theirs = [console := os.dup(1), *(end for pair in pipes.values() for end in pair)]
+    child_fds = [console := os.dup(1), *(fd for pair in pipes.values() for fd in pair)]
     file = SHARED / "order.json"
-    file.write_text(json.dumps({**order, "workers": workers, "console": console}))
-    begun = subprocess.run(
-        ["python", "-c", START, str(file)], env=_environment(image["environment"]), pass_fds=theirs,
+    file.write_text(json.dumps({**config, "workers": workers, "console": console}))
+    result = subprocess.run(
+        ["python", "-c", START, str(file)], env=_build_env(image["environment"]), pass_fds=child_fds,
         stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, preexec_fn=visiting(hosts[0]),
     )  # fmt: skip
-    if begun.returncode:
-        *before, reason = begun.stderr.strip().splitlines() or [f"exit code {begun.returncode}"]
-        raise RunFailed("\n".join([f"workers cannot run in {image['name']}: {reason}", *before]))
-    for end in theirs:
-        os.close(end)
-    processes, versions = json.loads(begun.stdout.splitlines()[-1])
-    _record({"name": image["name"], "id": Path(image["root"]).name, **versions})
-    return {host: Child(host, down[host][1], up[host][0], ended_by(processes[host])) for host in hosts}
+    if result.returncode:
+        *trace, reason = result.stderr.strip().splitlines() or [f"exit code {result.returncode}"]
+        raise RunFailed("\n".join([f"workers cannot run in {image['name']}: {reason}", *trace]))
+    for fd in child_fds:
+        os.close(fd)
+    pids, versions = json.loads(result.stdout.splitlines()[-1])
+    _record_image({"name": image["name"], "id": Path(image["root"]).name, **versions})
+    return {host: Child(host, down[host][1], up[host][0], ended_by(pids[host])) for host in hosts}
 
 
-def _shown(run: RunSpec) -> dict[str, str]:
-    """Return the folders that workers need besides their image, by the paths that they have in containers."""
-    own = {os.path.dirname(run.algorithm.file)} if run.algorithm.file else set()
+def _get_mounts(run: RunSpec) -> dict[str, str]:
+    """Return the bind mounts of a worker, as a mapping from container path to guest path."""
+    custom = {os.path.dirname(run.algorithm.file)} if run.algorithm.file else set()
     project = {f"{PROJECT}/{folder.relative_to(IMPORTED_FROM)}": str(folder) for folder in (PACKAGE, ALGORITHMS)}
-    return {**project, **{folder: folder for folder in (str(RESULTS), *own)}}
+    return {**project, **{folder: folder for folder in (str(RESULTS), *custom)}}
 
 
-def _environment(image: Mapping[str, str]) -> dict[str, str]:
-    """Return the image's variables, and over them the guest's own, on which virtual times depend."""
+def _build_env(image: Mapping[str, str]) -> dict[str, str]:
+    """Merge the image's environment with that of the guest, which takes precedence as it affects virtual time."""
     modules = filter(None, (str(PROJECT), image.get("PYTHONPATH")))
     return {**image, **os.environ, "PATH": image["PATH"], "PYTHONPATH": ":".join(modules)}
 
 
-def _record(image: dict[str, str]) -> None:
-    """Add the image to the versions that the run was made with."""
+def _record_image(image: dict[str, str]) -> None:
+    """Add the image description to `env.json`."""
     path = RESULTS / "env.json"
     path.write_text(json.dumps({**json.loads(path.read_text()), "image": image}, indent=1) + "\n")

@@ -1,7 +1,7 @@
-"""In the guest: a container on each host, which has files, processes and a name of its own.
+"""Guest-side containers, each with a private root file system, PID namespace and host name.
 
-Its root is the image's folder. What is changed there stays in the guest's memory, so no run changes an image, and hosts
-have only those folders in common that are shown to all.
+The root is an overlay on the unpacked image. Its upper layer is in guest memory, so runs never modify the image, and
+hosts share only explicitly mounted directories.
 """
 
 from __future__ import annotations
@@ -20,96 +20,100 @@ from testbed.emulation.namespaces import bind, change_root, enter, forking_apart
 PLACE = Path("/run/containers")
 IMAGE = PLACE / "image"
 SHARED = PLACE / "shared"
-"""is seen by all."""
+"""Directory mounted in all containers."""
 ENTRANCES = SHARED / "hosts"
-"""where each host that has a container has a link to the namespaces of its first process."""
+"""Directory with one symlink per container, pointing to the namespaces of its init process."""
 OWN = (("proc", "/proc"), ("sysfs", "/sys"), ("devtmpfs", "/dev"), ("devpts", "/dev/pts"), ("tmpfs", "/dev/shm"))
-"""What every container has mounted."""
+"""Type and mount point of the file systems mounted in every container."""
 FOLDERS = (("/tmp", 0o1777), ("/root", 0o700))
-"""What it has even if its image has not."""
+"""Path and mode of the directories that are created even if the image lacks them."""
 
 
 def start_containers(
-    net: Any, hosts: Sequence[str], image: str, files: Mapping[str, str], shown: Mapping[str, str]
+    net: Any, hosts: Sequence[str], image: str, files: Mapping[str, str], mounts: Mapping[str, str]
 ) -> None:
-    """Start a container on each host, which lives as long as the guest.
+    """Start a container on each host. The containers run until the guest powers off.
 
-    `image` is the folder of the unpacked image. Containers differ from it in the texts of `files`, and by folders of
-    the guest: `shown` has their paths by those in the container.
+    Args:
+        net: The emulated network.
+        hosts: Host names.
+        image: Directory of the unpacked image.
+        files: Contents of the files to create or replace, by path.
+        mounts: Bind mounts, from container path to guest path.
     """
-    processes = SHARED / "proc"
-    for folder in (IMAGE, processes, ENTRANCES):
+    proc_dir = SHARED / "proc"
+    for folder in (IMAGE, proc_dir, ENTRANCES):
         folder.mkdir(parents=True)
-    bind(image, str(IMAGE))  # whose path may contain what separates the options of a mount
-    bind("/proc", str(processes))
+    bind(image, str(IMAGE))  # the original path may contain mount option separators
+    bind("/proc", str(proc_dir))
     for host in hosts:
-        first = _start(host, namespace_fd(net[host]), files, {str(SHARED): str(SHARED), **shown})
-        (ENTRANCES / host).symlink_to(processes / f"{first}/ns")
+        init_pid = _start(host, namespace_fd(net[host]), files, {str(SHARED): str(SHARED), **mounts})
+        (ENTRANCES / host).symlink_to(proc_dir / f"{init_pid}/ns")
 
 
 def namespaces(host: str) -> list[str]:
-    """Return the files of the namespaces that make up a host's container, if it has one.
+    """Return the namespace files of a host's container, or an empty list if it has none.
 
-    That of its process numbers comes first, and holds only for processes that are forked later; that of its mounts
-    comes last, and leads to their root.
+    The PID namespace is first and applies only to children forked later. The mount namespace is last, because entering
+    it changes the root directory.
     """
-    its = ENTRANCES / host
-    return [str(its / kind) for kind in ("pid", "net", "uts", "ipc", "mnt")] if its.is_symlink() else []
+    ns_dir = ENTRANCES / host
+    return [str(ns_dir / kind) for kind in ("pid", "net", "uts", "ipc", "mnt")] if ns_dir.is_symlink() else []
 
 
 def visiting(host: str) -> Callable[[], None]:
-    """Return what a process has to do first that sees a container's files, but all processes of the guest."""
-    here = os.getcwd()
+    """Return a `preexec_fn` that enters a container's file system but stays in the guest's PID namespace."""
+    cwd = os.getcwd()
 
-    def visit() -> None:
+    def preexec() -> None:
         for namespace in namespaces(host)[-1:]:
             join(namespace)
             separate()
             mount("proc", "/proc", "proc")
             with suppress(FileNotFoundError):
-                os.chdir(here)
+                os.chdir(cwd)
 
-    return visit
+    return preexec
 
 
-def _start(host: str, network: int, files: Mapping[str, str], shown: Mapping[str, str]) -> int:
-    """Return the container's first process."""
-    answer, told = os.pipe()
+def _start(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str, str]) -> int:
+    """Start a container and return the PID of its init process."""
+    read_fd, error_fd = os.pipe()
     with forking_apart():
-        process = os.fork()
-    if process == 0:
-        _be_first(told, lambda: _furnish(host, network, files, shown))
-    os.close(told)
-    fault = os.read(answer, 4096).decode()
-    os.close(answer)
-    if fault:
-        raise OSError(f"the container of {host}: {fault}")
-    return process
+        pid = os.fork()
+    if pid == 0:
+        _run_init(error_fd, lambda: _set_up(host, netns, files, mounts))
+    os.close(error_fd)
+    message = os.read(read_fd, 4096).decode()
+    os.close(read_fd)
+    if message:
+        raise OSError(f"cannot start the container of {host}: {message}")
+    return pid
 
 
-def _be_first(told: int, furnish: Callable[[], None]) -> NoReturn:
-    """Furnish the container, and then only wait: processes whose parents have ended belong to this one."""
+def _run_init(error_fd: int, set_up: Callable[[], None]) -> NoReturn:
+    """Set up the container, then idle as its init process and reap orphans."""
     try:
-        furnish()
+        set_up()
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-        os.close(told)
+        os.close(error_fd)
         while True:
             signal.pause()
     except BaseException as error:
-        os.write(told, f"{type(error).__name__}: {error}".encode())
+        os.write(error_fd, f"{type(error).__name__}: {error}".encode())
     finally:
         os._exit(1)
 
 
-def _furnish(host: str, network: int, files: Mapping[str, str], shown: Mapping[str, str]) -> None:
+def _set_up(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str, str]) -> None:
     separate()
     socket.sethostname(host)
-    enter(network)
-    root, changes, work = (PLACE / "hosts" / host / name for name in ("root", "changes", "work"))
-    for folder in (root, changes, work):
+    enter(netns)
+    root, upper, work = (PLACE / "hosts" / host / name for name in ("root", "changes", "work"))
+    for folder in (root, upper, work):
         folder.mkdir(parents=True)
-    mount("overlay", str(root), "overlay", f"lowerdir={IMAGE},upperdir={changes},workdir={work}")
-    sources = {target: os.open(source, os.O_PATH) for target, source in shown.items()}
+    mount("overlay", str(root), "overlay", f"lowerdir={IMAGE},upperdir={upper},workdir={work}")
+    sources = {target: os.open(source, os.O_PATH) for target, source in mounts.items()}
     change_root(str(root))
     for kind, target in OWN:
         os.makedirs(target, exist_ok=True)
@@ -119,10 +123,10 @@ def _furnish(host: str, network: int, files: Mapping[str, str], shown: Mapping[s
         os.chmod(path, mode)
     for path, text in files.items():
         os.makedirs(os.path.dirname(path), exist_ok=True)
-        if os.path.lexists(path):  # maybe as a link to nowhere
+        if os.path.lexists(path):  # possibly a dangling symlink
             os.unlink(path)
         Path(path).write_text(text)
-    for target, source in sources.items():  # last, as nothing above may happen to them
+    for target, source in sources.items():  # last, so that the steps above cannot modify host files
         os.makedirs(target, exist_ok=True)
         bind(f"/proc/self/fd/{source}", target)
         os.close(source)

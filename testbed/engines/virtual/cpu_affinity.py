@@ -1,7 +1,7 @@
-"""Pins each guest to a core that no other guest has, whichever command started the others.
+"""Allocation of a dedicated core to each guest, coordinated across commands.
 
-A command locks the core of each guest, and its locks end with its process, however that ends. All locks are on one
-empty file in the user's cache folder: all commands of a user find it, also in several containers that share the folder.
+A core is reserved by a byte-range lock, which is released when its owner exits. The lock file is in the user's cache
+directory, so containers that share this directory are coordinated too.
 """
 
 from __future__ import annotations
@@ -15,29 +15,29 @@ from pathlib import Path
 from testbed.paths import cache_folder
 
 MOST_CORES = 65536
-"""of a machine; the file has this many bytes for its cores, one each."""
+"""Size of each machine's range in the lock file, at one byte per core."""
 _LOCK = struct.Struct("hhqqi4x")
 """The kernel's `struct flock`."""
 
 
 class CoreLease:
-    """A core for one guest, until `release`."""
+    """Reservation of a core for one guest."""
 
-    def __init__(self, taken: Sequence[int]) -> None:
-        """`taken` are the cores of this command's own guests. If every core is locked, share the one with fewest."""
-        cores = sorted(sorted(os.sched_getaffinity(0)), key=taken.count)
-        self._file = _open()
-        self.core = next((core for core in cores if self._file is not None and _lock(self._file, core)), cores[0])
+    def __init__(self, busy_cores: Sequence[int]) -> None:
+        """Reserve a free core, or share the one that occurs least often in `busy_cores` if all are locked."""
+        cores = sorted(sorted(os.sched_getaffinity(0)), key=busy_cores.count)
+        self._fd = _open()
+        self.core = next((core for core in cores if self._fd is not None and _try_lock(self._fd, core)), cores[0])
 
     def release(self) -> None:
         """Free the core for another guest."""
-        if self._file is not None:
-            os.close(self._file)
-            self._file = None
+        if self._fd is not None:
+            os.close(self._fd)
+            self._fd = None
 
 
 def _open() -> int | None:
-    """Open the lock file; None if there can be none, and a command knows only about its own guests."""
+    """Open the lock file. Return None on failure, which disables coordination between commands."""
     path = cache_folder() / "cores"
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -46,17 +46,17 @@ def _open() -> int | None:
         return None
 
 
-def _lock(file: int, core: int) -> bool:
-    """Lock a core unless another guest has it; whether that worked. The lock is the open file's, not the process's."""
-    lock = _LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, _first_byte() + core, 1, 0)
+def _try_lock(fd: int, core: int) -> bool:
+    """Try to take an open file description (OFD) lock on a core, and return whether it succeeded."""
+    lock = _LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, _get_offset() + core, 1, 0)
     try:
-        fcntl.fcntl(file, fcntl.F_OFD_SETLK, lock)
-    except OSError:  # another guest has it, or this file system does not support locks
+        fcntl.fcntl(fd, fcntl.F_OFD_SETLK, lock)
+    except OSError:  # already locked, or the file system does not support locks
         return False
     return True
 
 
-def _first_byte() -> int:
-    """Return where this machine's cores begin in the file, as other machines may share the folder."""
-    boot = Path("/proc/sys/kernel/random/boot_id").read_text()
-    return int(boot.partition("-")[0], 16) * MOST_CORES
+def _get_offset() -> int:
+    """Return this machine's offset in the lock file, which other machines may share."""
+    boot_id = Path("/proc/sys/kernel/random/boot_id").read_text()
+    return int(boot_id.partition("-")[0], 16) * MOST_CORES

@@ -1,4 +1,4 @@
-"""In the guest: worker containers that are assembled from the installed environment and need no image.
+"""Guest-side worker containers that are assembled from the installed environment and need no image.
 
 A worker is process 1 of its own PID namespace, and has its own mount, network, UTS and IPC namespaces. Its root file
 system is a tmpfs with read-only bind mounts of the system libraries, Python and this project. They keep their paths, so
@@ -26,7 +26,7 @@ from testbed.node.placement import Place
 from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
 
 NEW_ROOT = "/run/container"
-"""Where each worker assembles its root file system, in its own mount namespace."""
+"""Mount point at which each worker assembles its root file system, in its own mount namespace."""
 SYSTEM_PATHS = ("/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc/alternatives", "/etc/ld.so.cache", "/etc/passwd")
 PRIVATE_DIRS = ("/", "/tmp")
 """Directories that stay writable and private even if the user's algorithm is in one of them."""
@@ -36,31 +36,31 @@ WORKER_TABLES = ("spans", "messages", "notes", "connections")
 
 
 class InstalledContainers:
-    """Starts the workers of one run in containers."""
+    """Launcher of the containerised workers of a run."""
 
     def __init__(self, net: Any, context: RunContext) -> None:
         self._net, self._context = net, context
-        self._mounts = select_mounts(_environment_paths(context.run.algorithm.file))
-        self.error = self._probe(next(place for place in context.participants if place.role == "worker"))
-        """Why containers do not work in this environment; empty if they do."""
+        self._mounts = select_mounts(_iter_environment_paths(context.run.algorithm.file))
+        self.error = self._probe(next(node for node in context.participants if node.role == "worker"))
+        """Reason why containers are unavailable; empty if they work."""
 
-    def start(self, place: Place) -> Child:
+    def start(self, placement: Place) -> Child:
         """Fork a worker into a new container."""
 
         def main(pipes: Pipes) -> None:
-            live(self._context, place, pipes, enter=partial(self._enter, place, pipes))
+            live(self._context, placement, pipes, enter=partial(self._enter, placement, pipes))
 
         with forking_apart():
-            return fork(place.name, main)
+            return fork(placement.name, main)
 
-    def _probe(self, place: Place) -> str:
+    def _probe(self, placement: Place) -> str:
         """Start a container and check that it has all loaded packages. Return the error, if any."""
         files = [vars(module).get("__file__") for name, module in sys.modules.items() if module and "." not in name]
         required = [file for file in files if file and os.path.exists(file)]
 
         def main(pipes: Pipes) -> NoReturn:
             try:
-                self._enter(place, pipes)
+                self._enter(placement, pipes)
                 for file in required:
                     os.stat(file)
             except OSError as error:
@@ -70,7 +70,7 @@ class InstalledContainers:
 
         try:
             with forking_apart():
-                child = fork(place.name, main)
+                child = fork(placement.name, main)
         except OSError as error:
             return str(error)
         child.cause()
@@ -78,12 +78,12 @@ class InstalledContainers:
         with open(child.up, encoding="utf-8") as pipe:
             return pipe.read()
 
-    def _enter(self, place: Place, pipes: Pipes) -> None:
+    def _enter(self, placement: Place, pipes: Pipes) -> None:
         """Move this process into new namespaces and its own root file system."""
-        enter(namespace_fd(self._net[place.host]))
+        enter(namespace_fd(self._net[placement.host]))
         separate()
-        socket.sethostname(place.host)
-        records = [self._context.records / f"{place.name}-{table}.jsonl" for table in WORKER_TABLES]
+        socket.sethostname(placement.host)
+        records = [self._context.records / f"{placement.name}-{table}.jsonl" for table in WORKER_TABLES]
         for file in records:
             file.touch()
         _assemble_root(self._mounts, writable=[*DEVICES, *map(str, records)])
@@ -101,14 +101,14 @@ class InstalledContainers:
 def select_mounts(paths: Iterable[str | Path]) -> list[str]:
     """Return the fewest bind mounts that provide those `paths` that exist, and the targets of symbolic links."""
     existing = [Path(os.path.abspath(path)) for path in paths if os.path.exists(path)]
-    wanted = {*existing, *(path.resolve() for path in existing)} - set(map(Path, PRIVATE_DIRS))
-    return sorted(str(path) for path in wanted if wanted.isdisjoint(path.parents))
+    candidates = {*existing, *(path.resolve() for path in existing)} - set(map(Path, PRIVATE_DIRS))
+    return sorted(str(path) for path in candidates if candidates.isdisjoint(path.parents))
 
 
-def _environment_paths(algorithm_file: str) -> Iterator[str | Path]:
-    """Yield what a worker may load: system libraries, Python, its packages, this project and a custom algorithm."""
+def _iter_environment_paths(algorithm_file: str) -> Iterator[str | Path]:
+    """Yield the paths of system libraries, Python, its packages, the project and any custom algorithm."""
     yield from (*SYSTEM_PATHS, PACKAGE, ALGORITHMS, sys.base_prefix, sys.base_exec_prefix, sys.executable)
-    is_checkout = ALGORITHMS.parent == IMPORTED_FROM  # which also holds results
+    is_checkout = ALGORITHMS.parent == IMPORTED_FROM  # a checkout also contains results, so it is not mounted whole
     yield from (path for path in sys.path if path and not (is_checkout and Path(path) == IMPORTED_FROM))
     if algorithm_file:
         directory = Path(algorithm_file).parent

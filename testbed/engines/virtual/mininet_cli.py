@@ -1,4 +1,4 @@
-"""Mininet's own prompt on an experiment's network, in a guest that uses this terminal."""
+"""The interactive Mininet CLI on an experiment's network, in a guest attached to the terminal."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ def open_prompt(kernel: Path, run: RunSpec) -> int:
     """Build the network of `run`, hand the terminal to Mininet until the user exits, and return an exit code."""
     guest = Guest("prompt", kernel)
     try:
-        order = {"plan": to_plain(plan(run.network, run.tcp)), "results": str(guest.folder)}
-        code = guest.interact("prompt", order, run.seed)
+        config = {"plan": to_plain(plan(run.network, run.tcp)), "results": str(guest.folder)}
+        code = guest.interact("prompt", config, run.seed)
         return code or int((guest.folder / FAILED).exists())
     finally:
         guest.close()

@@ -1,4 +1,4 @@
-"""The guest's kernel as a run's platform: models are computed outside the guest, while its clock stands still."""
+"""Platform for the guest kernel, which offloads computation to the host while virtual time is paused."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from testbed.node.placement import Place
 
 
 class GuestPlatform(GuestComputing, Platform):
-    """A run inside a guest, with its workers in containers if the experiment asks for them."""
+    """The guest kernel platform, with optional containers for workers."""
 
-    def __init__(self, order: dict[str, Any]) -> None:
-        self._order = order
-        self._contained: dict[str, Child] = {}
-        self._installed: InstalledContainers | None = None
+    def __init__(self, config: dict[str, Any]) -> None:
+        self._config = config
+        self._image_workers: dict[str, Child] = {}
+        self._containers: InstalledContainers | None = None
 
     def timestamps(self) -> dict[str, int]:
-        held, now = host_clock()
-        return {"held_ns": held, "host_ns": now}
+        paused, now = host_clock()
+        return {"held_ns": paused, "host_ns": now}
 
     def network(self, plan: Plan) -> Any:
         widen_tcp_memory()
@@ -37,21 +37,21 @@ class GuestPlatform(GuestComputing, Platform):
     def bell(self, slots: list[Slot]) -> Bell:
         return Doorbell(slots[-1])
 
-    def start_participant(self, net: Any, context: RunContext, place: Place) -> Child:
-        if context.run.container is None or place.role != "worker":
-            return super().start_participant(net, context, place)
+    def start_participant(self, net: Any, context: RunContext, placement: Place) -> Child:
+        if context.run.container is None or placement.role != "worker":
+            return super().start_participant(net, context, placement)
         if not context.run.container.image:
-            self._installed = self._installed or InstalledContainers(net, context)
-            if self._installed.error:
-                return super().start_participant(net, context, place)
-            return self._installed.start(place)
-        if not self._contained:
-            self._contained = start_workers(net, self._order)
-        return self._contained[place.name]
+            self._containers = self._containers or InstalledContainers(net, context)
+            if self._containers.error:
+                return super().start_participant(net, context, placement)
+            return self._containers.start(placement)
+        if not self._image_workers:
+            self._image_workers = start_workers(net, self._config)
+        return self._image_workers[placement.name]
 
     def verdict(self, slots: list[Slot]) -> dict[str, Any]:
-        if self._installed is None:
+        if self._containers is None:
             return {}
-        error = self._installed.error
-        warning = f"workers ran as plain processes, as the installed environment gives no container ({error})"
+        error = self._containers.error
+        warning = f"workers ran as plain processes, because container set-up failed ({error})"
         return {"containers": not error, "degraded": [warning] if error else []}

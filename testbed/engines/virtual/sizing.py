@@ -1,7 +1,7 @@
 """Memory sizing of a guest, from the processes, messages and socket buffers of its run.
 
-Guest memory is a sparse file, so only the pages in use take host memory. `guest_size` is therefore an upper bound for
-any communication pattern, while `expected_memory` decides whether a run fits on a machine. Neither depends on the
+Guest memory is a sparse file, so only the pages in use take host memory. The guest size is therefore an upper bound for
+any communication pattern, while `estimate_memory` decides whether a run fits on a machine. Neither depends on the
 machine, which keeps runs reproducible.
 """
 
@@ -33,16 +33,16 @@ def guest_size(run: RunSpec) -> int:
     if run.fidelity.memory is not None:
         return math.ceil(run.fidelity.memory / MIB)
     nodes = _count_nodes(run)
-    both_ends = 2 * _buffer_per_peer(run)
+    both_ends = 2 * _get_peer_buffer(run)
     if run.algorithm.programs:
         processes, per_pair = max(MIN_PROGRAM_MEMORY, nodes * PROGRAM_MEMORY_PER_HOST), both_ends
     else:
-        processes = MEMORY // 2 * MIB + nodes * (PARTICIPANT_MEMORY * MIB + MODELS_IN_HAND * _model_size(run))
+        processes = MEMORY // 2 * MIB + nodes * (PARTICIPANT_MEMORY * MIB + MODELS_IN_HAND * _get_model_size(run))
         # One message is unsent, one is unacknowledged, and the receiver holds that one while a loss is repaired.
         per_pair = min(both_ends, 3 * message_size(run))
     # A sender that never waits for a reply fills its buffer, however small its messages are.
     streaming = (nodes + len(run.traffic)) * both_ends
-    sockets = min(nodes * (nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _expected_socket_memory(run))
+    sockets = min(nodes * (nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _estimate_socket_memory(run))
     return max(MEMORY, math.ceil((processes + sockets / TCP_MEMORY_FRACTION) / MIB))
 
 
@@ -50,30 +50,30 @@ def expected_memory(run: RunSpec) -> int:
     """Return the bytes of host memory that the run's guest needs with one message in flight for every worker."""
     if run.fidelity.memory is not None:
         return run.fidelity.memory
-    models = 0 if run.algorithm.programs else EXPECTED_MODELS * _model_size(run)
-    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + models) + _expected_socket_memory(run)
+    models = 0 if run.algorithm.programs else EXPECTED_MODELS * _get_model_size(run)
+    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + models) + _estimate_socket_memory(run)
 
 
 def message_size(run: RunSpec) -> int:
     """Return the bytes of a message that carries a whole model, after padding and scaling."""
-    load = run.workload
-    return max(_model_size(run), round((load.payload or 0) * load.scale))
+    workload = run.workload
+    return max(_get_model_size(run), round((workload.payload or 0) * workload.scale))
 
 
-def _expected_socket_memory(run: RunSpec) -> int:
+def _estimate_socket_memory(run: RunSpec) -> int:
     if run.algorithm.programs:
         return 0
     queued = message_size(run)
     if queued > STOCK_RECEIVE_BUFFER:  # finding the buffer size visits all paths, which small messages do not justify
-        queued = min(queued, _buffer_per_peer(run))
+        queued = min(queued, _get_peer_buffer(run))
     return len(run.network.workers) * queued * 5 // 4  # a quarter more for packet metadata
 
 
-def _buffer_per_peer(run: RunSpec) -> int:
+def _get_peer_buffer(run: RunSpec) -> int:
     return run.tcp.streams * socket_buffer(run.tcp, largest_bdp(run.network, run.changes))
 
 
-def _model_size(run: RunSpec) -> int:
+def _get_model_size(run: RunSpec) -> int:
     return model_bytes(run.workload.model, run.workload.data)
 
 

@@ -1,8 +1,8 @@
-"""Let a launcher like `torchrun` start Python scripts without importing anything again.
+"""Fork server that lets launchers such as `torchrun` start Python scripts without repeating imports.
 
-A spare process is forked while only the large modules are there. When the launcher starts `python SCRIPT`, or another
-program that is a script for this interpreter, that process forks the script's. It looks to the launcher like any child:
-it has the same id, output, session and exit code.
+The server is forked just after the large modules are imported. When the launcher starts `python SCRIPT`, or an
+executable script for the same interpreter, the server forks the process instead. It is reparented to the launcher, so
+its PID, output, session and exit code behave like those of a normal child.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ from typing import Any
 
 PR_SET_CHILD_SUBREAPER = 36
 LONGEST = 1 << 20
-"""bytes of a command and its environment."""
+"""Maximum size in bytes of a serialised command and its environment."""
 
 
 def fork_scripts(run: Callable[[list[str]], None]) -> None:
-    """From now on, fork what this process starts as `python SCRIPT`. `run` carries out a script and its arguments."""
-    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    for end in (ours, theirs):
-        end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LONGEST)
-    # Who loses its parent comes to this process.
+    """Patch `subprocess.Popen` to start Python scripts through a fork server, which calls `run` with their argv."""
+    client, server = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    for endpoint in (client, server):
+        endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LONGEST)
+    # Adopt orphaned descendants.
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
     if os.fork() == 0:
-        ours.close()
-        _serve(theirs, run)
-    theirs.close()
+        client.close()
+        _serve(server, run)
+    server.close()
     execute: Any = subprocess.Popen._execute_child  # type: ignore[attr-defined]
 
     def start(
@@ -43,85 +43,81 @@ def fork_scripts(run: Callable[[list[str]], None]) -> None:
         startupinfo: Any, creationflags: Any, shell: Any, p2cread: int, p2cwrite: int, c2pread: int, c2pwrite: int,
         errread: int, errwrite: int, *rest: Any,
     ) -> None:  # fmt: skip
-        variables = dict(os.environ if env is None else env)
-        script = None if shell or preexec_fn or pass_fds or p2cread != -1 else script_of(args, variables)
+        environ = dict(os.environ if env is None else env)
+        script = None if shell or preexec_fn or pass_fds or p2cread != -1 else script_of(args, environ)
         if script is None:
             execute(
                 self, args, executable, preexec_fn, close_fds, pass_fds, cwd, env, startupinfo, creationflags, shell,
                 p2cread, p2cwrite, c2pread, c2pwrite, errread, errwrite, *rest,
             )  # fmt: skip
             return
-        order = {
-            "command": script,
-            "folder": cwd or os.getcwd(),
-            "environment": variables,
-        }
+        request = {"command": script, "folder": cwd or os.getcwd(), "environment": environ}
         output = [1 if c2pwrite == -1 else c2pwrite, 2 if errwrite == -1 else errwrite]
-        socket.send_fds(ours, [json.dumps(order).encode()], output)
-        self.pid = int(ours.recv(100))
+        socket.send_fds(client, [json.dumps(request).encode()], output)
+        self.pid = int(client.recv(100))
         self._child_created = True
-        for end in {c2pwrite, errwrite} - {-1}:
-            os.close(end)
+        for endpoint in {c2pwrite, errwrite} - {-1}:
+            os.close(endpoint)
 
     subprocess.Popen._execute_child = start  # type: ignore[attr-defined]
 
 
-def script_of(args: Any, variables: Mapping[str, str]) -> list[str] | None:
-    """Return the script and its arguments if a command is one for this interpreter; else None."""
-    words = [os.fsdecode(word) for word in args] if isinstance(args, Sequence) and not isinstance(args, str) else []
-    program = shutil.which(words[0], path=variables.get("PATH")) if words else None
+def script_of(args: Any, environ: Mapping[str, str]) -> list[str] | None:
+    """Return the script and its arguments if a command runs a script with this interpreter, else None."""
+    argv = [os.fsdecode(arg) for arg in args] if isinstance(args, Sequence) and not isinstance(args, str) else []
+    program = shutil.which(argv[0], path=environ.get("PATH")) if argv else None
     if program is None:
         return None
     if not _is_this_python(program):
         with open(program, "rb") as file:
-            first = file.readline(1000)
-        interpreter = os.fsdecode(first[2:]).strip() if first.startswith(b"#!") else ""
-        return [program, *words[1:]] if _is_this_python(interpreter) else None
-    if words[1:2] == ["-u"]:  # programs write at once here anyway
-        del words[1]
-    return words[1:] if len(words) > 1 and words[1].endswith(".py") and os.path.isfile(words[1]) else None
+            shebang = file.readline(1000)
+        interpreter = os.fsdecode(shebang[2:]).strip() if shebang.startswith(b"#!") else ""
+        return [program, *argv[1:]] if _is_this_python(interpreter) else None
+    if argv[1:2] == ["-u"]:  # output is already unbuffered
+        del argv[1]
+    return argv[1:] if len(argv) > 1 and argv[1].endswith(".py") and os.path.isfile(argv[1]) else None
 
 
 def _is_this_python(program: str) -> bool:
-    here = os.path.dirname(sys.executable)  # of the environment, whose links lead to an interpreter outside it
+    bin_dir = os.path.dirname(sys.executable)  # not resolved: a virtual environment's symlinks point outside it
     name = os.path.basename(program)
-    return os.path.dirname(program) == here and re.fullmatch(r"python[\d.]*", name) is not None
+    return os.path.dirname(program) == bin_dir and re.fullmatch(r"python[\d.]*", name) is not None
 
 
-def _serve(calls: socket.socket, run: Callable[[list[str]], None]) -> None:
-    """Fork a process for each call, until the launcher has ended."""
+def _serve(sock: socket.socket, run: Callable[[list[str]], None]) -> None:
+    """Fork a process for each request until the launcher exits."""
     while True:
-        message, descriptors, *_ = socket.recv_fds(calls, LONGEST, 2)
+        message, descriptors, *_ = socket.recv_fds(sock, LONGEST, 2)
         if not message:
             os._exit(0)
-        order = json.loads(message)
-        reading, writing = os.pipe()
-        between = os.fork()
-        if between == 0:
+        request = json.loads(message)
+        read_fd, write_fd = os.pipe()
+        intermediate = os.fork()
+        if intermediate == 0:
             child = os.fork()
             if child:
-                os.write(writing, str(child).encode())
-                os._exit(0)  # the launcher takes over the child
-            for end in (reading, writing, calls.detach()):
-                os.close(end)
-            _become(order, descriptors)
-            if not order["command"][0].endswith(".py"):  # an installed program, which may be a launcher itself
+                os.write(write_fd, str(child).encode())
+                os._exit(0)  # reparent the child to the launcher
+            for endpoint in (read_fd, write_fd, sock.detach()):
+                os.close(endpoint)
+            _set_up_child(request, descriptors)
+            if not request["command"][0].endswith(".py"):  # a console script, which may itself be a launcher
                 fork_scripts(run)
-            run(order["command"])
+            run(request["command"])
             sys.exit()
-        os.waitpid(between, 0)
-        calls.send(os.read(reading, 100))
-        for end in (reading, writing, *descriptors):
-            os.close(end)
+        os.waitpid(intermediate, 0)
+        sock.send(os.read(read_fd, 100))
+        for endpoint in (read_fd, write_fd, *descriptors):
+            os.close(endpoint)
 
 
-def _become(order: dict[str, Any], output: list[int]) -> None:
+def _set_up_child(request: dict[str, Any], output: list[int]) -> None:
     os.setsid()
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    for number, descriptor in enumerate(output, 1):
-        os.dup2(descriptor, number)
+    for target, descriptor in enumerate(output, 1):
+        os.dup2(descriptor, target)
         os.close(descriptor)
     os.environ.clear()
-    os.environ.update(order["environment"])
+    os.environ.update(request["environment"])
     with contextlib.suppress(FileNotFoundError):
-        os.chdir(order["folder"])
+        os.chdir(request["folder"])

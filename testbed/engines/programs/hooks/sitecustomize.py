@@ -1,8 +1,8 @@
-"""Let PyTorch's training steps take the virtual time that an experiment gives them. The program notices nothing.
+"""Start-up hook that transparently applies the experiment's step times to PyTorch programs.
 
-Python imports a file of this name when it starts. In a guest, computing takes no time by itself. Here the outermost
-module sleeps a third of a step before its forward pass, and the rest goes by as gradients become ready, larger
-parameters taking longer. So DDP's messages overlap with the backward pass as on real machines.
+Computation takes no virtual time in a guest. The outermost module therefore sleeps for a third of the step before its
+forward pass. The remainder elapses as gradients become ready, in proportion to parameter size, so DDP communication
+overlaps with the backward pass as it does on real hardware.
 """
 
 from __future__ import annotations
@@ -18,31 +18,31 @@ from itertools import cycle
 from typing import Any
 
 FORWARD = 1 / 3
-"""of a step: the backward pass takes about twice as long as the forward pass."""
+"""Fraction of a step spent in the forward pass. The backward pass takes about twice as long."""
 PACE = "TESTBED_PACE"
-"""The variable that names a file with this worker's speed: seconds of its steps, and when it is slower by how much."""
+"""Environment variable with the path of this worker's step times and slowdown schedule."""
 
 
 class Pace:
-    """How long this process's training steps take."""
+    """Module hooks that stretch training steps to their modelled duration."""
 
     def __init__(self) -> None:
         self._file = ""
         self._steps: Any = None
-        self._slow: list[tuple[float, float]] = []
+        self._slowdowns: list[tuple[float, float]] = []
         self._module: Any = None
-        self._backward = 0.0
-        """seconds of the current step's backward pass."""
-        self._size = 1
+        self._backward_time = 0.0
+        """Duration of the current backward pass, in seconds."""
+        self._numel = 1
         self._hooked: set[int] = set()
-        self._began = self._until = 0.0
-        """When the current step began, and until when it has computed."""
-        self._computed = 0.0
-        """seconds for which this thread had really computed by then."""
-        self._spans: int | None = None
-        """where the times of steps are written; None if nobody reads them."""
+        self._start = self._end = 0.0
+        """Start of the current step, and end of its latest compute interval."""
+        self._cpu_time = 0.0
+        """Thread CPU time at the end of that interval."""
+        self._spans_fd: int | None = None
+        """Descriptor of the file that records step intervals, if any."""
 
-    def enter(self, module: Any, _: Any) -> None:
+    def pre_forward(self, module: Any, _: Any) -> None:
         """Begin a step with the forward pass of the outermost module."""
         import torch
 
@@ -51,54 +51,54 @@ class Pace:
         self._module = module
         if not module.training or not torch.is_grad_enabled():
             return
-        parameters = [one for one in module.parameters() if one.requires_grad]
-        if not parameters:  # a loss, or a transform of images: only training a model is a step
+        parameters = [param for param in module.parameters() if param.requires_grad]
+        if not parameters:  # a loss or an image transform is not a training step
             return
-        self.note()
-        seconds = self._next()
-        self._began, self._computed = _now(), time.thread_time()
+        self.record_step()
+        seconds = self._next_step_time()
+        self._start, self._cpu_time = _now(), time.thread_time()
         if not hasattr(parameters[0], "register_post_accumulate_grad_hook"):
-            self._compute(seconds)
+            self._sleep(seconds)
             return
-        for one in parameters:
-            if id(one) not in self._hooked:
-                self._hooked.add(id(one))
-                one.register_post_accumulate_grad_hook(self._spend)
-        self._size = sum(one.numel() for one in parameters)
-        self._backward = (1 - FORWARD) * seconds
-        self._compute(FORWARD * seconds)
+        for param in parameters:
+            if id(param) not in self._hooked:
+                self._hooked.add(id(param))
+                param.register_post_accumulate_grad_hook(self._on_gradient)
+        self._numel = sum(param.numel() for param in parameters)
+        self._backward_time = (1 - FORWARD) * seconds
+        self._sleep(FORWARD * seconds)
 
-    def leave(self, module: Any, *_: Any) -> None:
-        """Note the end of a forward pass."""
+    def post_forward(self, module: Any, *_: Any) -> None:
+        """Handle the end of a forward pass."""
         if module is self._module:
             self._module = None
 
-    def _spend(self, parameter: Any) -> None:
-        self._compute(self._backward * parameter.numel() / self._size)
+    def _on_gradient(self, parameter: Any) -> None:
+        self._sleep(self._backward_time * parameter.numel() / self._numel)
 
-    def _compute(self, seconds: float) -> None:
-        """Let time pass, less what this thread has really computed for. In a guest that takes no time."""
-        computed = time.thread_time()
-        time.sleep(max(0.0, seconds - (computed - self._computed)))
-        self._until, self._computed = _now(), time.thread_time()
+    def _sleep(self, seconds: float) -> None:
+        """Sleep for `seconds` minus the CPU time actually used, which is zero in a guest."""
+        cpu_time = time.thread_time()
+        time.sleep(max(0.0, seconds - (cpu_time - self._cpu_time)))
+        self._end, self._cpu_time = _now(), time.thread_time()
 
-    def note(self) -> None:
-        """Write down when the last step began and ended, which is known once the next one begins."""
-        if self._until and self._spans is not None:
-            os.write(self._spans, f"{self._began!r} {self._until!r}\n".encode())
+    def record_step(self) -> None:
+        """Record the start and end of the previous step."""
+        if self._end and self._spans_fd is not None:
+            os.write(self._spans_fd, f"{self._start!r} {self._end!r}\n".encode())
 
-    def _next(self) -> float:
-        """Return the seconds of the next step. A process that is forked from another one has a file of its own."""
+    def _next_step_time(self) -> float:
+        """Return the duration of the next step, reloading the schedule if its path changed after a fork."""
         path = os.environ.get(PACE, "")
         if not path:
             return 0.0
         if path != self._file:
             with open(path) as file:
-                pace = json.load(file)
-            self._file, self._steps, self._slow = path, cycle(pace["steps"]), pace["slow"]
-            self._spans = os.open(pace["spans"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
+                schedule = json.load(file)
+            self._file, self._steps, self._slowdowns = path, cycle(schedule["steps"]), schedule["slow"]
+            self._spans_fd = os.open(schedule["spans"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
         now = _now()
-        factors = [factor for begin, factor in self._slow if begin <= now]
+        factors = [factor for begin, factor in self._slowdowns if begin <= now]
         return float(next(self._steps)) * (factors[-1] if factors else 1.0)
 
 
@@ -107,41 +107,41 @@ def _now() -> float:
 
 
 class Finder:
-    """Adds the hooks once torch is imported."""
+    """Import hook that installs the module hooks once torch is imported."""
 
     def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
         if name != "torch":
             return None
         sys.meta_path.remove(self)
-        found = importlib.util.find_spec(name)
-        if found is not None and found.loader is not None:
-            load = found.loader.exec_module
+        spec = importlib.util.find_spec(name)
+        if spec is not None and spec.loader is not None:
+            load = spec.loader.exec_module
 
             def load_and_hook(module: Any) -> None:
                 load(module)
                 hook()
 
-            found.loader.exec_module = load_and_hook  # type: ignore[method-assign]
-        return found
+            spec.loader.exec_module = load_and_hook  # type: ignore[method-assign]
+        return spec
 
 
 def hook() -> None:
-    """Add the hooks to all modules, of which `Pace` heeds the outermost."""
+    """Register global forward hooks. They act only on the outermost module."""
     from torch.nn.modules import module
 
-    pace = Pace()
-    module.register_module_forward_pre_hook(pace.enter)
-    module.register_module_forward_hook(pace.leave, always_call=True)
-    atexit.register(pace.note)
+    timer = Pace()
+    module.register_module_forward_pre_hook(timer.pre_forward)
+    module.register_module_forward_hook(timer.post_forward, always_call=True)
+    atexit.register(timer.record_step)
 
 
 def run_next() -> None:
-    """Run the file of the same name that this one hides, if there is one."""
-    here = os.path.dirname(os.path.abspath(__file__))
-    others = [folder for folder in sys.path if os.path.abspath(folder) != here]
-    found = importlib.machinery.PathFinder.find_spec("sitecustomize", others)
-    if found is not None and found.loader is not None:
-        found.loader.exec_module(importlib.util.module_from_spec(found))
+    """Run the `sitecustomize` module that this one shadows, if any."""
+    hook_dir = os.path.dirname(os.path.abspath(__file__))
+    search_path = [folder for folder in sys.path if os.path.abspath(folder) != hook_dir]
+    spec = importlib.machinery.PathFinder.find_spec("sitecustomize", search_path)
+    if spec is not None and spec.loader is not None:
+        spec.loader.exec_module(importlib.util.module_from_spec(spec))
 
 
 if os.environ.get(PACE):

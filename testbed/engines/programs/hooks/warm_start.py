@@ -1,8 +1,8 @@
-"""Start one Python program on several hosts, and import what is large only once.
+"""Launcher that imports large modules once and then forks a Python program onto several hosts.
 
-The user's own interpreter runs this file in the guest, so it uses nothing but the standard library:
-`python warm_start.py ORDER`, a file that says which modules to import, and for each host its namespaces, command,
-environment and output. The processes are forked; their ids go to standard output.
+It runs in the user's interpreter as `python warm_start.py CONFIG`, so it uses only the standard library. The config
+lists the modules to preload, and each host's namespaces, command, environment and output descriptors. The PIDs are
+written to standard output.
 """
 
 from __future__ import annotations
@@ -19,46 +19,46 @@ import socket
 import sys
 from typing import Any
 
-import forked_scripts  # type: ignore[import-not-found]  # it lies beside this file, which runs by itself
+import forked_scripts  # type: ignore[import-not-found]  # sibling of this standalone script
 
 CLONE_NEWUTS = 0x04000000
 LIBC = ctypes.CDLL(None, use_errno=True)
 OURS = (__file__, forked_scripts.__file__, runpy.__file__, "<frozen runpy>")
 OFTEN = {"torch": ("torch.distributed", "torch.nn.parallel")}
-"""Parts that most programs import as well."""
+"""Commonly used submodules to preload as well."""
 
 
 def main(path: str) -> None:
     with open(path) as file:
-        order = json.load(file)
-    for name in order["modules"]:
+        config = json.load(file)
+    for name in config["modules"]:
         for module in (name, *OFTEN.get(name, ())):
-            with contextlib.suppress(Exception):  # the program itself will say what is wrong with it
+            with contextlib.suppress(Exception):  # the program's own import will report the error
                 importlib.import_module(module)
-    os.environ.pop("TESTBED_PACE", None)  # what follows is no step of anybody's
+    os.environ.pop("TESTBED_PACE", None)  # the warm-up must not count as a training step
     if "torch" in sys.modules:
         with contextlib.suppress(Exception):
             train_once(sys.modules["torch"])
     gc.collect()
-    gc.freeze()  # or each child's first collection would copy all memory
+    gc.freeze()  # avoid copy-on-write faults in each child's first collection
     children = []
-    for process in order["processes"]:
-        numbers, *_ = process["namespaces"]
-        if numbers:
-            enter(numbers)
+    for process in config["processes"]:
+        pid_namespace, *_ = process["namespaces"]
+        if pid_namespace:
+            enter(pid_namespace)
         pid = os.fork()
         if pid == 0:
             become(process)
-            if order["launcher"]:
+            if config["launcher"]:
                 forked_scripts.fork_scripts(run)
             return run(process["command"])
         children.append(pid)
     os.write(1, json.dumps(children).encode())
-    os._exit(0)  # the first process of the guest takes over the children
+    os._exit(0)  # reparent the children to init
 
 
 def train_once(torch: Any) -> None:
-    """Load what a first training step loads, which is as much again. Random numbers begin where they would have."""
+    """Run one training step to trigger lazy imports, which cost as much as torch itself. Preserve the RNG state."""
     state = torch.get_rng_state()
     model = torch.nn.Linear(2, 2)
     optimiser = torch.optim.SGD(model.parameters(), lr=0.1)
@@ -68,23 +68,23 @@ def train_once(torch: Any) -> None:
 
 
 def become(process: dict[str, Any]) -> None:
-    """Turn this process into one on another host, with its own environment and output."""
-    here = os.getcwd()
+    """Move this process to its host, and set up its limits, output and environment."""
+    cwd = os.getcwd()
     for namespace in process["namespaces"][1:]:
         enter(namespace)
-    os.chdir(here)  # entering other mounts leads to their root
+    os.chdir(cwd)  # entering a mount namespace resets the working directory
     if LIBC.unshare(CLONE_NEWUTS):
-        raise OSError(ctypes.get_errno(), "separating the host's name")
+        raise OSError(ctypes.get_errno(), "unshare(CLONE_NEWUTS) failed")
     socket.sethostname(process["host"])
     if process["memory"] is not None:
         resource.setrlimit(resource.RLIMIT_DATA, (process["memory"], process["memory"]))
     if process["priority"]:
         os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(process["priority"]))
     os.setsid()
-    for number, descriptor in enumerate(process["output"], 1):
-        os.dup2(descriptor, number)
-    for mine in process["close"]:
-        os.close(mine)
+    for target, descriptor in enumerate(process["output"], 1):
+        os.dup2(descriptor, target)
+    for fd in process["close"]:
+        os.close(fd)
     os.environ.clear()
     os.environ.update(process["environment"])
 
@@ -92,13 +92,13 @@ def become(process: dict[str, Any]) -> None:
 def enter(namespace: str) -> None:
     descriptor = os.open(namespace, os.O_RDONLY)
     if LIBC.setns(descriptor, 0):
-        raise OSError(ctypes.get_errno(), f"entering {namespace}")
+        raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
     os.close(descriptor)
 
 
 def run(command: list[str]) -> None:
     """Run a script as `python SCRIPT ARGUMENTS` does."""
-    if "numpy" in sys.modules:  # or all processes would draw the same numbers
+    if "numpy" in sys.modules:  # reseed, so that forked processes do not share an RNG state
         sys.modules["numpy"].random.seed()
     script = command[0]
     sys.argv[:], sys.path[0] = command, os.path.dirname(os.path.abspath(script))
@@ -107,13 +107,13 @@ def run(command: list[str]) -> None:
 
 
 def without_this_file(hook: Any) -> Any:
-    """Leave this file and runpy out of tracebacks."""
+    """Wrap an exception hook to omit launcher frames from tracebacks."""
 
-    def report(kind: Any, error: Any, trace: Any) -> None:
+    def report(exc_type: Any, error: Any, trace: Any) -> None:
         inner = trace
         while inner and inner.tb_frame.f_code.co_filename in OURS:
             inner = inner.tb_next
-        hook(kind, error.with_traceback(inner or trace), inner or trace)
+        hook(exc_type, error.with_traceback(inner or trace), inner or trace)
 
     return report
 

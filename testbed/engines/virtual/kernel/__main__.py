@@ -1,7 +1,7 @@
-"""`python -m testbed.engines.virtual.kernel`: builds the kernel if need be, and shows how far it is.
+"""Command that builds the guest kernel if necessary: `python -m testbed.engines.virtual.kernel`.
 
-With `--ready` it only says by its exit code whether there is one. With `--lines` it prints lines to a terminal, too.
-Needs nothing but Python: the set-up runs it while the Python packages are being installed.
+`--ready` only reports through the exit code whether the kernel exists. `--lines` prints plain progress lines even on a
+terminal. Both need only the standard library, because set-up runs them while packages are still being installed.
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ STEP = "kernel"
 
 
 class Lines:
-    """Progress for a log: a line for each stage and about every tenth of the objects."""
+    """Progress callback that prints one line per stage and per 10% of compiled objects."""
 
     def __init__(self) -> None:
-        self._said: tuple[str, int] | None = None
+        self._last_state: tuple[str, int] | None = None
 
     def __call__(self, stage: str, done: int, expected: int) -> None:
-        now = (stage, done * 10 // expected)
-        if now != self._said:
-            self._said = now
-            amount = f" {now[1] * 10}%" if stage == "compiling" else ""
-            print(f"{STEP:<12} {stage}{amount}", flush=True)
+        state = (stage, done * 10 // expected)
+        if state != self._last_state:
+            self._last_state = state
+            percent = f" {state[1] * 10}%" if stage == "compiling" else ""
+            print(f"{STEP:<12} {stage}{percent}", flush=True)
 
 
 def build_with_progress(lines: bool = False) -> Path:
-    """The kernel, built with a bar in a terminal, or with `lines` there and everywhere else."""
+    """Build the kernel, showing a progress bar on a terminal unless `lines` is set."""
     if lines or not sys.stdout.isatty():
         return kernel(Lines())
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
@@ -49,21 +49,21 @@ def build_with_progress(lines: bool = False) -> Path:
 
 
 def main(*options: str) -> int:
-    """0 when the kernel is ready, 1 when not; what to do is then on standard error."""
-    began = time.monotonic()
+    """Return 0 if the kernel is ready, 1 if it is not, and 130 if interrupted. Errors go to standard error."""
+    start = time.monotonic()
     try:
-        ready = find_kernel()
+        existing = find_kernel()
         if "--ready" in options:
-            return int(ready is None)
-        path = ready or build_with_progress("--lines" in options)
-    except KernelError as problem:
-        print(f"{STEP:<12} failed: {problem}", file=sys.stderr)
+            return int(existing is None)
+        path = existing or build_with_progress("--lines" in options)
+    except KernelError as error:
+        print(f"{STEP:<12} failed: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print(f"{STEP:<12} interrupted; the next build goes on from here", file=sys.stderr)
+        print(f"{STEP:<12} interrupted; run again to resume the build", file=sys.stderr)
         return 130
-    state = "up to date" if ready else "built"
-    print(f"{STEP:<12} {state:<12} {time.monotonic() - began:8.1f} s  {path}")
+    state = "up to date" if existing else "built"
+    print(f"{STEP:<12} {state:<12} {time.monotonic() - start:8.1f} s  {path}")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""Runs the build's commands: logged, killed if they hang, and gone when the build is gone."""
+"""Execution of build commands, with logging and an idle timeout."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 
 LAST_LINES = 30
 
-# A fixed date and name, so that the same recipe gives the same bytes on every machine.
+# A fixed timestamp, user and host make the build reproducible.
 FIXED = {
     "LC_ALL": "C",
     "TZ": "UTC",
@@ -26,62 +26,65 @@ FIXED = {
 
 
 class CommandFailed(Exception):
-    """A command failed or was stopped. `last_lines` is the end of what was logged."""
+    """A build command failed. `last_lines` holds the tail of its log."""
 
-    def __init__(self, what: str, last_lines: list[str]) -> None:
-        super().__init__(what)
+    def __init__(self, message: str, last_lines: list[str]) -> None:
+        super().__init__(message)
         self.last_lines = last_lines
 
 
 class Stalled(CommandFailed):
-    """A command printed nothing for too long and was killed. What it had made by then is complete."""
+    """A build command was killed by the idle timeout. Its completed outputs remain valid."""
 
 
 class _Watchdog:
-    """Kills a command that has printed nothing for `patience` seconds."""
+    """Timer that kills a command after `timeout` seconds without output."""
 
-    def __init__(self, process: subprocess.Popen[str], patience: float) -> None:
-        self.heard, self.killed = time.monotonic(), False
-        self._process, self._patience, self._called_off = process, patience, threading.Event()
+    def __init__(self, process: subprocess.Popen[str], timeout: float) -> None:
+        self.last_output, self.killed = time.monotonic(), False
+        self._process, self._timeout, self._cancelled = process, timeout, threading.Event()
         threading.Thread(target=self._watch, daemon=True).start()
 
     def _watch(self) -> None:
-        while not self._called_off.wait(max(0.01, self.heard + self._patience - time.monotonic())):
-            if time.monotonic() - self.heard >= self._patience:
+        while not self._cancelled.wait(max(0.01, self.last_output + self._timeout - time.monotonic())):
+            if time.monotonic() - self.last_output >= self._timeout:
                 self.killed = True
-                _end(self._process)
+                _kill(self._process)
                 return
 
-    def call_off(self) -> None:
-        self._called_off.set()
+    def cancel(self) -> None:
+        self._cancelled.set()
 
 
 class Commands:
-    """Commands that share a folder and a log, and may be silent for `patience` seconds. They inherit `lock`."""
+    """Runner for commands that share a directory, a log and an idle timeout, and inherit the descriptor `lock`."""
 
-    def __init__(self, folder: Path, log: Path, patience: float, lock: int) -> None:
+    def __init__(self, folder: Path, log: Path, timeout: float, lock: int) -> None:
         self.folder = folder
         self._log = log
-        self._patience = patience
+        self._timeout = timeout
         self._lock = lock
-        self._last: deque[str] = deque(maxlen=LAST_LINES)
+        self._tail: deque[str] = deque(maxlen=LAST_LINES)
         log.write_text("")
 
     def run(self, *command: str) -> None:
-        """Runs one command to its end. CommandFailed if it fails, Stalled if it hangs."""
+        """Run a command to completion.
+
+        Raises:
+            CommandError: If it fails or hangs.
+        """
         for _ in self.lines(*command):
             pass
 
     def lines(self, *command: str) -> Iterator[str]:
-        """Runs one command and yields what it says, errors included.
+        """Run a command and yield the lines of its stdout and stderr.
 
-        Its output is a pipe to this process on purpose: if this process is killed, the command stops at
-        the next line that it writes.
+        Output goes through a pipe, so if this process is killed, the command receives SIGPIPE on its next write.
         """
         process = subprocess.Popen(
             command,
             cwd=self.folder,
-            env=_environment(),
+            env=_build_env(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -90,35 +93,34 @@ class Commands:
             pass_fds=(self._lock,),
             start_new_session=True,
         )
-        watchdog = _Watchdog(process, self._patience)
+        watchdog = _Watchdog(process, self._timeout)
         assert process.stdout is not None
         try:
             with self._log.open("a") as log:
                 log.write(f"$ {' '.join(command)}\n")
                 for line in process.stdout:
-                    watchdog.heard = time.monotonic()
+                    watchdog.last_output = time.monotonic()
                     log.write(line)
-                    self._last.append(line.rstrip("\n"))
+                    self._tail.append(line.rstrip("\n"))
                     yield line
             code = process.wait()
         finally:
-            watchdog.call_off()
-            _end(process)
+            watchdog.cancel()
+            _kill(process)
             process.stdout.close()
             process.wait()
         if watchdog.killed:
-            raise Stalled(f"{command[0]} printed nothing for {self._patience:g} s", list(self._last))
+            raise Stalled(f"{command[0]} printed nothing for {self._timeout:g} s", list(self._tail))
         if code != 0:
-            raise CommandFailed(f"{command[0]} ended with code {code}", list(self._last))
+            raise CommandFailed(f"{command[0]} exited with code {code}", list(self._tail))
 
 
-def _environment() -> dict[str, str]:
-    """Only what a build needs: a MAKEFLAGS or CFLAGS of the caller's would change what is built."""
-    kept = {name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ}
-    return kept | FIXED
+def _build_env() -> dict[str, str]:
+    """Return a minimal environment, so that the caller's MAKEFLAGS or CFLAGS cannot affect the build."""
+    return {name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ} | FIXED
 
 
-def _end(process: subprocess.Popen[str]) -> None:
-    """Kills the command and all that it started, if it still runs."""
+def _kill(process: subprocess.Popen[str]) -> None:
+    """Kill the command's process group if it is still running."""
     if process.returncode is None:
         os.killpg(process.pid, signal.SIGKILL)

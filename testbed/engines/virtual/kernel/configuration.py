@@ -1,18 +1,17 @@
-"""Whether the kernel's configuration is the one that was asked for.
+"""Verification of the generated kernel configuration.
 
-The kernel's own tools drop an option silently when something it depends on is missing. A guest without
-netem would run, and its numbers would be wrong.
+Kconfig silently drops options with unmet dependencies. A guest without netem would boot but give wrong results.
 """
 
 from __future__ import annotations
 
 import re
 
-_SET = re.compile(r"^(CONFIG_\w+)=(.*)$", re.MULTILINE)
+_OPTION = re.compile(r"^(CONFIG_\w+)=(.*)$", re.MULTILINE)
 
 
-def lost_options(fragment: str, result: str) -> list[str]:
-    """The options of `fragment` that the file `result` does not have or has with another value, as asked."""
-    have = dict(_SET.findall(result))
-    asked = dict(_SET.findall(fragment))
-    return [f"{name}={value}" for name, value in asked.items() if have.get(name) != value]
+def lost_options(fragment: str, config: str) -> list[str]:
+    """Return the options of `fragment` that are absent from `config` or have a different value there."""
+    actual = dict(_OPTION.findall(config))
+    requested = dict(_OPTION.findall(fragment))
+    return [f"{name}={value}" for name, value in requested.items() if actual.get(name) != value]

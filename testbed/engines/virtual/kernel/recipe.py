@@ -1,8 +1,6 @@
-"""What a kernel is made of, and the key that follows from it.
+"""Inputs of the kernel build, and the cache key derived from them.
 
-Two kernels with one key behave alike; another compiler or another source moves virtual times by about
-0.1%, so everything that goes into the build goes into the key. This room reads the machine and changes
-nothing.
+A different compiler or source version shifts virtual times by about 0.1%, so the key covers every input.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ FRAGMENT = HERE / "guest.config"
 PATCH = HERE / "guest.patch"
 SOURCES = Path("/usr/src")
 
-# program -> the package that holds it
+# Required tools and the packages that provide them.
 TOOLS = {
     "make": "make",
     "gcc": "gcc",
@@ -38,12 +36,16 @@ TOOLS = {
 
 
 class KernelError(UserError):
-    """The kernel cannot be found or built. The message says why and what to do."""
+    """The guest kernel cannot be found or built."""
+
+    def __init__(self, cause: str, hint: str = "") -> None:
+        super().__init__(f"{cause}; {hint}" if hint else cause)
+        self.cause = cause
 
 
 @dataclass(frozen=True)
 class Source:
-    """The distribution's kernel source: its package, the package's version, the archive it installs."""
+    """The distribution's kernel source package."""
 
     package: str
     version: str
@@ -52,15 +54,15 @@ class Source:
 
 @dataclass(frozen=True)
 class Recipe:
-    """All that decides what the built kernel does."""
+    """All inputs that affect the built kernel."""
 
     source: Source
     fragment: str
     patch: str
-    tools: str  # the first lines of what compiler and linker say of themselves
+    tools: str  # compiler and linker versions
 
     def key(self) -> str:
-        """Sixteen hexadecimal digits. The tarball counts by its name: its folder differs by distribution."""
+        """Return the cache key as 16 hex digits. It ignores the tarball's directory, which varies by distribution."""
         parts = (self.source.package, self.source.version, self.source.tarball.name)
         digest = hashlib.sha256()
         for part in (*parts, self.fragment, self.patch, self.tools):
@@ -69,47 +71,44 @@ class Recipe:
 
 
 def read_recipe() -> Recipe:
-    """The recipe of this machine. KernelError when something that it needs is not installed."""
+    """Collect the build inputs on this machine.
+
+    Raises:
+        KernelError: If a build dependency is missing.
+    """
     missing = sorted({package for tool, package in TOOLS.items() if shutil.which(tool) is None})
     if missing:
-        raise KernelError(f"not installed: {' '.join(missing)}. `{SETUP}` installs what is missing.")
-    tools = f"{_first_line('gcc', '--version')}\n{_first_line('ld', '--version')}"
+        raise KernelError(f"not installed: {' '.join(missing)}", f"run `{SETUP}`")
+    tools = f"{_read_first_line('gcc', '--version')}\n{_read_first_line('ld', '--version')}"
     return Recipe(find_source(), FRAGMENT.read_text(), PATCH.read_text(), tools)
 
 
 def find_source(folder: Path = SOURCES) -> Source:
-    """The source that the package linux-source stands for: 6.1 on Debian 12, 6.8.0 on Ubuntu 24.04."""
-    depends = _ask_dpkg("${Depends}", "linux-source")
+    """Resolve the linux-source metapackage: 6.1 on Debian 12, 6.8.0 on Ubuntu 24.04."""
+    depends = _query_dpkg("${Depends}", "linux-source")
     names = [word for word in depends.replace(",", " ").split() if word.startswith("linux-source-")]
     if not names:
-        raise KernelError(f"the package linux-source is not installed. `{SETUP}` installs it.")
+        raise KernelError("the package linux-source is not installed", f"run `{SETUP}`")
     package = names[0]
-    version = _ask_dpkg("${Version}", package)
-    # Debian puts the archive into the folder itself, Ubuntu into one of its own, with or without a link
-    places = [folder, folder / package]
-    for tarball in (place / f"{package}.tar{end}" for place in places for end in (".xz", ".bz2", ".gz")):
+    version = _query_dpkg("${Version}", package)
+    # Debian installs the tarball directly in this directory; Ubuntu uses a subdirectory and may add a symlink.
+    roots = [folder, folder / package]
+    for tarball in (root / f"{package}.tar{suffix}" for root in roots for suffix in (".xz", ".bz2", ".gz")):
         if version and tarball.is_file():
             return Source(package, version, tarball)
-    raise KernelError(
-        f"the kernel source of the package {package} is not in {folder}. "
-        f"Install it again: apt-get install --reinstall {package}"
-    )
+    raise KernelError(f"{package}: source archive not found in {folder}", f"run apt-get install --reinstall {package}")
 
 
-def _ask_dpkg(what: str, package: str) -> str:
-    """One field of an installed package, or nothing."""
+def _query_dpkg(field: str, package: str) -> str:
+    """Return a field of a package, or an empty string if it is not installed."""
+    command = ["dpkg-query", "-W", "-f", f"${{db:Status-Status}} {field}", package]
     try:
-        answer = subprocess.run(
-            ["dpkg-query", "-W", "-f", f"${{db:Status-Status}} {what}", package],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError:
-        raise KernelError("there is no dpkg-query: this is neither Debian nor Ubuntu") from None
-    status, _, value = answer.stdout.partition(" ")
-    return value if answer.returncode == 0 and status == "installed" else ""
+        raise KernelError("dpkg-query not found: building the kernel requires Debian or Ubuntu") from None
+    status, _, value = result.stdout.partition(" ")
+    return value if result.returncode == 0 and status == "installed" else ""
 
 
-def _first_line(*command: str) -> str:
+def _read_first_line(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()[0]
