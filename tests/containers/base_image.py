@@ -1,4 +1,4 @@
-"""The image that the Dockerfile starts from, made here where none can be pulled."""
+"""The Dockerfile's base image, built locally if it cannot be pulled."""
 
 from __future__ import annotations
 
@@ -14,47 +14,47 @@ from tests.containers.daemon import Daemon
 NAME = "debian:bookworm-slim"
 SUITE = "bookworm"
 CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
-UNREAD = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*")
+EXCLUDED_PATHS = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*")
 
 
-class NoBaseImage(Exception):
-    """It can neither be pulled nor made; the message says why."""
+class BaseImageError(Exception):
+    """The base image can be neither pulled nor built."""
 
 
-def provide_base_image(daemon: Daemon) -> None:
-    """See to it that the daemon has the base image."""
+def ensure_base_image(daemon: Daemon) -> None:
+    """Pull or build the base image unless the daemon already has it."""
     if daemon.docker("image", "inspect", NAME).returncode == 0:
         return
-    pulled = daemon.docker("pull", "--quiet", NAME, limit=300)
+    pulled = daemon.docker("pull", "--quiet", NAME, timeout=300)
     if pulled.returncode == 0:
         return
     if os.getuid() != 0 or shutil.which("mmdebstrap") is None:
-        raise NoBaseImage(f"{pulled.stderr.strip()}, and {NAME} can be made only by root where mmdebstrap is installed")
+        raise BaseImageError(f"{pulled.stderr.strip()}, and building {NAME} requires root and mmdebstrap")
     with tempfile.TemporaryDirectory(prefix="wan-testbed-base-") as folder:
-        _make(daemon, Path(folder))
+        _bootstrap(daemon, Path(folder))
 
 
-def _make(daemon: Daemon, folder: Path) -> None:
-    """Build it from the distribution's packages."""
-    archive, own = folder / "base.tar", folder / "own"
-    _from_this_machine(own)
+def _bootstrap(daemon: Daemon, folder: Path) -> None:
+    """Bootstrap the image from distribution packages."""
+    archive, overlay = folder / "base.tar", folder / "own"
+    _copy_host_files(overlay)
     command = [
         "mmdebstrap", "--quiet", "--variant=minbase", "--include=ca-certificates", "--dpkgopt=force-unsafe-io",
-        *(f"--dpkgopt=path-exclude={path}" for path in UNREAD),
-        f"--customize-hook=sync-in {own} /", SUITE, str(archive),
+        *(f"--dpkgopt=path-exclude={path}" for path in EXCLUDED_PATHS),
+        f"--customize-hook=sync-in {overlay} /", SUITE, str(archive),
     ]  # fmt: skip
-    made = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=600, check=False)
-    if made.returncode:
-        raise NoBaseImage(f"mmdebstrap could not make {NAME}: {made.stderr.strip()}")
+    result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=600, check=False)
+    if result.returncode:
+        raise BaseImageError(f"mmdebstrap could not build {NAME}: {result.stderr.strip()}")
     imported = daemon.docker("import", str(archive), NAME)
     if imported.returncode:
-        raise NoBaseImage(f"docker could not import {NAME}: {imported.stderr.strip()}")
+        raise BaseImageError(f"docker could not import {NAME}: {imported.stderr.strip()}")
 
 
-def _from_this_machine(folder: Path) -> None:
-    """What an image that is built here needs of this machine: whom it trusts, how apt gets packages, and its kernel.
+def _copy_host_files(folder: Path) -> None:
+    """Copy the host's CA certificates, apt settings and cached guest kernels into `folder`.
 
-    The Dockerfile compiles the guest's kernel unless it finds one of the same recipe, as `make setup` does.
+    The Dockerfile reuses a kernel with a matching recipe, as `make setup` does.
     """
     certificates = folder / CERTIFICATES.relative_to("/")
     certificates.parent.mkdir(parents=True)

@@ -14,18 +14,20 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.containers.base_image import provide_base_image
-from tests.containers.daemon import Daemon, NoDaemon, some_daemon
+from tests.containers.base_image import ensure_base_image
+from tests.containers.daemon import Daemon, DaemonError, ensure_daemon
 from tests.containers.project import Project
-from tests.containers.wheels import pip_settings
+from tests.containers.wheels import forward_pip_settings
 
 BUILD_TIMEOUT = 1500
 
 
 def build_image(daemon: Daemon) -> None:
-    provide_base_image(daemon)
-    with tempfile.TemporaryDirectory(suffix="project") as folder, pip_settings() as settings:
-        Project(Path(folder), daemon, os.getuid() or 1000).compose("build", "testbed", limit=BUILD_TIMEOUT, **settings)
+    ensure_base_image(daemon)
+    with tempfile.TemporaryDirectory(suffix="project") as folder, forward_pip_settings() as settings:
+        Project(Path(folder), daemon, os.getuid() or 1000).compose(
+            "build", "testbed", timeout=BUILD_TIMEOUT, **settings
+        )
 
 
 def main() -> int:
@@ -34,8 +36,8 @@ def main() -> int:
     subprocess.call([sys.executable, "-m", "testbed.engines.virtual.kernel", "--lines"])  # the image reuses it
     with ExitStack() as stack:
         try:
-            daemon = stack.enter_context(some_daemon())
-        except NoDaemon:  # the container tests report why
+            daemon = stack.enter_context(ensure_daemon())
+        except DaemonError:  # the container tests report why
             return subprocess.call(["make", "--keep-going", "test", "test-containers"])
         build = stack.enter_context(ThreadPoolExecutor(1)).submit(build_image, daemon)
         status = subprocess.call(["make", "--keep-going", "test"])

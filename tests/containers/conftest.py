@@ -1,7 +1,4 @@
-"""What tests with containers share: a Docker daemon, and the project's image in it.
-
-`daemon.host` is its address (DOCKER_HOST), `image` the image's name.
-"""
+"""Fixtures for container tests: a Docker daemon and the project's image."""
 
 from __future__ import annotations
 
@@ -11,18 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.containers.base_image import NoBaseImage, provide_base_image
-from tests.containers.daemon import Daemon, NoDaemon, some_daemon
+from tests.containers.base_image import BaseImageError, ensure_base_image
+from tests.containers.daemon import Daemon, DaemonError, ensure_daemon
 from tests.containers.project import Project
-from tests.containers.wheels import pip_settings
+from tests.containers.wheels import forward_pip_settings
 
 IMAGE = "wan-testbed"
-BUILD = 1500.0
-"""seconds that building the image may take; its kernel is compiled where this machine has none."""
+BUILD_TIMEOUT = 1500.0
+"""Seconds allowed for the image build, which may include compiling the kernel."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A test's own time counts, and not that of the image, which whoever comes first has to wait for."""
+    """Exclude fixtures from the timeout, because the first test has to wait for the image build."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.timeout(300, func_only=True), append=False)
@@ -30,27 +27,27 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def daemon() -> Iterator[Daemon]:
-    """A Docker daemon; without one these tests are skipped, and say why."""
+    """A Docker daemon. Tests are skipped if none is available."""
     try:
-        with some_daemon() as found:
-            yield found
-    except NoDaemon as reason:
+        with ensure_daemon() as instance:
+            yield instance
+    except DaemonError as reason:
         pytest.skip(str(reason))
 
 
 @pytest.fixture(scope="session")
 def project(daemon: Daemon, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """A copy of the project that belongs to user 1000, or to whoever runs the tests."""
+    """A copy of the project, owned by the current user or, when running as root, by UID 1000."""
     return Project(tmp_path_factory.mktemp("project"), daemon, os.getuid() or 1000)
 
 
 @pytest.fixture(scope="session")
 def image(daemon: Daemon, project: Project) -> str:
-    """The name of the project's image, built from the code as it is now."""
+    """The name of an image built from the current source."""
     try:
-        provide_base_image(daemon)
-    except NoBaseImage as reason:
+        ensure_base_image(daemon)
+    except BaseImageError as reason:
         pytest.skip(str(reason))
-    with pip_settings() as settings:
-        project.compose("build", "testbed", limit=BUILD, **settings)
+    with forward_pip_settings() as settings:
+        project.compose("build", "testbed", timeout=BUILD_TIMEOUT, **settings)
     return IMAGE

@@ -1,4 +1,4 @@
-"""The Docker daemon that answers here, or else one of our own that is gone after the tests."""
+"""Access to a running Docker daemon, with a temporary one as fallback."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-START = 60.0
-"""seconds that a daemon may take to answer."""
-END = 60.0
+START_TIMEOUT = 60.0
+"""Seconds for a new daemon to become reachable."""
+STOP_TIMEOUT = 60.0
 
 
-class NoDaemon(Exception):
-    """None answers and none can be started; the message says why."""
+class DaemonError(Exception):
+    """No daemon is reachable and none can be started."""
 
 
 @dataclass(frozen=True)
@@ -26,79 +26,79 @@ class Daemon:
     """A Docker daemon."""
 
     host: str
-    """Its address, as DOCKER_HOST; empty for the one that the client finds by itself."""
+    """Value of DOCKER_HOST; empty for the default address."""
 
     @property
     def environment(self) -> dict[str, str]:
-        """What a client needs in its environment to speak to this daemon."""
+        """Environment for clients of this daemon."""
         return {**os.environ, **({"DOCKER_HOST": self.host} if self.host else {})}
 
-    def docker(self, *arguments: str, limit: float = 60) -> subprocess.CompletedProcess[str]:
-        """Run a command of `docker`, which may take `limit` seconds."""
+    def docker(self, *arguments: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
+        """Run a `docker` command against this daemon."""
         return subprocess.run(
             ["docker", *arguments], env=self.environment, stdin=subprocess.DEVNULL,
-            capture_output=True, text=True, timeout=limit, check=False,
+            capture_output=True, text=True, timeout=timeout, check=False,
         )  # fmt: skip
 
-    def answers(self) -> bool:
-        """Whether it is there."""
+    def is_reachable(self) -> bool:
+        """Return whether the daemon responds."""
         try:
-            return self.docker("version", limit=10).returncode == 0
+            return self.docker("version", timeout=10).returncode == 0
         except subprocess.TimeoutExpired:
             return False
 
 
 @contextmanager
-def some_daemon() -> Iterator[Daemon]:
-    """The one that answers; otherwise one is started. NoDaemon when neither is possible."""
+def ensure_daemon() -> Iterator[Daemon]:
+    """Yield the running daemon, or start a temporary one."""
     if shutil.which("docker") is None:
-        raise NoDaemon("docker is not installed")
-    found = Daemon(os.environ.get("DOCKER_HOST", ""))
-    if found.answers():
-        yield found
+        raise DaemonError("docker is not installed")
+    existing = Daemon(os.environ.get("DOCKER_HOST", ""))
+    if existing.is_reachable():
+        yield existing
         return
     if os.getuid() != 0 or shutil.which("dockerd") is None:
-        raise NoDaemon("no Docker daemon answers, and one can be started only by root where dockerd is installed")
+        raise DaemonError("no Docker daemon is reachable, and starting one requires root and dockerd")
     folder = Path(tempfile.mkdtemp(prefix="wan-testbed-docker-"))
     try:
-        with started_in(folder) as own:
-            yield own
+        with start_daemon(folder) as daemon:
+            yield daemon
     finally:
         _unmount(folder)
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def _unmount(folder: Path) -> None:
-    """What a daemon leaves mounted: the network that containers share with the machine, and all if it was killed."""
+    """Remove the mounts that a daemon leaves behind: the host network namespace, or all of them if it was killed."""
     mounted = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
-    for place in reversed([place for place in mounted if Path(place).is_relative_to(folder)]):
-        subprocess.run(["umount", "--lazy", place], check=False)
+    for path in reversed([path for path in mounted if Path(path).is_relative_to(folder)]):
+        subprocess.run(["umount", "--lazy", path], check=False)
 
 
 @contextmanager
-def started_in(folder: Path) -> Iterator[Daemon]:
-    """A daemon that touches nothing of the machine but this folder: no bridge, no packet filter, no forwarding."""
-    own = Daemon(f"unix://{folder}/socket")
+def start_daemon(folder: Path) -> Iterator[Daemon]:
+    """Start a daemon confined to `folder`, without a bridge, iptables rules or IP forwarding."""
+    daemon = Daemon(f"unix://{folder}/socket")
     command = [
-        "setpriv", "--pdeathsig", "TERM", "dockerd", "--host", own.host, "--data-root", f"{folder}/data",
+        "setpriv", "--pdeathsig", "TERM", "dockerd", "--host", daemon.host, "--data-root", f"{folder}/data",
         "--exec-root", f"{folder}/exec", "--pidfile", f"{folder}/pid", "--bridge=none", "--iptables=false",
         "--ip6tables=false", "--ip-forward=false",
-        "--log-driver=local",  # which Docker recommends; what its client reads back by itself is the default's alone
+        "--log-driver=local",  # recommended by Docker, but the SDK only reads back logs of the default driver
     ]  # fmt: skip
     log = folder / "log"
     with log.open("w") as output:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
-        began = time.monotonic()
-        while not own.answers():
-            if process.poll() is not None or time.monotonic() - began > START:
-                raise NoDaemon("dockerd does not start here: " + "\n".join(log.read_text().splitlines()[-3:]))
+        start = time.monotonic()
+        while not daemon.is_reachable():
+            if process.poll() is not None or time.monotonic() - start > START_TIMEOUT:
+                raise DaemonError("dockerd failed to start: " + "\n".join(log.read_text().splitlines()[-3:]))
             time.sleep(0.2)
-        yield own
+        yield daemon
     finally:
         process.terminate()
         try:
-            process.wait(END)
+            process.wait(STOP_TIMEOUT)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()

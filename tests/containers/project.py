@@ -1,4 +1,4 @@
-"""A copy of the project that belongs to an ordinary user, and `docker compose` in it."""
+"""A copy of the project owned by an unprivileged user, for running `docker compose`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.containers.daemon import Daemon
 
 ROOT = Path(__file__).parents[2]
-COPIED = ("Dockerfile", "docker-compose.yml", ".dockerignore", "LICENSE", "pyproject.toml")
+FILES = ("Dockerfile", "docker-compose.yml", ".dockerignore", "LICENSE", "pyproject.toml")
 FOLDERS = ("testbed", "algorithms", "topologies", "experiments")
 
 EXPERIMENT = """\
@@ -24,12 +24,12 @@ workers: {container: installed}
 horizon: {time: TIME, evaluate_every: 1 s, target: 50 %}
 """
 
-ON_THE_MACHINES_NETWORK = """\
+HOST_NETWORK_OVERRIDE = """\
 services:
   testbed: {build: {network: host}}
   whole: {build: {network: host}}
 """
-"""A daemon that was started by hand has no network of its own from which a build could reach anything."""
+"""Compose override for builds, because the temporary daemon has no bridge network."""
 
 
 class Project:
@@ -37,8 +37,8 @@ class Project:
 
     def __init__(self, folder: Path, daemon: Daemon, owner: int) -> None:
         self.folder, self.daemon, self.owner = folder, daemon, owner
-        self.ports = {name: _free_port() for name in ("REPORTS_PORT", "JUPYTER_PORT")}
-        for name in COPIED:
+        self.ports = {name: _find_free_port() for name in ("REPORTS_PORT", "JUPYTER_PORT")}
+        for name in FILES:
             shutil.copy2(ROOT / name, folder)
         for name in FOLDERS:
             shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
@@ -47,27 +47,27 @@ class Project:
         for name, delay, time in (("small", "10 ms", "4 s"), ("near", "0 ms", "4 s"), ("long", "10 ms", "1 h")):
             text = EXPERIMENT.replace("DELAY", delay).replace("TIME", time)
             (folder / "experiments" / f"{name}.yaml").write_text(text)
-        (folder / "docker-compose.override.yml").write_text(ON_THE_MACHINES_NETWORK)
+        (folder / "docker-compose.override.yml").write_text(HOST_NETWORK_OVERRIDE)
         if os.getuid() == 0:
             for path in (folder, *folder.rglob("*")):
                 os.chown(path, owner, owner)
 
-    def compose(self, *arguments: str, limit: float = 120, **variables: str) -> str:
-        """What a command of `docker compose` prints; it must succeed within `limit` seconds."""
+    def compose(self, *arguments: str, timeout: float = 120, **variables: str) -> str:
+        """Run a `docker compose` command, assert that it succeeds, and return its output."""
         client = (
             ["docker", "compose"] if self.daemon.docker("compose", "version").returncode == 0 else ["docker-compose"]
         )
-        done = subprocess.run(
+        result = subprocess.run(
             [*client, *arguments], cwd=self.folder,
             env={**self.daemon.environment, **{name: str(port) for name, port in self.ports.items()}, **variables},
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=limit,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=timeout,
             check=False,
         )  # fmt: skip
-        assert done.returncode == 0, f"docker compose {' '.join(arguments)}:\n{done.stdout[-4000:]}"
-        return done.stdout
+        assert result.returncode == 0, f"docker compose {' '.join(arguments)}:\n{result.stdout[-4000:]}"
+        return result.stdout
 
 
-def _free_port() -> int:
+def _find_free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]

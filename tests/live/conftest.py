@@ -1,4 +1,4 @@
-"""These tests need a kernel that lets this user make networks; on others they are skipped, with the reason."""
+"""Fixtures for live tests, which require permission to create network namespaces."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import pytest
 from testbed.engines.host.checks import format_needs, unmet_needs
 from testbed.engines.live.checks import needs
 from testbed.engines.live.run_process import live_plan
-from tests.live.small import small
+from tests.support.live_run import make_run
 
 
 @pytest.fixture(scope="session", autouse=True)
-def networks_can_be_made() -> None:
-    """On this machine, by this user, as far as the small experiment needs it."""
-    if missing := unmet_needs(needs([live_plan(small())])):
-        pytest.skip(f"the live engine does not work here:\n{format_needs(missing)}")
+def host_support() -> None:
+    """Skip the tests if the host cannot build the test network."""
+    if missing := unmet_needs(needs([live_plan(make_run())])):
+        pytest.skip(f"the live engine is unavailable:\n{format_needs(missing)}")

@@ -1,4 +1,4 @@
-"""The host's side of a guest without booting one: its console and its private folder."""
+"""Tests of a guest's console parsing and working directory, without booting it."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from testbed.engines.virtual.guest import Guest
 
 
 @pytest.fixture(autouse=True)
-def own_temporary_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def temp_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     return tmp_path
 
 
-def test_only_what_init_says_is_heard() -> None:
+def test_reads_only_complete_status_lines() -> None:
     guest = Guest("test", Path("kernel"))
     guest.console.write_bytes(b'{"loss": 1.0}\nKernel noise {"a": 1}\nstage: {"state": "booted"}\nstage: {"sta')
     assert guest.lines() == [{"state": "booted"}]
@@ -27,6 +27,6 @@ def test_only_what_init_says_is_heard() -> None:
     assert not guest.folder.exists()
 
 
-def test_a_space_in_a_path_is_refused_with_the_path(tmp_path: Path) -> None:
+def test_rejects_path_with_space(tmp_path: Path) -> None:
     with pytest.raises(NoPlaceForGuests, match="my kernel"):
         refuse_spaces(tmp_path / "my kernel")

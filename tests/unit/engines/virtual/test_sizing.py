@@ -1,4 +1,4 @@
-"""Guests are sized from their experiment, and what the machine cannot hold is rejected before anything runs."""
+"""Tests of guest memory sizing and of the rejection of runs that do not fit."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_parallel_runs_must_fit_together() -> None:
     runs = [small(fidelity=Fidelity(memory=memory_for_guests() * 2 // 3))] * 4
     require_memory(runs)
     assert max_parallel_runs(runs) == 1
-    with pytest.raises(UserError, match=r"4 parallel runs need about .* lower --at-once"):
+    with pytest.raises(UserError, match=r"4 parallel runs need about .* lower --jobs"):
         require_memory(runs, 4)
 
 
@@ -45,8 +45,8 @@ def test_oversized_run_is_rejected(tmp_path: Path) -> None:
         "workload: {data: digits, model: softmax, batch: 4, lr: 0.1, payload: 100 GB}\n"
         "compute: {step: 1 s}\nalgorithms: [fedavg]\nhorizon: {time: 60 s, evaluate_every: 1 s, target: 99 %}\n"
     )
-    done = command(tmp_path, "run", "x.yaml")
-    assert done.returncode == 2
-    assert "x: the guest needs about 12,50" in done.stderr
+    result = command(tmp_path, "run", "x.yaml")
+    assert result.returncode == 2
+    assert "x: the guest needs about 12,50" in result.stderr
     assert "x: the guest needs about 12,50" in command(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()

@@ -1,4 +1,4 @@
-"""A small experiment for this machine's own kernel: no delays, because it may have no netem."""
+"""A small live run. Its links have no latency, because the host kernel may lack netem."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import REAL_TIME, AlgorithmChoice, Compute, RunSpec, Workload
 
 RATE = 20e6
-"""bit/s of each worker's link."""
+"""Bandwidth of each worker's link, in bit/s."""
 
 
-def small(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
-    """Two workers of unequal speed around a server; `changes` replace fields of the spec."""
+def make_run(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
+    """Return a run with a parameter server and two heterogeneous workers. `changes` override fields of the spec."""
     sites = (Site("hub", ("server",)), Site("a", ("w1",)), Site("b", ("w2",)))
     links = tuple(Link("hub", name, Channel(RATE), Channel(RATE)) for name in ("a", "b"))
     run = RunSpec(
@@ -29,8 +29,8 @@ def small(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
     return dataclasses.replace(run, **changes)
 
 
-def carry_out(results: Path, run: RunSpec) -> RunFolder:
-    """Run it, however true a busy machine is to the network."""
+def execute_run(results: Path, run: RunSpec) -> RunFolder:
+    """Execute a run, even if the measured network is out of tolerance."""
     folder = RunFolder.of(results, run)
     LiveEngine(lambda progress: None, limits=Limits(whole=120, silence=110), keep_going=True).run([(run, folder)])
     return folder

@@ -1,0 +1,133 @@
+"""Tests of orphan detection and removal, with real processes, locks and mounts."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from testbed.commands.clean import clean as clean_command
+from testbed.engines.emulated.workdirs import PrivateFolder, abandoned
+from testbed.engines.host.cleanup import COMPUTING, SESSIONS, leftovers
+from tests.support.orphans import clean
+
+WAIT = "import sys; print(flush=True); sys.stdin.read()"
+MAP = "import mmap, sys; file = open(sys.argv[2], 'r+b'); shared = mmap.mmap(file.fileno(), 0); file.close(); " + WAIT
+
+
+@pytest.fixture(autouse=True)
+def temp_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    folder = tmp_path / "temporary"
+    folder.mkdir()
+    monkeypatch.setenv("TMPDIR", str(folder))
+    return folder
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., subprocess.Popen[bytes]]]:
+    """A function that starts a Python process and waits for its first line. Processes are killed on teardown."""
+    processes = []
+
+    def spawn(text: str, *arguments: str) -> subprocess.Popen[bytes]:
+        command = [sys.executable, "-c", text, *arguments]
+        processes.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        assert processes[-1].stdout is not None and processes[-1].stdout.readline() == b"\n"
+        return processes[-1]
+
+    yield spawn
+    for process in processes:
+        process.kill()
+        process.communicate()
+
+
+def abandon(workdir: PrivateFolder) -> Path:
+    """Release a directory's lock, as if its owner had died, and return its path."""
+    workdir._owner.close()
+    return workdir.path
+
+
+def list_orphans(folder: Path) -> list[Path]:
+    """Return the orphans in `folder`, ignoring those of unrelated runs in other temporary directories."""
+    return [path for path in abandoned() if path.parent == folder]
+
+
+def test_removes_only_unlocked_directories(temp_root: Path) -> None:
+    active, dead = PrivateFolder(), abandon(PrivateFolder())
+    (dead / "spool").mkdir()
+    (dead / "spool" / "model").write_text("a model")
+    (temp_root / "wan-testbed-run-file").write_text("mine")
+    assert list_orphans(temp_root) == [dead]
+    assert clean(temp_root) == (0, [f"removed directory {dead}"])
+    assert clean(temp_root) == (0, [])
+    assert sorted(temp_root.iterdir()) == sorted([active.path, temp_root / "wan-testbed-run-file"])
+    active.remove()
+    assert not active.path.exists()
+
+
+def test_reports_when_there_are_no_orphans(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setattr("testbed.commands.clean._leftovers", lambda: iter(()))
+    clean_command()
+    assert capsys.readouterr().out == "nothing was left behind\n"
+
+
+def test_spares_directory_being_created(temp_root: Path) -> None:
+    recent, old = temp_root / ".wan-testbed-run-young", temp_root / ".wan-testbed-run-old"
+    for folder in (recent, old):
+        folder.mkdir()
+    os.utime(old, (0, 0))
+    assert list_orphans(temp_root) == [old]
+
+
+def test_does_not_follow_symlinks(temp_root: Path, tmp_path: Path) -> None:
+    (tmp_path / "thesis").mkdir()
+    (temp_root / "wan-testbed-run-trap").symlink_to(tmp_path / "thesis")
+    dead = abandon(PrivateFolder())
+    (dead / "inside").symlink_to(tmp_path / "thesis")
+    (tmp_path / "thesis" / "chapter").write_text("one")
+    assert clean(temp_root) == (0, [f"removed directory {dead}"])
+    assert (tmp_path / "thesis" / "chapter").read_text() == "one"
+
+
+def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.Popen[bytes]]) -> None:
+    active, dying = PrivateFolder(), PrivateFolder()
+    dead = dying.path
+    for folder in (active.path, dead):
+        (folder / "slots").write_bytes(bytes(4096))
+        (folder / "order.json").write_text("{}")
+    session, other_session = (start(WAIT, SESSIONS[1], str(path / "order.json")) for path in (dead, active.path))
+    compute, other_compute = (start(MAP, COMPUTING, str(path / "slots")) for path in (dead, active.path))
+    reader = start(WAIT, str(dead / "order.json"))  # unrelated process, such as a pager
+    abandon(dying)
+    ids = [str(dead), *(f"process {item.pid} " for item in (session, other_session, compute, other_compute, reader))]
+    orphans = [item for item in leftovers() if any(mark in item.what for mark in ids)]
+    assert {item.what for item in orphans} == {
+        f"process {session.pid} ({SESSIONS[1]})", f"process {compute.pid} ({COMPUTING})", f"directory {dead}",
+    }  # fmt: skip
+    for item in orphans:
+        item.remove()
+    assert [session.wait(1), compute.wait(1)] == [-9, -9]
+    assert [process.poll() for process in (other_session, other_compute, reader)] == [None, None, None]
+    active.remove()
+
+
+def test_does_not_delete_mounted_directories(temp_root: Path, tmp_path: Path) -> None:
+    """The mount is made in an unprivileged mount namespace."""
+    dead = abandon(PrivateFolder())
+    (dead / "place").mkdir()
+    (tmp_path / "thesis").mkdir()
+    (tmp_path / "thesis" / "chapter").write_text("one")
+    script = f'mount --bind "{tmp_path}/thesis" "{dead}/place" && "{sys.executable}" -m testbed clean'
+    unshare = ["unshare", "--user", "--map-root-user", "--mount"]
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("mount namespaces are unavailable")
+    result = subprocess.run([*unshare, "sh", "-c", script], capture_output=True, text=True, check=False)
+    assert result.returncode == 1
+    expected = f"directory {dead} cannot be removed: {dead}/place is mounted in it\n"
+    expected += f"  -> umount {dead}/place && rm -r {dead}\n"
+    assert expected in result.stdout
+    assert (tmp_path / "thesis" / "chapter").read_text() == "one"
+    assert clean(temp_root) == (0, [f"removed directory {dead}"])

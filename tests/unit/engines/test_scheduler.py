@@ -1,0 +1,86 @@
+"""Tests of the scheduler, using handles without processes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from testbed.compute.service import ServiceDied
+from testbed.engines.scheduler import ProgressCallback, RunHandle, schedule_runs
+from testbed.record.progress import Progress
+from testbed.record.run_dir import RunFolder
+from testbed.spec.run import RunSpec
+from tests.support.result_factory import run_spec
+
+ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ServiceDied("killed"), "ctrl_c": KeyboardInterrupt()}
+
+
+class FakeRun(RunHandle):
+    """A run whose behaviour is selected by the name of its directory."""
+
+    def __init__(self, run: RunSpec, folder: RunFolder, running: Sequence[RunHandle]) -> None:
+        super().__init__(run, folder)
+        self.name = folder.path.name
+        assert len(running) < 2
+
+    def start(self) -> None:
+        self.folder.path.mkdir()
+        if self.name == "bad_start":
+            raise OSError("start")
+        self.updates.append(Progress(self.name, 1, "starting"))
+
+    def poll(self, readable: bool) -> None:
+        if self.name in ERRORS:
+            raise ERRORS[self.name]
+        if self.name == "ok":
+            self.folder.finish()
+            self.finished = True
+
+    def time_out(self, timeout: float) -> None:
+        self.fail(f"timeout {timeout}")
+
+    def fail(self, reason: str) -> None:
+        self.folder.fail(reason.splitlines()[0])
+        self.finished = True
+
+    def close(self) -> None:
+        (self.folder.path / "closed").touch(exist_ok=False)
+
+
+def schedule(root: Path, *names: str, timeout: float = 60, on_progress: ProgressCallback = lambda _: None) -> int:
+    work = [(run_spec("ssgd", 1), RunFolder(root / name)) for name in names]
+    return schedule_runs(work, FakeRun, on_progress, 2, timeout)
+
+
+def read_failures(root: Path) -> dict[str, str]:
+    return {path.parent.name: path.read_text().strip() for path in root.glob("*/FAILED")}
+
+
+def test_isolates_errors_and_timeouts(tmp_path: Path) -> None:
+    assert schedule(tmp_path, "bad_start", "hung", "bad_poll", "ok", timeout=0.3) == 3
+    expected = {"bad_start": "OSError: start", "hung": "timeout 0.3", "bad_poll": "ValueError: poll"}
+    assert read_failures(tmp_path) == expected
+    assert len(list(tmp_path.glob("*/closed"))) == 4
+
+
+def test_interrupt_fails_only_active_runs(tmp_path: Path) -> None:
+    with pytest.raises(KeyboardInterrupt):
+        schedule(tmp_path, "hung", "ctrl_c", "ok")
+    assert read_failures(tmp_path) == dict.fromkeys(("hung", "ctrl_c"), "interrupted: KeyboardInterrupt")
+    assert len(list(tmp_path.glob("*/closed"))) == 2
+
+
+def test_callback_error_propagates(tmp_path: Path) -> None:
+    def on_progress(progress: Progress) -> None:
+        raise BrokenPipeError
+
+    with pytest.raises(BrokenPipeError):
+        schedule(tmp_path, "hung", "ok", on_progress=on_progress)
+    assert read_failures(tmp_path) == {"hung": "interrupted: BrokenPipeError"}
+
+
+def test_dead_service_fails_queued_runs(tmp_path: Path) -> None:
+    assert schedule(tmp_path, "hung", "dead_service", "ok") == 3
+    assert read_failures(tmp_path)["ok"] == "not started: the compute service died: killed"
