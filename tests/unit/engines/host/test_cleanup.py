@@ -69,9 +69,9 @@ def test_removes_only_unlocked_directories(temp_root: Path) -> None:
 
 
 def test_reports_when_there_are_no_orphans(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.setattr("testbed.commands.clean._leftovers", lambda: iter(()))
+    monkeypatch.setattr("testbed.commands.clean._find_orphans", lambda: iter(()))
     clean_command()
-    assert capsys.readouterr().out == "nothing was left behind\n"
+    assert capsys.readouterr().out == "nothing to clean up\n"
 
 
 def test_spares_directory_being_created(temp_root: Path) -> None:
