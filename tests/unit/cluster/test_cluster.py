@@ -18,8 +18,8 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from testbed.spec.user_code import function_of
 from tests.support.cli import command
+from tests.support.cli_cases import EXPERIMENT
 from tests.support.result_factory import run_spec
-from tests.unit.commands.test_cli import EXPERIMENT
 
 
 @pytest.fixture(autouse=True)

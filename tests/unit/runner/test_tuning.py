@@ -23,7 +23,7 @@ from testbed.runner.tuning_trials import Tried, missing_trials, trial_runs, tria
 from testbed.spec.claim import read_claims
 from testbed.spec.sweep import Sweep
 from tests.support.cli import command
-from tests.unit.commands.test_cli import EXPERIMENT
+from tests.support.cli_cases import EXPERIMENT
 
 CLAIMS = EXPERIMENTS / "claims.yaml"
 TUNE = "tune: {lr: [0.01, 0.3], seeds: [1001]}\n"

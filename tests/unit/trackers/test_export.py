@@ -17,8 +17,8 @@ from testbed.record.tables import write_rows
 from testbed.runner.loading import read_experiment
 from testbed.trackers.catalogue import TRACKERS
 from tests.support.cli import command
+from tests.support.cli_cases import EXPERIMENT
 from tests.support.result_factory import three_against_three
-from tests.unit.commands.test_cli import EXPERIMENT
 
 FEDAVG_1 = {10.0: (320, 0.5), 22.0: (640, 0.8), 100.0: (960, 0.91)}
 """Samples and accuracy by virtual time."""

@@ -13,7 +13,7 @@ from testbed.runner.experiment import Options
 from testbed.runner.studies import advice
 from testbed.runner.studies.advice import _settings, advise, experiment_in, name_of
 from testbed.spec.sweep import Sweep
-from tests.unit.commands.test_cli import EXPERIMENT
+from tests.support.cli_cases import EXPERIMENT
 
 
 @pytest.mark.parametrize(
