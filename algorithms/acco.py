@@ -1,19 +1,20 @@
-"""ACCO: gradients pile up for as long as the last ones travel, so that nobody ever waits.
+"""ACCO: gradient accumulation overlapped with communication.
 
 Nabli et al.: "ACCO: Accumulate while you Communicate for Communication-Overlapped Sharded LLM Training", 2024
 (arXiv:2406.02613).
 
-    each worker:  A = a gradient at x;  then, over and over:
-                  sum A over all workers;      meanwhile  B = gradients at x
-                  x' = x - lr * the mean of all in A
-                  sum A + B over all workers;  meanwhile  A = gradients at x'
-                  x = x - lr * the mean of all in A and B, as they were sent
+    each worker:  A = gradient at x;  then repeat:
+                  all-reduce A;      concurrently accumulate B = gradients at x
+                  x' = x - lr * mean(A)
+                  all-reduce A + B;  concurrently accumulate the next A = gradients at x'
+                  x = x - lr * mean(A + B)
 
-A and B hold as many gradients as there is time for, and at least one. The step to x', along late gradients, is only
-tried out: the optimiser forgets it, and x itself moves with half of its gradients fresh. All gradients count the same,
-so who is faster contributes more. Their learning rates are averaged, too, so that all workers take the same step.
+Each accumulation lasts until the concurrent all-reduce completes, and covers at least one mini-batch. The estimate x'
+uses delayed gradients and does not update the optimiser state; half of the gradients applied to x are fresh. All
+gradients have equal weight, so faster workers contribute more. Learning rates are also averaged, which keeps the
+replicas identical.
 
-The authors also split the optimiser's state among the workers, which changes no result.
+The paper also shards the optimiser state, which does not affect the results.
 """
 
 from itertools import count
@@ -24,7 +25,7 @@ from testbed.api import Activity, Algorithm, Node, NoHyper, Optimiser, Vector
 
 
 class ACCO(Algorithm[NoHyper]):
-    """A common step along all gradients that were computed while others travelled."""
+    """Gradient accumulation overlapped with all-reduce, with delay compensation."""
 
     reference = "Nabli et al., ACCO: Accumulate while you Communicate, 2024, arXiv:2406.02613"
     family = "synchronous"
@@ -32,25 +33,26 @@ class ACCO(Algorithm[NoHyper]):
 
     async def worker(self, node: Node) -> None:
         model, optimiser = node.initial_model(), node.optimiser()
-        late = await self.gradients(node, model, None)  # A
+        delayed = await self.gradients(node, model, None)  # A
         for version in count(1):
-            summing = node.spawn(node.all_reduce(node.workers, f"late {version}", late))
-            fresh = await self.gradients(node, model, summing)  # B
-            trial = model.copy()
-            step(optimiser.copy(), trial, await summing)
-            summing = node.spawn(node.all_reduce(node.workers, f"all {version}", late + fresh))
-            late = await self.gradients(node, trial, summing)
-            step(optimiser, model, await summing)
-            if node.rank == 0:  # all have the same model
+            reduction = node.spawn(node.all_reduce(node.workers, f"late {version}", delayed))
+            fresh = await self.gradients(node, model, reduction)  # B
+            estimate = model.copy()
+            step(optimiser.copy(), estimate, await reduction)
+            reduction = node.spawn(node.all_reduce(node.workers, f"all {version}", delayed + fresh))
+            delayed = await self.gradients(node, estimate, reduction)
+            step(optimiser, model, await reduction)
+            if node.rank == 0:  # replicas are identical
                 node.snapshot(model, version)
 
-    async def gradients(self, node: Node, model: Vector, meanwhile: Activity[Vector] | None) -> Vector:
-        """Return the sum of at least one gradient, and more until `meanwhile` is done.
+    async def gradients(self, node: Node, model: Vector, reduction: Activity[Vector] | None) -> Vector:
+        """Accumulate at least one gradient, continuing until `reduction` completes.
 
-        The sum of their learning rates and their number come last.
+        Returns:
+            The gradient sum, followed by the sum of the learning rates and the gradient count.
         """
         total = np.zeros(len(model) + 2, np.float32)
-        while total[-1] == 0 or not (meanwhile is None or meanwhile.done):
+        while total[-1] == 0 or not (reduction is None or reduction.done):
             gradient = await node.gradient(model, raw=True)
             total += np.append(gradient.vector, np.array([node.lr, 1], np.float32))
         node.note("gradients", total[-1])
@@ -58,6 +60,6 @@ class ACCO(Algorithm[NoHyper]):
 
 
 def step(optimiser: Optimiser, model: Vector, total: Vector) -> None:
-    """Take a step along the mean of what `gradients` has summed."""
-    lr, number = total[-2:]
-    optimiser.step(model, total[:-2] / number, float(lr / number), raw=True)
+    """Apply the mean gradient in a buffer accumulated by `ACCO.gradients`."""
+    lr, num_grads = total[-2:]
+    optimiser.step(model, total[:-2] / num_grads, float(lr / num_grads), raw=True)

@@ -1,13 +1,13 @@
-"""AD-PSGD by pulls: every worker averages with the model of one random peer per step, and waits for it.
+"""Pull-based AD-PSGD: one-sided averaging with a random peer at every step.
 
 Lian, Zhang, Zhang, Liu: "Asynchronous Decentralized Parallel Stochastic Gradient Descent", ICML 2018
-(arXiv:1710.06952), whose averages are mutual. `adpsgd` does those, and there every other worker never waits. Here an
-average changes only the worker that asks for it, and everybody waits for their own.
+(arXiv:1710.06952). In the paper and in `adpsgd`, averaging is symmetric and passive workers never block. In this
+variant only the requester updates its model, and every worker blocks on its pull.
 
-    worker i:  m ~ all others, equally often;  pull x_m, and meanwhile g = grad at x_i
+    worker i:  m ~ uniform over peers;  pull x_m while computing g = grad at x_i
                x_i <- (x_i + x_m) / 2 - lr * g
 
-The sum of all models is kept on average, as peers pull from each other equally often, but not by a single step.
+Averaging preserves the sum of the models only in expectation.
 """
 
 from itertools import count
@@ -18,7 +18,7 @@ from testbed.api import Algorithm, Node, NoHyper
 
 
 class ADPSGDPull(Algorithm[NoHyper]):
-    """Averaging with a random peer's model, for which every worker waits."""
+    """AD-PSGD with one-sided averaging and blocking pulls."""
 
     reference = "after Lian et al., Asynchronous Decentralized Parallel SGD, 2018, arXiv:1710.06952"
     family = "gossip"
@@ -29,10 +29,10 @@ class ADPSGDPull(Algorithm[NoHyper]):
         peers = [peer for peer in node.workers if peer != node.name]
         node.publish(model, 0)
         for step in count(1):
-            pulling = node.spawn(node.pull(str(node.rng.choice(peers)))) if peers else None
+            pull_task = node.spawn(node.pull(str(node.rng.choice(peers)))) if peers else None
             gradient = await node.gradient(model)
-            if pulling is not None:
-                pulled = await pulling
+            if pull_task is not None:
+                pulled = await pull_task
                 model = (model + pulled.vector) / np.float32(2)
                 node.note("averaged", 1, pulled.sender)
             optimiser.step(model, gradient.vector, node.lr)  # x_i <- (x_i + x_m) / 2 - lr * g

@@ -1,4 +1,4 @@
-"""Synchronous SGD without a server: gradients are summed around a ring.
+"""Synchronous SGD with ring all-reduce.
 
 Patarasuk, Yuan: "Bandwidth Optimal All-reduce Algorithms for Clusters of Workstations", Journal of Parallel and
 Distributed Computing 69(2), 2009; Sergeev, Del Balso: "Horovod", 2018 (arXiv:1802.05799).
@@ -7,13 +7,13 @@ Distributed Computing 69(2), 2009; Sergeev, Del Balso: "Horovod", 2018 (arXiv:18
                G = sum_i g_i, by a reduce-scatter and an all-gather around the ring
                W <- W - lr * G / N
 
-A worker sends 2 (N - 1) / N of a model per step, over one link of the ring. The slowest link sets the pace of every
-step, and the delays of all links add up. So the order matters on a WAN: that of the workers' ranks, or one found by
-measuring every pair in both directions at the start. The gradient travels in concurrent chunks: while one waits for its
-parts to arrive, another uses the link.
+Each worker sends 2 (N - 1) / N times the model size per step to its successor. The slowest link limits throughput and
+the latencies of all links add up, so the ring order matters on a WAN. It is either rank order, or optimised from
+pairwise transfer times measured in both directions at startup. The gradient is reduced in concurrent chunks to hide
+latency.
 
-`bits: 8` sends a fraction of the bytes: everybody gets a part of all gradients at once, sums it up, and passes the sum
-around the ring. What rounding takes away from a gradient is added to the next one.
+`bits: 8` enables quantisation: an all-to-all gives each worker one shard of every gradient, and the reduced shards are
+all-gathered around the ring. The quantisation error is added to the next gradient (error feedback).
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,25 +24,25 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, Vector, parts, rounded
+from testbed.api import Algorithm, Node, Vector, fake_quantise, split_evenly
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of Allreduce-SGD."""
+    """Hyperparameters of Allreduce-SGD."""
 
     chunks: Annotated[int, Ge(1), Le(1024)] = 4
-    """Pieces of the gradient that go around the ring concurrently."""
+    """Number of gradient chunks that are reduced concurrently."""
     ring: Literal["ranks", "measured"] = "ranks"
-    """The order of the ring: by rank, or by how long a model takes between each pair of workers at the start."""
+    """Ring order: by rank, or optimised from pairwise transfer times measured at startup."""
     bits: Literal[1, 2, 4, 8] | None = None
-    """Bits of a number in messages, instead of 32."""
+    """Quantisation bit width; by default values are sent as float32."""
     feedback: bool = True
-    """Whether rounding errors are made up for in the next step."""
+    """Whether to apply error feedback to the quantisation error."""
 
 
 class Allreduce(Algorithm[Hyper]):
-    """One global step per round, with gradients summed around a ring of workers."""
+    """Synchronous data-parallel SGD with ring all-reduce."""
 
     Hyper = Hyper
     reference = "Patarasuk and Yuan, Bandwidth Optimal All-reduce Algorithms, 2009"
@@ -52,52 +52,50 @@ class Allreduce(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         model, optimiser = node.initial_model(), node.optimiser()
         ring = list(node.workers) if self.hyper.ring == "ranks" else await self.measured_ring(node)
-        missing = np.zeros_like(model)
+        residual = np.zeros_like(model)
         for version in count(1):
-            gradient = (await node.gradient(model, raw=True)).vector + missing
-            chunks = [gradient[piece] for piece in parts(len(gradient), self.hyper.chunks)]
+            gradient = (await node.gradient(model, raw=True)).vector + residual
+            chunks = [gradient[part] for part in split_evenly(len(gradient), self.hyper.chunks)]
             total = await self.total(node, ring, chunks)
             if self.hyper.bits and self.hyper.feedback:
-                missing = gradient - np.concatenate([rounded(chunk, self.hyper.bits, len(ring)) for chunk in chunks])
+                sent = np.concatenate([fake_quantise(chunk, self.hyper.bits, len(ring)) for chunk in chunks])
+                residual = gradient - sent
             optimiser.step(model, total / np.float32(len(ring)), node.lr, raw=True)  # W <- W - lr * G / N
-            if node.rank == 0:  # all hold the same model, to the last bit
+            if node.rank == 0:  # replicas are bitwise identical
                 node.snapshot(model, version)
 
     async def total(self, node: Node, ring: list[str], chunks: Sequence[Vector]) -> Vector:
-        """Return the sum over the ring; its chunks travel at the same time."""
-        sums = [
-            node.spawn(node.all_reduce(ring, f"chunk {number}", chunk, bits=self.hyper.bits))
-            for number, chunk in enumerate(chunks)
-        ]
-        return np.concatenate([await chunk for chunk in sums])
+        """All-reduce the chunks concurrently and concatenate the sums."""
+        bits = self.hyper.bits
+        tasks = [node.spawn(node.all_reduce(ring, f"chunk {i}", chunk, bits=bits)) for i, chunk in enumerate(chunks)]
+        return np.concatenate([await task for task in tasks])
 
     async def measured_ring(self, node: Node) -> list[str]:
-        """Pull a model from every other worker, one after the other; the first worker then chooses the order."""
+        """Time a model transfer from each peer in turn, and return the ring order computed by rank 0."""
         node.publish(node.initial_model(), 0, name="probe")
         seconds = {}
-        for peer in [*node.workers[node.rank + 1 :], *node.workers[: node.rank]]:  # no two begin with the same peer
+        for peer in [*node.workers[node.rank + 1 :], *node.workers[: node.rank]]:  # staggered to avoid contention
             await node.pull(peer, name="probe")  # opens the connection
-            began = node.now()
+            start = node.now()
             await node.pull(peer, name="probe")
-            seconds[peer] = node.now() - began
+            seconds[peer] = node.now() - start
         await node.send(node.workers[0], "seconds", meta=seconds)
         if node.rank == 0:
             reports = await node.gather("seconds", node.workers)
             order = shortest_ring(node.workers, {message.sender: message.meta for message in reports})
             await node.broadcast(node.workers, "ring", meta={"order": order})
-        message = await node.recv("ring", node.workers[0])
-        return list(message.meta["order"])
+        return list((await node.recv("ring", node.workers[0])).meta["order"])
 
 
 def shortest_ring(workers: Sequence[str], seconds: Mapping[str, Mapping[str, float]]) -> list[str]:
-    """Return a ring of fast links: the order of the ranks, with segments reversed for as long as that helps (2-opt)."""
+    """Minimise the total transfer time of a ring by 2-opt local search, starting from rank order."""
 
-    def slower(a: str, b: str) -> float:
+    def link_cost(a: str, b: str) -> float:
         return max(seconds[a].get(b, 0.0), seconds[b].get(a, 0.0))
 
     def cost(ring: list[str]) -> tuple[float, float]:
-        links = [slower(a, b) for a, b in zip(ring, [*ring[1:], *ring[:1]], strict=True)]
-        return sum(links), max(links)  # every part goes all the way round
+        links = [link_cost(a, b) for a, b in zip(ring, [*ring[1:], *ring[:1]], strict=True)]
+        return sum(links), max(links)  # every shard traverses the entire ring
 
     ring = list(workers)
     while True:

@@ -1,14 +1,14 @@
-"""Asynchronous SGD through a parameter server.
+"""Asynchronous SGD with a parameter server.
 
 Dean, Corrado, Monga, Chen, Devin, Mao, Ranzato, Senior, Tucker, Yang, Le, Ng: "Large Scale Distributed Deep
-Networks", NeurIPS 2012 (Downpour SGD), without its local steps: every gradient is pushed, and answered with the
-model that the next one is computed at.
+Networks", NeurIPS 2012 (Downpour SGD), without local steps: a worker pushes every gradient and receives the current
+model in reply.
 
     worker i:  pull W_v;  g = grad of the mean loss of its next mini-batch at W_v;  push (g, v)
     server:    on (g, v):  W <- W - lr * g;  the staleness of g is the number of versions since v
 
-A gradient counts as in SSGD, lr / N, so that without momentum N pushes move the model as far as one round does. In
-the paper each counts in full: `step: whole`. The workload's momentum is kept on the server and applies to every push.
+Each gradient is scaled by lr / N, so without momentum N pushes match the step size of one SSGD round. `step: whole`
+uses the full learning rate, as in the paper. The server applies the workload's momentum at every push.
 """
 
 from dataclasses import dataclass
@@ -19,14 +19,14 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of ASGD."""
+    """Hyperparameters of ASGD."""
 
     step: Literal["shared", "whole"] = "shared"
-    """How far a gradient moves the model: lr / N, or lr."""
+    """Step size per gradient: lr / N (`shared`) or lr (`whole`)."""
 
 
 class ASGD(Algorithm[Hyper]):
-    """A global step for every gradient, without a barrier."""
+    """Asynchronous SGD with a parameter server."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -35,14 +35,13 @@ class ASGD(Algorithm[Hyper]):
     status = "faithful"
 
     async def server(self, node: Node) -> None:
-        model = node.initial_model()
-        optimiser, version = node.optimiser(), 0
-        share = 1 / len(node.workers) if self.hyper.step == "shared" else 1.0
+        model, optimiser, version = node.initial_model(), node.optimiser(), 0
+        lr_scale = 1 / len(node.workers) if self.hyper.step == "shared" else 1.0
         await node.broadcast(node.workers, "model", model, version=version)
         while True:
             pushed = await node.recv("gradient")
             node.note("staleness", version - pushed.version, pushed.sender)
-            optimiser.step(model, pushed.vector, share * node.lr)  # W <- W - lr * g
+            optimiser.step(model, pushed.vector, lr_scale * node.lr)  # W <- W - lr * g
             version += 1
             node.snapshot(model, version)
             node.spawn(node.send(pushed.sender, "model", model, version=version))

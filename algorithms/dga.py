@@ -1,17 +1,16 @@
-"""DGA: workers go on with their own steps, and swap them for everybody's mean once that arrives.
+"""Delayed Gradient Averaging: local updates are replaced by their global mean D rounds later.
 
 Zhu, Lin, Lu, Lin, Han: "Delayed Gradient Averaging: Tolerate the Communication Latency for Federated Learning", NeurIPS
 2021.
 
     worker i, round r:  d_r = x after K local steps - x;  x = x + d_r;  start the all-reduce of m_r, the mean of all d_r
-                        wait for the one of D rounds before;  x = x + m_{r-D} - d_{r-D}
+                        wait for m_{r-D};  x = x + m_{r-D} - d_{r-D}
 
-So every step first counts for its worker alone, and then a share of it for all. Nobody waits if an all-reduce takes
-less than D rounds. With K = 1, each step is along the newest gradient, and corrects an old one, as in the paper. Its
-rule for more steps is reconstructed.
+Communication is fully hidden if an all-reduce takes less than D rounds. With K = 1, each step applies the latest
+gradient and corrects a stale one, as in the paper. The rule for K > 1 is reconstructed.
 
-With D = 1 this is CoCoD-SGD (Shen et al., IJCAI 2019, arXiv:1906.12043), where the mean of all models travels instead
-of that of their changes; the result is the same. D = 0 is local SGD.
+D = 1 is equivalent to CoCoD-SGD (Shen et al., IJCAI 2019, arXiv:1906.12043), which all-reduces models instead of
+updates. D = 0 is local SGD.
 """
 
 from collections import deque
@@ -27,16 +26,16 @@ from testbed.api import Activity, Algorithm, Node, Vector
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of DGA."""
+    """Hyperparameters of DGA."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """K: local steps in a round."""
+    """K: local steps per round."""
     delay: Annotated[int, Ge(0), Le(1000)] = 1
-    """D: rounds that an all-reduce may take before workers wait for it."""
+    """D: averaging delay in rounds."""
 
 
 class DGA(Algorithm[Hyper]):
-    """Local steps that are replaced by the mean of all a few rounds later."""
+    """Local SGD with delayed gradient averaging to hide latency."""
 
     Hyper = Hyper
     reference = "Zhu et al., Delayed Gradient Averaging, NeurIPS 2021"
@@ -44,12 +43,12 @@ class DGA(Algorithm[Hyper]):
     status = "reconstructed"
 
     async def worker(self, node: Node) -> None:
-        model, under_way = node.initial_model(), deque[tuple[Vector, Activity[Vector]]]()
+        model, in_flight = node.initial_model(), deque[tuple[Vector, Activity[Vector]]]()
         for version in count(1):
             trained = await node.train(model, self.hyper.local_steps, reset=False)
-            change, model = trained - model, trained
-            under_way.append((change, node.spawn(node.all_reduce(node.workers, f"changes {version}", change))))
-            if len(under_way) > self.hyper.delay:
-                own, total = under_way.popleft()
-                model = model + await total / np.float32(len(node.workers)) - own
+            delta, model = trained - model, trained
+            in_flight.append((delta, node.spawn(node.all_reduce(node.workers, f"changes {version}", delta))))
+            if len(in_flight) > self.hyper.delay:
+                stale_delta, reduction = in_flight.popleft()
+                model = model + await reduction / np.float32(len(node.workers)) - stale_delta
             node.snapshot(model, version)

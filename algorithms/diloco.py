@@ -1,4 +1,4 @@
-"""DiLoCo: many local steps, then one step of all workers along their mean change.
+"""DiLoCo: local training with an outer Nesterov step on the averaged pseudo-gradient.
 
 Douillard et al.: "DiLoCo: Distributed Low-Communication Training of Language Models", 2023
 (arXiv:2311.08105), algorithm 1.
@@ -7,20 +7,19 @@ Douillard et al.: "DiLoCo: Distributed Low-Communication Training of Language Mo
                D = the mean of all D_i, by an all-reduce
                v = m v + D;  x = x - e (D + m v)
 
-The outer step has Nesterov's momentum. The local optimiser goes on from round to round and is never
-sent. Options that differ by a line:
+The inner optimiser state persists across rounds and is never communicated. Variants:
 
-`nesterov: false` steps along v alone. With plain local SGD that is SlowMo (Wang et al. 2019,
-arXiv:1910.00643), which takes e = 1. As there, v is scaled with the local learning rate when that changes.
+`nesterov: false` uses x = x - e v. With plain local SGD and e = 1, this is SlowMo (Wang et al. 2019, arXiv:1910.00643).
+As in SlowMo, v is rescaled when the inner learning rate changes.
 
-`synchronous_steps: 500` begins with that many steps along the mean gradient, as in `allreduce`; local steps inherit the
-optimiser's state. With e = 1 and m = 0 that is post-local SGD (Lin et al. 2018, arXiv:1808.07217).
+`synchronous_steps: 500` starts with 500 steps of `allreduce`, whose optimiser state carries over to the local steps.
+With e = 1 and m = 0, this is post-local SGD (Lin et al. 2018, arXiv:1808.07217).
 
-`bits: 4` sends changes with so many bits a number. What rounding takes away is added to the next change.
+`bits: 4` quantises pseudo-gradients to 4 bits, with error feedback.
 
-`eager: true` does not wait (Kale et al. 2025, arXiv:2502.12996): a worker goes on with the mean of the
-round before, in which only its own part is fresh, while this round's changes are on their way. So each has
-a model of its own. What the first round uses is reconstructed: its own change, as one of N.
+`eager: true` overlaps the all-reduce with the next round (Kale et al. 2025, arXiv:2502.12996). Each worker averages
+its current pseudo-gradient with its peers' pseudo-gradients from the previous round, so the replicas differ. The rule
+for the first round, D = D_i / N, is reconstructed.
 """
 
 from dataclasses import dataclass
@@ -30,33 +29,33 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Activity, Algorithm, Node, Optimiser, Vector, outer_step, rounded
+from testbed.api import Activity, Algorithm, Node, Optimiser, Vector, fake_quantise, outer_step
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of DiLoCo."""
+    """Hyperparameters of DiLoCo."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
-    """H: local steps in a round; the paper takes 500 for language models."""
+    """H: inner steps per round; the paper uses 500 for language models."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
-    """e: the length of the outer step."""
+    """e: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
-    """m: momentum of the outer step."""
+    """m: outer momentum."""
     nesterov: bool = True
-    """Whether the outer step looks ahead along the momentum."""
+    """Whether the outer optimiser uses Nesterov momentum."""
     synchronous_steps: Annotated[int, Ge(0), Le(1_000_000)] = 0
-    """Steps at the start in which gradients are averaged over all workers."""
+    """Number of synchronous warm-up steps with gradient averaging."""
     bits: Literal[1, 2, 4, 8] | None = None
-    """Bits of a number in messages, instead of 32."""
+    """Quantisation bit width; by default values are sent as float32."""
     feedback: bool = True
-    """Whether rounding errors are made up for in the next round."""
+    """Whether to apply error feedback to the quantisation error."""
     eager: bool = False
-    """Whether workers go on before the others' changes have arrived."""
+    """Whether to use eager updates, which overlap the all-reduce with the next round."""
 
 
 class DiLoCo(Algorithm[Hyper]):
-    """Many local steps between two all-reduces, whose result all follow with momentum."""
+    """Local training with an outer Nesterov step on the averaged pseudo-gradient."""
 
     Hyper = Hyper
     reference = "Douillard et al., DiLoCo: Distributed Low-Communication Training, 2023, arXiv:2311.08105"
@@ -64,35 +63,35 @@ class DiLoCo(Algorithm[Hyper]):
     status = "faithful"
 
     async def worker(self, node: Node) -> None:
-        hyper, workers = self.hyper, np.float32(len(node.workers))
+        hyper, num_workers = self.hyper, np.float32(len(node.workers))
         model, optimiser = node.initial_model(), node.optimiser()
         for version in range(1, hyper.synchronous_steps + 1):
             gradient = await node.gradient(model, raw=True)
-            mean = await node.all_reduce(node.workers, f"models {version}", gradient.vector) / workers
+            mean = await node.all_reduce(node.workers, f"models {version}", gradient.vector) / num_workers
             optimiser.step(model, mean, node.lr, raw=True)
             if node.rank == 0:
                 node.snapshot(model, version)
-        velocity, earlier, missing = np.zeros_like(model), np.zeros_like(model), np.zeros_like(model)
+        velocity, previous, residual = np.zeros_like(model), np.zeros_like(model), np.zeros_like(model)
         pending: Activity[Vector] | None = None
         for version in count(hyper.synchronous_steps + 1):
-            rate = node.lr
-            change = model - await self.train_locally(node, model, optimiser) + missing
-            total = node.spawn(node.all_reduce(node.workers, f"changes {version}", change, bits=hyper.bits))
+            inner_lr = node.lr
+            pseudo_grad = model - await self.train_locally(node, model, optimiser) + residual
+            reduction = node.spawn(node.all_reduce(node.workers, f"changes {version}", pseudo_grad, bits=hyper.bits))
             if hyper.bits and hyper.feedback:
-                missing = change - rounded(change, hyper.bits, len(node.workers))
+                residual = pseudo_grad - fake_quantise(pseudo_grad, hyper.bits, len(node.workers))
             if not hyper.eager:
-                mean = await total / workers
-            else:  # the others' part is that of the round before
-                mean = (change - earlier) / workers
+                mean = await reduction / num_workers
+            else:  # the peers' pseudo-gradients are one round stale
+                mean = (pseudo_grad - previous) / num_workers
                 if pending is not None:
-                    mean += await pending / workers
-                earlier, pending = change, total
+                    mean += await pending / num_workers
+                previous, pending = pseudo_grad, reduction
             model, velocity = outer_step(
                 model, velocity, mean, hyper.outer_lr, hyper.outer_momentum, nesterov=hyper.nesterov
             )  # v = m v + D;  x = x - e (D + m v)
             if not hyper.nesterov:
-                velocity *= np.float32(node.lr / rate)
-            if hyper.eager or node.rank == 0:  # otherwise all have the same model
+                velocity *= np.float32(node.lr / inner_lr)
+            if hyper.eager or node.rank == 0:  # replicas differ only with eager updates
                 node.snapshot(model, version)
 
     async def train_locally(self, node: Node, model: Vector, optimiser: Optimiser) -> Vector:

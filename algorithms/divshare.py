@@ -1,15 +1,16 @@
-"""DivShare: each fragment of a worker's model goes to a few others, in any order, for as long as there is time.
+"""DivShare: asynchronous decentralised learning with model fragmentation.
 
 Biswas, Kermarrec, Marouani, Pires, Sharma, de Vos: "Boosting Asynchronous Decentralized Learning with Model
 Fragmentation", The Web Conference 2025 (arXiv:2410.12918).
 
-    the model's numbers are dealt out to F fragments at random, in the same way everywhere
+    setup:     partition the parameters into F random fragments, identically on all workers
     worker i:  x_i = x_i after H local steps
-               drop what is still to be sent;  in random order, send each fragment to J random peers, and train on
-               each number of x_i = the mean of it and of all that have arrived for it, the newest from each peer
+               clear the send queue;  enqueue each fragment for J random peers, in random order
+               average each fragment of x_i with the latest copy received from each peer
 
-So a worker behind a thin link contributes a part of its model in every round, instead of a whole one that is late, and
-nobody waits. The paper's J is 6 among 60 workers; F and H are examples.
+Sending overlaps with training, so no worker blocks. A communication straggler contributes some fresh fragments in
+every round instead of a complete but stale model. The paper uses J = 6 for 60 workers; the defaults of F and H are
+illustrative.
 """
 
 from dataclasses import dataclass
@@ -25,18 +26,18 @@ from testbed.api import Activity, Algorithm, Node, Vector
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of DivShare."""
+    """Hyperparameters of DivShare."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """H: local steps in a round."""
+    """H: local steps per round."""
     fragments: Annotated[int, Ge(1), Le(1024)] = 10
-    """F: how many fragments the model has."""
+    """F: number of model fragments."""
     receivers: Annotated[int, Ge(1), Le(10_000)] = 6
-    """J: how many peers get each fragment; at most all other workers."""
+    """J: number of recipients per fragment, capped at the number of peers."""
 
 
 class DivShare(Algorithm[Hyper]):
-    """Local steps, while fragments of the model travel to random peers."""
+    """Asynchronous gossip of model fragments, overlapped with local steps."""
 
     Hyper = Hyper
     reference = (
@@ -47,33 +48,30 @@ class DivShare(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         model = node.initial_model()
-        dealt = np.random.default_rng(0).permutation(len(model))  # the same on all
-        fragments = np.array_split(dealt, self.hyper.fragments)
-        sending: Activity[None] | None = None
+        permutation = np.random.default_rng(0).permutation(len(model))  # identical on all workers
+        fragments = np.array_split(permutation, self.hyper.fragments)
+        send_task: Activity[None] | None = None
         for version in count(1):
             model = await node.train(model, self.hyper.local_steps, reset=False)
-            if sending is not None:
-                sending.cancel()
-            sending = node.spawn(self.send(node, model.copy(), fragments, version))
-            total, number = model, np.ones_like(model)
-            for place, fragment in enumerate(fragments):
-                newest: dict[str, Vector] = {}
-                while (message := node.poll(f"fragment {place}")) is not None:
-                    newest[message.sender] = message.vector
-                for values in newest.values():
+            if send_task is not None:
+                send_task.cancel()
+            send_task = node.spawn(self.send(node, model.copy(), fragments, version))
+            total, counts = model, np.ones_like(model)
+            for index, fragment in enumerate(fragments):
+                latest: dict[str, Vector] = {}
+                while (message := node.poll(f"fragment {index}")) is not None:
+                    latest[message.sender] = message.vector
+                for values in latest.values():
                     total[fragment] += values
-                    number[fragment] += 1
-            model = total / number
+                    counts[fragment] += 1
+            model = total / counts
             node.snapshot(model, version)
 
     async def send(self, node: Node, model: Vector, fragments: list[npt.NDArray[np.int64]], version: int) -> None:
-        """Send each fragment to a few random peers, one after the other."""
-        receivers = min(self.hyper.receivers, len(node.peers))
-        messages = [
-            (place, str(peer))
-            for place in range(len(fragments))
-            for peer in node.rng.choice(node.peers, receivers, replace=False)
-        ]
-        for turn in node.rng.permutation(len(messages)):
-            place, peer = messages[turn]
-            await node.send(peer, f"fragment {place}", model[fragments[place]], version=version)
+        """Send each fragment to J random peers, sequentially and in random order."""
+        fanout = min(self.hyper.receivers, len(node.peers))
+        recipients = [node.rng.choice(node.peers, fanout, replace=False) for _ in fragments]
+        queue = [(index, str(peer)) for index, peers in enumerate(recipients) for peer in peers]
+        for position in node.rng.permutation(len(queue)):
+            index, peer = queue[position]
+            await node.send(peer, f"fragment {index}", model[fragments[index]], version=version)

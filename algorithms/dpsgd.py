@@ -1,26 +1,25 @@
-"""D-PSGD: every worker averages with its neighbours in a graph at every step, with a momentum that suits unequal data.
+"""D-PSGD: decentralised SGD with gossip averaging, and momentum variants for non-IID data.
 
 Lian, Zhang, Zhang, Hsieh, Zhang, Liu: "Can Decentralized Algorithms Outperform Centralized Algorithms?", NIPS 2017
 (arXiv:1705.09056), algorithm 1. With mix(v) = sum_j W_ij v_j over a worker's neighbours and itself:
 
-    worker i:      g = gradient at x, while the models travel;  x = mix(x) - e g
+    worker i:      g = gradient at x, overlapped with mix(x);  x = mix(x) - e g
 
-The workload's optimiser takes that last step. If it has momentum, workers with unequal data drift apart, which other
-`momentum` avoids. Each is one worker's own rule, with a buffer m:
+By default the workload's optimiser applies g, and its momentum amplifies drift on non-IID data. `momentum` selects one
+of the following update rules instead, where m is a per-worker buffer:
 
     local          m = b m + g;  x = x - e ((1 - s (1 - b)) m + s g);  after K such steps  x = mix(x)
     heavy-ball     x = mix(x) - e g + b ((1 - w) d + w mix(d)),  where d is the last change of x
     quasi-global   y = mix(x - e (b m + g));  m = b m + (1 - b) (x - y) / e;  x = y
     decentlam      m = b m + (x - mix(x - e g)) / e;  x = x - e m
-    tracking       m = b m + g;  x = mix(x) - e (m - c);  c = mix(c - m) + m with the c from before
+    tracking       m = b m + g;  x = mix(x) - e (m - c);  c = mix(c - m) + m
 
-`local` is D-SUM (Du, Ni 2024, arXiv:2303.00179): s = 0 is heavy-ball momentum, s = 1 Nesterov's, and with K = 1 and
-b = 0 it is D-PSGD that takes the step first and mixes then. `heavy-ball` is DMSGD (Balu et al. 2021, arXiv:2010.11166),
-where the place of w is reconstructed. Then follow Lin et al. 2021 (arXiv:2102.04761), Yuan et al. 2021
-(arXiv:2104.11981) and, with twice the traffic, Takezawa et al. 2022 (arXiv:2209.15505).
+`local` is D-SUM (Du, Ni 2024, arXiv:2303.00179): s = 0 gives heavy-ball and s = 1 Nesterov momentum; K = 1 and b = 0
+give adapt-then-combine D-PSGD. `heavy-ball` is DMSGD (Balu et al. 2021, arXiv:2010.11166), with the role of w
+reconstructed. `quasi-global` follows Lin et al. 2021 (arXiv:2102.04761), `decentlam` Yuan et al. 2021
+(arXiv:2104.11981), and `tracking`, which doubles the traffic, Takezawa et al. 2022 (arXiv:2209.15505).
 
-On a WAN it matters that a step of `workload`, `heavy-ball` and `tracking` takes the time of computing or of sending,
-whichever is longer, and a step of the others takes both.
+`workload`, `heavy-ball` and `tracking` overlap communication with computation; the other rules run them sequentially.
 """
 
 from dataclasses import dataclass
@@ -30,25 +29,25 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Activity, Algorithm, GraphKind, Node, Vector, graph_of, mixing_weights
+from testbed.api import Activity, Algorithm, GraphKind, Node, Vector, build_graph, mixing_weights
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of D-PSGD."""
+    """Hyperparameters of D-PSGD."""
 
     momentum: Literal["workload", "local", "heavy-ball", "quasi-global", "decentlam", "tracking"] = "workload"
-    """Which rule; all but `workload` use only the weight decay of the workload's optimiser."""
+    """Update rule. All except `workload` use only the weight decay of the workload's optimiser."""
     beta: Annotated[float, Ge(0), Lt(1)] = 0.9
-    """b: momentum, unless it is the workload's."""
+    """b: momentum factor; ignored with `momentum: workload`."""
     graph: GraphKind = "ring"
-    """Who is a neighbour: next in a ring through the sites, also 2, 4, 8, ... places away, all of a site, or all."""
+    """Communication graph: ring, ring with chords at offsets 2, 4, 8, ..., one clique per site, or complete."""
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 1
-    """K of `local`: steps between two averages."""
+    """K: steps per gossip round, for `momentum: local`."""
     nesterov: Annotated[float, Ge(0)] = 0.0
-    """s of `local`: 0 for heavy-ball momentum, 1 for Nesterov's."""
+    """s: 0 for heavy-ball and 1 for Nesterov momentum, for `momentum: local`."""
     shared: Annotated[float, Ge(0), Le(1)] = 0.5
-    """w of `heavy-ball`: how much of the last change is the neighbours'."""
+    """w: consensus weight of the momentum term, for `momentum: heavy-ball`."""
 
     def __post_init__(self) -> None:
         if self.momentum != "local" and (self.local_steps > 1 or self.nesterov):
@@ -56,7 +55,7 @@ class Hyper:
 
 
 class DPSGD(Algorithm[Hyper]):
-    """An average with all neighbours at every step."""
+    """Decentralised SGD with gossip averaging at every step."""
 
     Hyper = Hyper
     reference = "Lian et al., Can Decentralized Algorithms Outperform Centralized Algorithms?, 2017, arXiv:1705.09056"
@@ -65,46 +64,46 @@ class DPSGD(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         hyper, rule = self.hyper, self.hyper.momentum
-        one, b, s, w = np.float32(1), np.float32(hyper.beta), np.float32(hyper.nesterov), np.float32(hyper.shared)
-        own = np.float32(1 - hyper.nesterov * (1 - hyper.beta))  # how much m counts in `local`
-        weights = mixing_weights(graph_of(hyper.graph, node.sites), node.name)
+        b, s, w = np.float32(hyper.beta), np.float32(hyper.nesterov), np.float32(hyper.shared)
+        m_weight = np.float32(1 - hyper.nesterov * (1 - hyper.beta))  # for the `local` rule
+        weights = mixing_weights(build_graph(hyper.graph, node.sites), node.name)
         optimiser, x = node.optimiser(), node.initial_model()
         m = c = u = np.zeros_like(x)
-        last = last_mixed = x
-        tracking: Activity[Vector] | None = None
+        prev_x = prev_mixed = x
+        tracking_task: Activity[Vector] | None = None
 
-        def mix(vector: Vector, what: str = "models") -> Activity[Vector]:
-            return node.spawn(node.mix(weights, what, vector, version=step))
+        def mix(vector: Vector, tag: str = "models") -> Activity[Vector]:
+            return node.spawn(node.mix(weights, tag, vector, version=step))
 
         for step in count(1):
-            mixing = mix(x) if rule in ("workload", "heavy-ball", "tracking") else None
+            mix_task = mix(x) if rule in ("workload", "heavy-ball", "tracking") else None
             g = (await node.gradient(x)).vector
-            mixed, e = await mixing if mixing else x, np.float32(node.lr)
+            mixed, e = await mix_task if mix_task else x, np.float32(node.lr)
             decay = optimiser.decay_factor(node.lr)  # 1 except under AdamW; it never enters the momentum
             if rule == "workload":
                 x = mixed
                 optimiser.step(x, g, node.lr)
             elif rule == "local":
                 m = b * m + g
-                u = own * m + s * g
+                u = m_weight * m + s * g
                 x = decay * x - e * u
                 if step % hyper.local_steps == 0:
                     x = await mix(x)
             elif rule == "heavy-ball":
-                d, mixed_d = x - last, mixed - last_mixed  # mix(d), as everybody mixed the last x, too
-                last, last_mixed = decay * x, decay * mixed
-                x = decay * mixed - e * g + b * ((one - w) * d + w * mixed_d)
+                d, mixed_d = x - prev_x, mixed - prev_mixed  # equals mix(d) by linearity
+                prev_x, prev_mixed = decay * x, decay * mixed
+                x = decay * mixed - e * g + b * ((np.float32(1) - w) * d + w * mixed_d)
             elif rule == "quasi-global":
                 x, u = decay * x, b * m + g
                 y = await mix(x - e * u)
-                x, m = y, b * m + (one - b) * (x - y) / e
+                x, m = y, b * m + (np.float32(1) - b) * (x - y) / e
             elif rule == "decentlam":
                 x = decay * x
                 m = b * m + (x - await mix(x - e * g)) / e
                 x = x - e * m
             else:
-                c = await tracking + m if tracking else c  # c = mix(c - m) + m, which travelled beside the gradient
+                c = await tracking_task + m if tracking_task else c  # c = mix(c - m) + m, overlapped with the gradient
                 m = b * m + g
                 x = decay * mixed - e * (m - c)
-                tracking = mix(c - m, "corrections")
+                tracking_task = mix(c - m, "corrections")
             node.snapshot(x, step)

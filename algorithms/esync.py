@@ -1,20 +1,20 @@
-"""ESync: as many local steps as fit until the slowest worker is ready.
+"""ESync: fast workers take extra local steps instead of waiting for the straggler.
 
 Li, Zhou, Zhou, Yu, Xu, Sun: "ESync: Accelerating Intra-Domain Federated Learning in Heterogeneous Data Centers",
 IEEE Transactions on Services Computing 15(4), 2022, and its preprint of 2019.
 
-    worker i:       before each step, ask the state server:  not ready -> one more local step
-                                                             ready     -> push w - W, take the new W
-    state server:   s = the worker with the longest step c_s
-                    rest = c_s + te_s - now        until s has finished the step that it is at
-                    i is ready where it has taken a step in this round, s has taken over this round's model, and
-                    i = s, or s is ready, or  c_i + slack > rest,  so that one more step would hold up the others
+    worker i:       before each step, query the state server:  not ready -> take another local step
+                                                               ready     -> push w - W;  receive W
+    state server:   s = the straggler, which has the longest step time c_s
+                    remaining = c_s + te_s - now        time until s completes its current step
+                    i is ready if it has taken a step in this round, s has received this round's model, and
+                    (i = s, or s is ready, or c_i + slack > remaining)
     server:         W <- W + server_lr * (1/N) * sum_i (w_i - W)
 
-The state server timestamps every te itself on receipt, so clocks need not agree. With `query: pipelined` a worker keeps
-computing while it asks, and c_i includes the delay of the query; when it learns that it was ready, it abandons its
-current step (section 4.2 of the preprint). The rule is the preprint's, which balances computing; the journal's version
-also counts the time that a model travels. Local steps start with a momentum of zero in every round.
+The state server records te on receipt, so clocks need not be synchronised. With `query: pipelined`, queries overlap
+with computation and c_i includes the query latency; a ready reply aborts the current step (section 4.2 of the
+preprint). This implements the preprint's rule, which balances compute time; the journal version also includes
+transmission time. Local momentum is reset in every round.
 """
 
 from dataclasses import dataclass
@@ -29,32 +29,32 @@ from testbed.api import Algorithm, Node, Vector, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of ESync."""
+    """Hyperparameters of ESync."""
 
     slack: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
-    """e: seconds. A step that would end less than this before the slowest worker's own is not started."""
+    """e: safety margin in seconds by which a step must finish before the straggler's."""
     server_lr: Annotated[float, Gt(0)] = 1.0
-    """How far the server follows the mean change."""
+    """Server learning rate."""
     query: Literal["waiting", "pipelined"] = "waiting"
-    """Whether a worker waits for the state server's answer or keeps computing meanwhile."""
+    """Whether state server queries block or overlap with computation."""
 
 
 @dataclass
 class WorkerState:
-    """What the state server knows of a worker."""
+    """Per-worker entry in the state server's table."""
 
     steps: int = 0
-    """k, in this round"""
+    """k: local steps in the current round."""
     seconds: float = 0.0
-    """c, of the last step"""
-    ended: float = 0.0
-    """te, when that step ended or the round's model was taken over"""
+    """c: duration of the last step."""
+    end_time: float = 0.0
+    """te: time at which the last step ended or the round started."""
     round: int = 0
     ready: bool = False
 
 
 class ESync(Algorithm[Hyper]):
-    """Local steps until the slowest worker is ready, then a barrier."""
+    """Synchronous local SGD with step counts adapted to the straggler."""
 
     Hyper = Hyper
     roles = ("server", "state_server")
@@ -66,8 +66,8 @@ class ESync(Algorithm[Hyper]):
         model = node.initial_model()
         for version in count():
             pushed = await node.gather("change", node.workers, version=version)
-            change = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i (w_i - W)
-            model += np.float32(self.hyper.server_lr) * change
+            delta = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i (w_i - W)
+            model += np.float32(self.hyper.server_lr) * delta
             node.snapshot(model, version + 1)
             await node.broadcast(node.workers, "model", model, version=version + 1)
 
@@ -79,67 +79,69 @@ class ESync(Algorithm[Hyper]):
             if report.version > state.round:
                 state.round, state.steps, state.ready = report.version, 0, False
             if report.meta["steps"] != state.steps or not state.steps:
-                state.ended = now
+                state.end_time = now
             state.steps, state.seconds = report.meta["steps"], report.meta["seconds"]
-            slowest = max(states.values(), key=lambda other: other.seconds)
-            state.ready = all(other.seconds for other in states.values()) and self.ready(state, slowest, now)
+            straggler = max(states.values(), key=lambda other: other.seconds)
+            state.ready = all(other.seconds for other in states.values()) and self.ready(state, straggler, now)
             meta = {"ready": state.ready, "steps": state.steps}
             node.spawn(node.send(report.sender, "event", version=report.version, meta=meta))
 
-    def ready(self, state: WorkerState, slowest: WorkerState, now: float) -> bool:
-        if state.steps == 0 or slowest.round != state.round:
+    def ready(self, state: WorkerState, straggler: WorkerState, now: float) -> bool:
+        """Return whether a worker should stop training and push its update."""
+        if state.steps == 0 or straggler.round != state.round:
             return False
-        rest = slowest.seconds + slowest.ended - now
-        return state is slowest or slowest.ready or state.seconds + self.hyper.slack > rest
+        remaining = straggler.seconds + straggler.end_time - now
+        return state is straggler or straggler.ready or state.seconds + self.hyper.slack > remaining
 
     async def worker(self, node: Node) -> None:
-        base, began = node.initial_model(), node.now()
-        await node.gradient(base)  # a first batch shows how long a step takes
-        self.seconds, self.query_delay = node.now() - began, 0.0
+        base, start = node.initial_model(), node.now()
+        await node.gradient(base)  # measure the step time
+        self.seconds, self.query_delay = node.now() - start, 0.0
         for round in count():
-            steps = self.waiting if self.hyper.query == "waiting" else self.pipelined
-            model, taken = await steps(node, base, round)
-            node.note("steps", taken)
+            run_round = self.waiting if self.hyper.query == "waiting" else self.pipelined
+            model, num_steps = await run_round(node, base, round)
+            node.note("steps", num_steps)
             await node.send(node.server, "change", model - base, version=round)
             base = (await node.recv("model", node.server)).vector
 
     async def waiting(self, node: Node, model: Vector, round: int) -> tuple[Vector, int]:
-        """Ask, and take a step if the answer is no."""
-        for taken in count():
-            await self.ask(node, round, taken)
-            answer = await node.recv("event")
-            if answer.meta["ready"]:
+        """Train with a blocking query before each step; return the model and the step count."""
+        for num_steps in count():
+            await self.ask(node, round, num_steps)
+            if (await node.recv("event")).meta["ready"]:
                 break
-            began = node.now()
-            model = await node.train(model, 1, reset=taken == 0)
-            self.seconds = node.now() - began
-        return model, taken
+            start = node.now()
+            model = await node.train(model, 1, reset=num_steps == 0)
+            self.seconds = node.now() - start
+        return model, num_steps
 
     async def pipelined(self, node: Node, model: Vector, round: int) -> tuple[Vector, int]:
-        """Keep taking steps; the end of a step and an answer are events, handled as they come."""
+        """Train with queries overlapped with computation; return the model and the step count."""
         await self.ask(node, round, 0)
-        asked = {0: node.now()}
-        for taken in count():
-            began = node.now()
-            step = node.spawn(self.step(node, model, round, taken))
+        query_times = {0: node.now()}
+        for num_steps in count():
+            start = node.now()
+            step = node.spawn(self.step(node, model, round, num_steps))
             while not step.done:
                 event = await node.recv("event", version=round)
                 if event.sender != node.name:
-                    self.query_delay = node.now() - asked[event.meta["steps"]]
+                    self.query_delay = node.now() - query_times[event.meta["steps"]]
                     if event.meta["ready"]:
                         step.cancel()
-                        return model, taken
+                        return model, num_steps
             model = await step
-            self.seconds = node.now() - began + self.query_delay
-            asked[taken + 1] = node.now()
-            await self.ask(node, round, taken + 1)
+            self.seconds = node.now() - start + self.query_delay
+            query_times[num_steps + 1] = node.now()
+            await self.ask(node, round, num_steps + 1)
         raise AssertionError("unreachable")
 
-    async def step(self, node: Node, model: Vector, round: int, taken: int) -> Vector:
-        trained = await node.train(model, 1, reset=taken == 0)
+    async def step(self, node: Node, model: Vector, round: int, num_steps: int) -> Vector:
+        """Take a local step and post a completion event."""
+        trained = await node.train(model, 1, reset=num_steps == 0)
         await node.send(node.name, "event", version=round)
         return trained
 
     async def ask(self, node: Node, round: int, steps: int) -> None:
+        """Send a progress report and query to the state server."""
         meta = {"steps": steps, "seconds": self.seconds}
         await node.send(node.members("state_server")[0], "state", version=round, meta=meta)

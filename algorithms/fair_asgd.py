@@ -1,14 +1,14 @@
 """Fair ASGD: asynchronous SGD to which all workers contribute equally often.
 
-After an idea known from an abstract alone: Li, Li, Wang et al., "Gradient Scheduling with Global Momentum for Non-IID
-Data Distributed Asynchronous Training", 2019 (arXiv:1902.07848). The rule is this project's own.
+Inspired by the abstract of Li, Li, Wang et al.: "Gradient Scheduling with Global Momentum for Non-IID Data Distributed
+Asynchronous Training", 2019 (arXiv:1902.07848). The full text was not available, so the update rule is original.
 
     worker i:  pull x;  push its r-th gradient g
-    server:    for r = 0, 1, 2, ...:  take the r-th gradient of each worker, in the order in which they come
-                                      x = x - lr * g / N at once;  send x to that worker
+    server:    for r = 0, 1, 2, ...:  for each worker's r-th gradient, in arrival order:
+                                      x = x - lr * g / N;  send x to that worker
 
-So whoever is ahead waits until all have contributed as often. `asgd` lets fast workers pull the model towards their own
-data. The workload's momentum is kept on the server and applies to every push. The paper also averages some gradients.
+Fast workers block until the others catch up, which avoids the bias of `asgd` towards their data. The server applies
+the workload's momentum at every push. The paper's partial gradient averaging is not implemented.
 """
 
 from itertools import count
@@ -17,19 +17,19 @@ from testbed.api import Algorithm, Node, NoHyper
 
 
 class FairASGD(Algorithm[NoHyper]):
-    """A global step for every gradient, and as many of each worker."""
+    """Asynchronous SGD with an equal number of updates from each worker."""
 
     roles = ("server",)
-    reference = "this project's own, after an abstract: Li et al., 2019, arXiv:1902.07848"
+    reference = "original, based on the abstract of Li et al., 2019, arXiv:1902.07848"
     family = "asynchronous"
     status = "reconstructed"
 
     async def server(self, node: Node) -> None:
         model, optimiser, version = node.initial_model(), node.optimiser(), 0
         await node.broadcast(node.workers, "model", model, version=version)
-        for turn in count():
+        for iteration in count():
             for _ in node.workers:
-                pushed = await node.recv("gradient", version=turn)  # later ones stay unread
+                pushed = await node.recv("gradient", version=iteration)  # later versions remain queued
                 node.note("staleness", version - pushed.meta["model"], pushed.sender)
                 optimiser.step(model, pushed.vector, node.lr / len(node.workers))
                 version += 1
@@ -37,7 +37,7 @@ class FairASGD(Algorithm[NoHyper]):
                 node.spawn(node.send(pushed.sender, "model", model, version=version))
 
     async def worker(self, node: Node) -> None:
-        for turn in count():
+        for iteration in count():
             pulled = await node.recv("model", node.server)
             gradient = await node.gradient(pulled.vector)
-            await node.send(node.server, "gradient", gradient.vector, version=turn, meta={"model": pulled.version})
+            await node.send(node.server, "gradient", gradient.vector, version=iteration, meta={"model": pulled.version})

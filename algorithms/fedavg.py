@@ -8,8 +8,7 @@ from Decentralized Data", AISTATS 2017 (arXiv:1602.05629), algorithm 1.
                n_S = sum over k in S_t of n_k
     worker k:  w_k = W_t after E local SGD steps;  send w_k
 
-The paper counts local epochs; here E counts steps, as in all other algorithms of this testbed. The
-local momentum starts at zero in every round.
+E counts steps rather than the paper's epochs, as in all built-in algorithms. Local momentum is reset in every round.
 """
 
 from dataclasses import dataclass
@@ -23,16 +22,16 @@ from testbed.api import Algorithm, Node, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of FedAvg."""
+    """Hyperparameters of FedAvg."""
 
     local_steps: Annotated[int, Ge(0), Le(1_000_000)] = 10
     """E: local steps per round."""
     fraction: Annotated[float, Gt(0), Le(1)] = 1.0
-    """C: share of the workers that take part in a round; 1 suits a few sites on a WAN."""
+    """C: fraction of workers sampled per round; 1 is typical of cross-silo training."""
 
 
 class FedAvg(Algorithm[Hyper]):
-    """Several local steps per round, with a barrier after each round."""
+    """Federated averaging: local SGD with synchronous model averaging."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -43,17 +42,15 @@ class FedAvg(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         model = node.initial_model()
         for version in count():
-            chosen = self.choose(node)
-            await node.broadcast(chosen, "model", model, version=version)
-            trained = await node.gather("trained", chosen, version=version)
-            model = weighted_mean(  # W_{t+1} = sum_k (n_k / n_S) w_k
-                [message.vector for message in trained],
-                [message.meta["samples"] for message in trained],
-            )
+            clients = self.choose(node)
+            await node.broadcast(clients, "model", model, version=version)
+            updates = await node.gather("trained", clients, version=version)
+            samples = [message.meta["samples"] for message in updates]
+            model = weighted_mean([message.vector for message in updates], samples)  # W_{t+1} = sum_k (n_k / n_S) w_k
             node.snapshot(model, version + 1)
 
     def choose(self, node: Node) -> list[str]:
-        """Return S_t, in rank order."""
+        """Sample the participating workers S_t and return them in rank order."""
         size = max(int(self.hyper.fraction * len(node.workers) + 1e-9), 1)  # 0.29 * 100 is 28.999...
         if size == len(node.workers):
             return list(node.workers)

@@ -1,4 +1,4 @@
-"""FedBuff: a server steps along the mean of a few workers' changes as soon as it has them.
+"""FedBuff: federated learning with buffered asynchronous aggregation.
 
 Nguyen, Malik, Zhan, Yousefpour, Rabbat, Malek, Huba: "Federated Learning with Buffered Asynchronous Aggregation",
 AISTATS 2022 (arXiv:2106.06639), algorithm 1.
@@ -8,7 +8,7 @@ AISTATS 2022 (arXiv:2106.06639), algorithm 1.
                             send x_t to that worker
     worker:    w = x_t after H local steps;  send (x_t - w, t)
 
-In the paper another client takes the place of one that has answered; here all workers go on.
+The paper samples a new client whenever one finishes; here all workers train continuously.
 """
 
 from dataclasses import dataclass
@@ -22,18 +22,18 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of FedBuff."""
+    """Hyperparameters of FedBuff."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """H: local steps of a task."""
+    """H: local steps per update."""
     buffer: Annotated[int, Ge(1), Le(1_000_000)] | None = None
-    """n: changes that make a step; by default half the number of workers; 10 in the paper."""
+    """n: buffer size in updates; defaults to half the number of workers (10 in the paper)."""
     server_lr: Annotated[float, Gt(0)] = 1.0
-    """e: how far the server follows them."""
+    """e: server learning rate."""
 
 
 class FedBuff(Algorithm[Hyper]):
-    """A common step for every few changes that arrive, without a barrier."""
+    """Federated learning with buffered asynchronous aggregation."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -43,23 +43,23 @@ class FedBuff(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         model, version = node.initial_model(), 0
-        size = self.hyper.buffer or -(-len(node.workers) // 2)
-        total, held = np.zeros_like(model), 0
+        capacity = self.hyper.buffer or -(-len(node.workers) // 2)
+        buffer, num_buffered = np.zeros_like(model), 0
         await node.broadcast(node.workers, "model", model, version=version)
         while True:
-            trained = await node.recv("change")
-            stale = version - trained.version
-            node.note("staleness", stale, trained.sender)
-            total += trained.vector / np.float32(np.sqrt(1 + stale))
-            held += 1
-            if held == size:
-                model -= np.float32(self.hyper.server_lr / size) * total
-                total, held, version = np.zeros_like(model), 0, version + 1
+            update = await node.recv("change")
+            staleness = version - update.version
+            node.note("staleness", staleness, update.sender)
+            buffer += update.vector / np.float32(np.sqrt(1 + staleness))
+            num_buffered += 1
+            if num_buffered == capacity:
+                model -= np.float32(self.hyper.server_lr / capacity) * buffer
+                buffer, num_buffered, version = np.zeros_like(model), 0, version + 1
                 node.snapshot(model, version)
-            node.spawn(node.send(trained.sender, "model", model, version=version))
+            node.spawn(node.send(update.sender, "model", model, version=version))
 
     async def worker(self, node: Node) -> None:
         while True:
             pulled = await node.recv("model", node.server)
-            change = pulled.vector - await node.train(pulled.vector, self.hyper.local_steps)
-            await node.send(node.server, "change", change, version=pulled.version)
+            delta = pulled.vector - await node.train(pulled.vector, self.hyper.local_steps)
+            await node.send(node.server, "change", delta, version=pulled.version)

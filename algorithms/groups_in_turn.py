@@ -1,14 +1,14 @@
-"""Groups in turn: only a few workers push at a time, while the others compute.
+"""Round-robin group synchronisation, which reduces contention at the parameter server.
 
-After an idea known from an abstract alone, "Group Stale Synchronous Parallel" against contention at a server; all else
-is this project's own.
+Inspired by an abstract on "Group Stale Synchronous Parallel". The full text was not available, so the update rule is
+original.
 
-    server:    for each group in turn:  tell the next one to push;  wait for this one's gradients
-               x = x - lr * n / N * their mean, of n of all N workers;  send x to the group
-    worker:    take x;  compute a gradient;  wait for the word;  push
+    server:    for each group of n out of N workers:  send a token to the next group;  gather this group's gradients
+               x = x - lr * n / N * mean gradient;  send x to the group
+    worker:    receive x;  compute a gradient;  wait for the token;  push
 
-The word goes out one group ahead, so that the link never rests. With m groups every gradient is m - 1 steps old. One
-group is SSGD, and groups of one worker are ASGD in a fixed order.
+The token is sent one group ahead to keep the link busy. With m groups, every gradient has staleness m - 1. A single
+group gives SSGD, and groups of one worker give round-robin ASGD.
 """
 
 from dataclasses import dataclass
@@ -17,36 +17,36 @@ from typing import Annotated
 
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, parts, weighted_mean
+from testbed.api import Algorithm, Node, split_evenly, weighted_mean
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of groups in turn."""
+    """Hyperparameters of round-robin group synchronisation."""
 
     groups: Annotated[int, Ge(1), Le(10_000)] | None = None
-    """m: how many groups of about equal size to form; by default each site is one."""
+    """m: number of groups of near-equal size; defaults to one group per site."""
 
 
 class GroupsInTurn(Algorithm[Hyper]):
-    """A common step for each group of workers, one after the other."""
+    """Parameter server SGD with round-robin synchronisation of worker groups."""
 
     Hyper = Hyper
     roles = ("server",)
-    reference = "this project's own, after an abstract on groups that synchronise in circular order"
+    reference = "original, based on an abstract on Group Stale Synchronous Parallel"
     family = "asynchronous"
     status = "reconstructed"
 
     async def server(self, node: Node) -> None:
         workers, groups = node.workers, node.sites
         if self.hyper.groups:
-            groups = [workers[cut] for cut in parts(len(workers), min(self.hyper.groups, len(workers)))]
+            groups = [workers[part] for part in split_evenly(len(workers), min(self.hyper.groups, len(workers)))]
         model, optimiser = node.initial_model(), node.optimiser()
         await node.broadcast(workers, "model", model)
         await node.broadcast(groups[0], "turn")
         for version in count():
-            group, following = groups[version % len(groups)], groups[(version + 1) % len(groups)]
-            node.spawn(node.broadcast(following, "turn"))
+            group, next_group = groups[version % len(groups)], groups[(version + 1) % len(groups)]
+            node.spawn(node.broadcast(next_group, "turn"))
             pushed = await node.gather("gradient", group)
             mean = weighted_mean([message.vector for message in pushed])
             optimiser.step(model, mean, node.lr * len(group) / len(workers))

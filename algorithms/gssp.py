@@ -1,18 +1,18 @@
-"""GSSP: workers wait for slow ones of their own group only, and the groups' servers tell each other what they did.
+"""GSSP: bounded staleness within groups and asynchronous updates between groups.
 
 Sun, Gui, Guo, Qi, Wang, Liao: "GSSP: Eliminating Stragglers Through Grouping Synchronous for Distributed Deep Learning
 in Heterogeneous Cluster", IEEE Transactions on Cloud Computing, 2021 (10.1109/TCC.2021.3062398).
 
-    worker:          pull x from its group's server;  push g
-    group's server:  x = x - e g / N;  S = S + g;  answer as in `ssp`, with the slowest worker of the group
-                     after as many pushes as it has workers:  send S to all other groups' servers;  S = 0
-                     on S of another group:  x = x - e S / N
+    worker:        pull x from the group server;  push g
+    group server:  x = x - e g / N;  S = S + g;  reply as in `ssp`, with the bound applied within the group
+                   every n pushes, for n group members:  send S to the other group servers;  S = 0
+                   on S from another group:  x = x - e S / N
 
-So every gradient moves every server's model once, and only sums cross the WAN. Each site has a server. By default its
-workers are a group; with `groups: 4` there are so many, of workers that are about equally fast.
+Every server applies every gradient once, and only aggregated gradients cross the WAN. Each site has a server, and by
+default its workers form a group. `groups: 4` instead forms four groups of workers with similar speed.
 
-How to group by speed is reconstructed: by one step at the start. In the public code, groups are fixed and their servers
-never talk to each other, though they should. Its compression (GDTopK) is left out.
+The grouping rule, which times one step at startup, is reconstructed. The public code uses fixed groups and omits the
+communication between servers. GDTopK compression is not implemented.
 """
 
 from dataclasses import dataclass
@@ -21,21 +21,21 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Clocks, Node, parts
+from testbed.api import Algorithm, Clocks, Node, split_evenly
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of GSSP."""
+    """Hyperparameters of GSSP."""
 
     bound: Annotated[int, Ge(0), Le(1_000_000)] = 3
-    """Steps that a worker may be ahead of the slowest of its group when it pulls."""
+    """Staleness bound within a group, in steps."""
     groups: Annotated[int, Ge(1), Le(10_000)] | None = None
-    """How many groups to form by speed, at most one a site; by default each site is one."""
+    """Number of groups formed by speed, capped at the number of sites; defaults to grouping by site."""
 
 
 class GSSP(Algorithm[Hyper]):
-    """A bound on how far workers of a group drift apart, and none between groups."""
+    """SSP within worker groups, with asynchronous updates between groups."""
 
     Hyper = Hyper
     roles = ("group",)
@@ -45,23 +45,23 @@ class GSSP(Algorithm[Hyper]):
     status = "reconstructed"
 
     async def group(self, node: Node) -> None:
-        joined = {message.sender: message.meta["group"] for message in await node.gather("join", node.workers)}
-        groups = [group for group in node.members("group") if group in joined.values()]
-        clocks = Clocks([worker for worker, group in joined.items() if group == node.name], self.hyper.bound)
+        membership = {message.sender: message.meta["group"] for message in await node.gather("join", node.workers)}
+        groups = [group for group in node.members("group") if group in membership.values()]
+        clocks = Clocks([worker for worker, group in membership.items() if group == node.name], self.hyper.bound)
         model, optimiser, version = node.initial_model(), node.optimiser(), 0
         total, pushes = np.zeros_like(model), 0
-        while clocks.steps:  # a server without a group has nothing to do
+        while clocks.steps:  # a server with no workers exits
             for worker in clocks.ready():
                 node.spawn(node.send(worker, "model", model, version=version))
-            came = await node.recv("gradient")
-            optimiser.step(model, came.vector, node.lr / len(node.workers))
+            message = await node.recv("gradient")
+            optimiser.step(model, message.vector, node.lr / len(node.workers))
             version += 1
             if node.name == groups[0]:
                 node.snapshot(model, version)
-            if came.sender not in clocks.steps:
+            if message.sender not in clocks.steps:
                 continue
-            clocks.tick(came.sender)
-            total, pushes = total + came.vector, pushes + 1
+            clocks.tick(message.sender)
+            total, pushes = total + message.vector, pushes + 1
             if pushes == len(clocks.steps):
                 node.spawn(node.broadcast([group for group in groups if group != node.name], "gradient", total))
                 total, pushes = np.zeros_like(model), 0
@@ -78,9 +78,9 @@ class GSSP(Algorithm[Hyper]):
         """Return the server of this worker's group."""
         if self.hyper.groups is None:
             return node.nearest("group")
-        began, servers = node.now(), node.members("group")
+        start, servers = node.now(), node.members("group")
         await node.gradient(node.initial_model())
-        seconds = await node.all_gather(node.workers, "seconds", np.array([node.now() - began], np.float32))
-        place = np.argsort(seconds, kind="stable").tolist().index(node.rank)
-        cuts = parts(len(node.workers), min(self.hyper.groups, len(servers)))
-        return next(server for server, cut in zip(servers, cuts, strict=False) if place < cut.stop)
+        seconds = await node.all_gather(node.workers, "seconds", np.array([node.now() - start], np.float32))
+        speed_rank = np.argsort(seconds, kind="stable").tolist().index(node.rank)
+        parts = split_evenly(len(node.workers), min(self.hyper.groups, len(servers)))
+        return next(server for server, part in zip(servers, parts, strict=False) if speed_rank < part.stop)

@@ -1,17 +1,16 @@
-"""HALoS: asynchronous DiLoCo within each region, and once more between the regions.
+"""HALoS: hierarchical asynchronous local SGD with regional and global parameter servers.
 
 Kim et al.: "HALoS: Hierarchical Asynchronous Local SGD over Slow Networks for Geo-Distributed Large Language
 Model Training", ICML 2025 (arXiv:2506.04531).
 
-    worker:          w = x after H_i local steps;  send x - w to the region's server;  go on with its x
-    region's server: on a change:  step along it with delayed Nesterov;  send x to that worker
-                     after K changes since the last merge:  send U = x at the last merge - x
-                     on the global model g:  x = (1 - a) x + a g
-    global server:   on U:  step along it with delayed Nesterov;  send the model to that region
+    worker:           w = x after H_i local steps;  send D = x - w to the regional server;  receive x
+    regional server:  on D:  apply it with Delayed Nesterov;  send x to that worker
+                      K updates after the last merge:  send U = (x at the last merge) - x
+                      on the global model g:  x = (1 - a) x + a g
+    global server:    on U:  apply it with Delayed Nesterov;  send g to that region
 
-So only one change in K crosses the slow links, and nobody waits for it. A region is a site. The settings are those
-of the public code. `async_diloco` explains delayed Nesterov and H_i; speeds are compared within a region, which is
-reconstructed.
+Only one update in K crosses the WAN, and it overlaps with training. Each site is a region. The defaults follow the
+public code. See `async_diloco` for Delayed Nesterov and H_i; normalising speeds per region is reconstructed.
 """
 
 from dataclasses import dataclass
@@ -25,30 +24,30 @@ from testbed.api import Algorithm, DelayedNesterov, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of HALoS."""
+    """Hyperparameters of HALoS."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 8
     """H: local steps of a region's fastest worker."""
     merge_after: Annotated[int, Ge(1), Le(1_000_000)] = 32
-    """K: changes that a region takes in before it sends their sum on."""
+    """K: number of updates that a region accumulates before sending them to the global server."""
     mixing: Annotated[float, Gt(0), Le(1)] = 0.25
-    """a: the global model's share in a merge."""
+    """a: weight of the global model in a merge."""
     region_lr: Annotated[float, Gt(0)] = 0.2
-    """How far a worker's change moves its region's model."""
+    """Learning rate of the regional servers."""
     region_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
-    """Momentum of a region's model."""
+    """Momentum of the regional servers."""
     region_every: Annotated[int, Ge(1), Le(1_000_000)] = 16
-    """Changes after which a region's momentum is renewed."""
+    """Pseudo-gradients per regional momentum update."""
     global_lr: Annotated[float, Gt(0)] = 0.15
-    """How far a region's change moves the global model."""
+    """Learning rate of the global server."""
     global_momentum: Annotated[float, Ge(0), Lt(1)] = 0.5
-    """Momentum of the global model."""
+    """Momentum of the global server."""
     global_every: Annotated[int, Ge(1), Le(1_000_000)] = 2
-    """Changes after which the global momentum is renewed."""
+    """Pseudo-gradients per global momentum update."""
 
 
 class HALoS(Algorithm[Hyper]):
-    """Asynchronous local steps within regions, whose models are merged asynchronously."""
+    """Hierarchical asynchronous local SGD with regional parameter servers."""
 
     Hyper = Hyper
     roles = ("server", "region")
@@ -61,39 +60,39 @@ class HALoS(Algorithm[Hyper]):
         hyper, model, version = self.hyper, node.initial_model(), 0
         outer = DelayedNesterov(hyper.global_lr * hyper.global_every, hyper.global_momentum, hyper.global_every)
         while True:
-            region = await node.recv("progress")
-            outer.step(model, region.vector)
-            node.note("staleness", version - region.version, region.sender)
+            update = await node.recv("progress")
+            outer.step(model, update.vector)
+            node.note("staleness", version - update.version, update.sender)
             version += 1
             node.snapshot(model, version)
-            node.spawn(node.send(region.sender, "global", model, version=version))
+            node.spawn(node.send(update.sender, "global", model, version=version))
 
     async def region(self, node: Node) -> None:
         hyper, speeds = self.hyper, dict[str, float]()
         self.model, self.merged, self.version, self.changes = node.initial_model(), node.initial_model(), 0, 0
         outer = DelayedNesterov(hyper.region_lr * hyper.region_every, hyper.region_momentum, hyper.region_every)
         while True:
-            trained = await node.recv("change")
-            outer.step(self.model, trained.vector)
+            update = await node.recv("change")
+            outer.step(self.model, update.vector)
             self.changes += 1
             if self.changes == hyper.merge_after:
                 node.spawn(self.merge(node))
-            speeds[trained.sender] = trained.meta["speed"]
-            steps = max(1, round(hyper.local_steps * speeds[trained.sender] / max(speeds.values())))
-            node.spawn(node.send(trained.sender, "model", self.model, meta={"steps": steps}))
+            speeds[update.sender] = update.meta["speed"]
+            steps = max(1, round(hyper.local_steps * speeds[update.sender] / max(speeds.values())))
+            node.spawn(node.send(update.sender, "model", self.model, meta={"steps": steps}))
 
     async def merge(self, node: Node) -> None:
-        """Swap this region's progress for the global model, while changes go on coming in."""
+        """Push the accumulated update and merge the global model, concurrently with worker updates."""
         await node.send(node.server, "progress", self.merged - self.model, version=self.version)
-        answer = await node.recv("global", node.server)
-        self.model += np.float32(self.hyper.mixing) * (answer.vector - self.model)  # x = (1 - a) x + a g
-        self.merged, self.version, self.changes = self.model.copy(), answer.version, 0
+        reply = await node.recv("global", node.server)
+        self.model += np.float32(self.hyper.mixing) * (reply.vector - self.model)  # x = (1 - a) x + a g
+        self.merged, self.version, self.changes = self.model.copy(), reply.version, 0
 
     async def worker(self, node: Node) -> None:
         model, steps, region = node.initial_model(), self.hyper.local_steps, node.nearest("region")
         while True:
-            began = node.now()
-            change = model - await node.train(model, steps, reset=False)
-            await node.send(region, "change", change, meta={"speed": steps / (node.now() - began)})
-            answer = await node.recv("model", region)
-            model, steps = answer.vector, answer.meta["steps"]
+            start = node.now()
+            pseudo_grad = model - await node.train(model, steps, reset=False)
+            await node.send(region, "change", pseudo_grad, meta={"speed": steps / (node.now() - start)})
+            reply = await node.recv("model", region)
+            model, steps = reply.vector, reply.meta["steps"]

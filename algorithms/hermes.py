@@ -1,20 +1,20 @@
-"""Hermes: a worker keeps its model to itself until its loss has clearly fallen.
+"""Hermes: workers push their model only after a significant decrease in loss.
 
 Basani, Vivek, Krishna, Paul: "When Less is More: Achieving Faster Convergence in Distributed Edge Machine Learning",
 HiPC 2024 (arXiv:2410.20495), and its public code.
 
-    worker i:  a task:  H_i local steps on its own w, with the mean loss L_w
-               z = (L_w - mean) / deviation, over the losses of its last 10 tasks
-               z <= a:  send (w, L_w);  w = the server's x;  forget the losses
-               else:    go on with w;  from the 5th time in a row on:  a = 0.9 a
+    worker i:  each round:  H_i local steps on w, with mean loss L_w
+               z = z-score of L_w among the last 10 losses
+               z <= a:  send (w, L_w);  receive w = x;  clear the loss history
+               else:    keep w;  after 5 or more consecutive misses:  a = 0.9 a
     server:    x = (x / L + w / L_w) / (1 / L + 1 / L_w);  L = L_w;  send x to that worker
-               H_i times the median time of a task / that of the worker, if that is an outlier
+               if the round time t_i is an outlier:  H_i = H_i * median(t) / t_i
 
-An outlier is more than 1.5 times the distance of the quartiles away from them. n losses have no z below -sqrt(n - 1),
-so at first at most every third task is sent. As the threshold never gets stricter again, it may become every second.
+An outlier is more than 1.5 interquartile ranges outside the quartiles. With n losses, z >= -sqrt(n - 1), so initially a
+worker pushes at most every third round. The threshold is only ever relaxed, so this can become every second round.
 
-The code compares losses on test data, which workers here have none of, and sizes mini-batches for outliers, too. It
-sends sums of gradients, which for sums that match is the same mean of models.
+The public code uses the test loss, which is not available to workers here, and also adapts the batch size of outliers.
+It sends accumulated gradients, which is equivalent to averaging the corresponding models.
 """
 
 from dataclasses import dataclass
@@ -29,20 +29,20 @@ from testbed.api import Algorithm, Node, Vector, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of Hermes."""
+    """Hyperparameters of Hermes."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """H: local steps of a task at the start."""
+    """H: initial number of local steps per round."""
     threshold: float = -1.3
-    """a at the start: how many deviations the loss must be below its mean."""
+    """a: initial z-score threshold for pushing an update."""
     window: Annotated[int, Ge(2), Le(10_000)] = 10
-    """Losses that are compared."""
+    """Length of the loss history."""
     patience: Annotated[int, Ge(1), Le(1_000_000)] = 5
-    """Tasks without a message after which the threshold gets closer to 0."""
+    """Number of rounds without a push after which the threshold is relaxed."""
 
 
 class Hermes(Algorithm[Hyper]):
-    """Local steps without a word, until there is progress to report."""
+    """Asynchronous local SGD that pushes only after a significant decrease in loss."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -54,29 +54,29 @@ class Hermes(Algorithm[Hyper]):
         model, loss, version, times = node.initial_model(), inf, 0, dict[str, float]()
         while True:
             pushed = await node.recv("model")
-            new, steps = max(pushed.meta["loss"], 1e-12), pushed.meta["steps"]
-            model, loss = weighted_mean([model, pushed.vector], [1 / loss, 1 / new]), new
+            worker_loss, steps = max(pushed.meta["loss"], 1e-12), pushed.meta["steps"]
+            model, loss = weighted_mean([model, pushed.vector], [1 / loss, 1 / worker_loss]), worker_loss
             node.note("staleness", version - pushed.version, pushed.sender)
             version += 1
             node.snapshot(model, version)
             seconds = times[pushed.sender] = pushed.meta["seconds"]
-            low, middle, high = np.percentile(list(times.values()), (25, 50, 75))
-            if not low - 1.5 * (high - low) <= seconds <= high + 1.5 * (high - low):
-                steps = max(1, round(steps * middle / seconds))
+            q1, median, q3 = np.percentile(list(times.values()), (25, 50, 75))
+            if not q1 - 1.5 * (q3 - q1) <= seconds <= q3 + 1.5 * (q3 - q1):
+                steps = max(1, round(steps * median / seconds))
             node.spawn(node.send(pushed.sender, "model", model, version=version, meta={"steps": steps}))
 
     async def worker(self, node: Node) -> None:
         model, version, steps = node.initial_model(), 0, self.hyper.local_steps
         threshold, misses, losses = self.hyper.threshold, 0, list[float]()
         while True:
-            began = node.now()
+            start = node.now()
             model, loss = await self.task(node, model, steps)
             losses = [*losses, loss][-self.hyper.window :]
             if loss - np.mean(losses) <= threshold * np.std(losses) and len(losses) > 1:
-                meta = {"loss": loss, "steps": steps, "seconds": node.now() - began}
+                meta = {"loss": loss, "steps": steps, "seconds": node.now() - start}
                 await node.send(node.server, "model", model, version=version, meta=meta)
-                answer = await node.recv("model", node.server)
-                model, version, steps = answer.vector, answer.version, answer.meta["steps"]
+                reply = await node.recv("model", node.server)
+                model, version, steps = reply.vector, reply.version, reply.meta["steps"]
                 misses, losses = 0, []
             else:
                 misses += 1
@@ -85,9 +85,9 @@ class Hermes(Algorithm[Hyper]):
 
     async def task(self, node: Node, model: Vector, steps: int) -> tuple[Vector, float]:
         """Return the model after local steps, and their mean loss."""
-        model, optimiser, total = model.copy(), node.optimiser(), 0.0
+        model, optimiser, total_loss = model.copy(), node.optimiser(), 0.0
         for _ in range(steps):
             gradient = await node.gradient(model)
             optimiser.step(model, gradient.vector, node.lr)
-            total += gradient.loss
-        return model, total / steps
+            total_loss += gradient.loss
+        return model, total_loss / steps

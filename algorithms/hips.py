@@ -1,20 +1,21 @@
-"""HiPS: a parameter server in every data centre, and one above them.
+"""HiPS: hierarchical parameter servers, with one per data centre and a global one.
 
 Li, Yu, Wang: "Geo-Distributed Machine Learning: Framework and Technology Exceeding LAN Speed", ZTE Technology Journal
 26(5), 2020, and the public code of GeoMX.
 
-    worker:           w = x after K1 local steps;  send w to the server of its data centre
-    a centre's:       x = the mean of its workers' w;  after every K2-th time  send x - y to the global server,
-                      with y = the global model that it had last;  x = y = the answer;  send x to its workers
-    global server:    z = z + sum over all centres of n / N (x - y),  where n of all N workers are there
+    worker:           w = x after K1 local steps;  send w to the regional server
+    regional server:  x = mean of its workers' w
+                      every K2 rounds:  send x - y, where y is the last global model;  receive x = y = z
+                      send x to its workers
+    global server:    z = z + sum over regions of n / N (x - y),  for a region with n of the N workers
 
-So a centre's traffic over the WAN does not depend on how many workers it has. With K1 = K2 = 1 the result is that of
-SSGD, but for adaptive optimisers, as workers take the steps here and the global server does there. More steps make it
-HFA, for which the authors take K1 = 20 and K2 = 10. With `asynchronous: true`, as in their MixedSync, the global server
-answers each centre at once. A data centre is a site.
+Each site is a data centre, and its WAN traffic is independent of its number of workers. K1 = K2 = 1 is equivalent to
+SSGD except under adaptive optimisers, because the optimiser runs on the workers. Larger values give HFA, for which the
+authors use K1 = 20 and K2 = 10. With `asynchronous: true` (MixedSync), the global server replies to each region
+immediately.
 
-Clipping needs the mean gradient. So if the workload clips and every step is synchronous, workers and centres send
-gradients instead, and the global server takes the step: that is SSGD with any optimiser.
+Clipping requires the mean gradient. If it is enabled and every step is synchronous, gradients are sent instead of
+models and the global server runs the optimiser, which is equivalent to SSGD under any optimiser.
 """
 
 from collections import Counter
@@ -30,18 +31,18 @@ from testbed.api import Algorithm, Node, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of HiPS."""
+    """Hyperparameters of HiPS."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 1
-    """K1: a worker's steps between two averages within its data centre."""
+    """K1: local steps per aggregation within a data centre."""
     local_rounds: Annotated[int, Ge(1), Le(1_000_000)] = 1
-    """K2: such averages between two messages to the global server."""
+    """K2: local aggregations per global aggregation."""
     asynchronous: bool = False
-    """Whether data centres do not wait for each other."""
+    """Whether global aggregation is asynchronous (MixedSync)."""
 
 
 class HiPS(Algorithm[Hyper]):
-    """Averages within data centres, and less often between them."""
+    """Hierarchical parameter servers that aggregate within and across data centres."""
 
     Hyper = Hyper
     roles = ("server", "region")
@@ -58,8 +59,8 @@ class HiPS(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         model, optimiser = node.initial_model(), node.optimiser()
         members = Counter(message.meta["region"] for message in await node.gather("join", node.workers))
-        for region, number in members.items():
-            await node.send(region, "members", meta={"number": number})
+        for region, num_workers in members.items():
+            await node.send(region, "members", meta={"number": num_workers})
         for version in count(1):
             if self.hyper.asynchronous:
                 pushed = [await node.recv("change")]
@@ -75,16 +76,16 @@ class HiPS(Algorithm[Hyper]):
             node.spawn(node.broadcast([message.sender for message in pushed], "model", model, version=version))
 
     async def region(self, node: Node) -> None:
-        model = last = node.initial_model()
-        number = (await node.recv("members", node.server)).meta["number"]
-        workers = sorted([(await node.recv("join")).sender for _ in range(number)])
+        model = global_model = node.initial_model()
+        num_workers = (await node.recv("members", node.server)).meta["number"]
+        workers = sorted([(await node.recv("join")).sender for _ in range(num_workers)])
         for version in count(1):
-            trained = await node.gather("trained", workers, version=version)
-            model = weighted_mean([message.vector for message in trained])
+            messages = await node.gather("trained", workers, version=version)
+            model = weighted_mean([message.vector for message in messages])
             if version % self.hyper.local_rounds == 0:
-                update = model if self.sends_gradients(node) else model - last
+                update = model if self.sends_gradients(node) else model - global_model
                 await node.send(node.server, "change", update, version=version)
-                model = last = (await node.recv("model", node.server)).vector
+                model = global_model = (await node.recv("model", node.server)).vector
             await node.broadcast(workers, "model", model, version=version)
 
     async def worker(self, node: Node) -> None:

@@ -1,17 +1,17 @@
-"""LB-BSP: synchronous SGD in which a worker's mini-batch is as large as it is fast.
+"""LB-BSP: synchronous SGD with batch sizes proportional to worker throughput.
 
 Chen, Weng, Wang, Li, Li: "Semi-Dynamic Load Balancing: Efficient Distributed Learning in Non-Dedicated Environments",
 SoCC 2020 (arXiv:1806.02508).
 
     worker i:  g_i on b_i samples, which takes t_i seconds;  push (g_i, t_i)
     server:    x = x - e * sum_i b_i g_i / sum_i b_i
-               v_i = the mean of b_i / t_i over the last rounds;  b_i = v_i / sum v  of all samples of a round
+               v_i = moving average of b_i / t_i;  b_i = global batch size * v_i / sum_j v_j
 
-A step is that on all mini-batches together, whatever their sizes, so with equal speeds this is SSGD. The paper predicts
-v_i with a neural network; here it is a moving average. Its second rule, for GPUs, is left out.
+Each update is one step on the union of the mini-batches, so with homogeneous workers this is SSGD. The paper predicts
+v_i with a neural network instead of a moving average. Its separate rule for GPUs is not implemented.
 
-`every: 100` changes the sizes once an epoch of 100 steps, as DBS does (Ye et al. 2020, arXiv:2007.11831). `travel` is
-this project's own: who is far away computes less, too.
+`every: 100` rebalances once per epoch of 100 steps, as in DBS (Ye et al. 2020, arXiv:2007.11831). `travel` is an
+extension that also gives smaller batches to workers on slow links.
 """
 
 from dataclasses import dataclass
@@ -21,23 +21,23 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, Node, shares, weighted_mean
+from testbed.api import Algorithm, Node, apportion, weighted_mean
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of LB-BSP."""
+    """Hyperparameters of LB-BSP."""
 
     every: Annotated[int, Ge(1), Le(1_000_000)] = 1
-    """Rounds after which the sizes of mini-batches change."""
+    """Number of rounds between batch size updates."""
     memory: Annotated[float, Ge(0), Lt(1)] = 0.5
-    """How much of a worker's speed is that of earlier rounds."""
+    """Decay of the moving average of worker throughput."""
     travel: bool = False
-    """Whether the time that models and gradients are under way counts like computing."""
+    """Whether the throughput estimate includes communication time."""
 
 
 class LBBSP(Algorithm[Hyper]):
-    """One global step per round, on mini-batches whose sizes follow speed."""
+    """Synchronous SGD with batch sizes proportional to worker throughput."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -46,28 +46,28 @@ class LBBSP(Algorithm[Hyper]):
     status = "reconstructed"
 
     async def server(self, node: Node) -> None:
-        model, optimiser, workers = node.initial_model(), node.optimiser(), len(node.workers)
-        sizes, speeds = [node.batch] * workers, np.zeros(workers)
+        model, optimiser, num_workers = node.initial_model(), node.optimiser(), len(node.workers)
+        batch_sizes, speeds = [node.batch] * num_workers, np.zeros(num_workers)
         for version in count():
-            meta = {"sizes": sizes, "sent": node.now()}
+            meta = {"sizes": batch_sizes, "sent": node.now()}
             await node.broadcast(node.workers, "model", model, version=version, meta=meta)
             pushed = await node.gather("gradient", node.workers, version=version)
-            gradient = weighted_mean([message.vector for message in pushed], sizes)
+            gradient = weighted_mean([message.vector for message in pushed], batch_sizes)
             optimiser.step(model, gradient, node.lr, raw=True)  # x = x - e * sum_i b_i g_i / sum_i b_i
             node.snapshot(model, version + 1)
-            memory = self.hyper.memory if version else 0.0
-            speeds = memory * speeds + (1 - memory) * np.array([message.meta["speed"] for message in pushed])
+            decay = self.hyper.memory if version else 0.0
+            speeds = decay * speeds + (1 - decay) * np.array([message.meta["speed"] for message in pushed])
             if (version + 1) % self.hyper.every == 0:
-                sizes = shares(speeds.tolist(), node.batch * workers)
+                batch_sizes = apportion(speeds.tolist(), node.batch * num_workers)
 
     async def worker(self, node: Node) -> None:
         while True:
             pulled = await node.recv("model", node.server)
-            size, began = pulled.meta["sizes"][node.rank], node.now()
-            gradient = await node.gradient(pulled.vector, batch=size, raw=True)
-            seconds = node.now() - began
+            batch_size, start = pulled.meta["sizes"][node.rank], node.now()
+            gradient = await node.gradient(pulled.vector, batch=batch_size, raw=True)
+            seconds = node.now() - start
             if self.hyper.travel:
-                seconds += 2 * (began - pulled.meta["sent"])  # the gradient takes about as long as the model
-            node.note("batch", size)
-            meta = {"speed": size / max(seconds, 1e-9)}
+                seconds += 2 * (start - pulled.meta["sent"])  # assumes equal upload and download times
+            node.note("batch", batch_size)
+            meta = {"speed": batch_size / max(seconds, 1e-9)}
             await node.send(node.server, "gradient", gradient.vector, version=pulled.version, meta=meta)

@@ -1,17 +1,17 @@
-"""NoLoCo: DiLoCo without an all-reduce, in which workers follow each other in changing pairs.
+"""NoLoCo: DiLoCo with random pairwise averaging instead of all-reduce.
 
 Kolehmainen et al.: "NoLoCo: No-all-reduce Low Communication Training Method for Large Models", 2025
 (arXiv:2506.10911).
 
-    all draw the same random pairs for a round;  worker i, with j:
+    each round, draw a random matching from a shared seed;  worker i, paired with j:
         G_i = x_i after H local steps - x_i;  swap x_i and G_i for those of j
         v_i = m v_i + e (G_i + G_j) / 2 + c ((x_i + x_j) / 2 - x_i)
         x_i = x_i + v_i
 
-So nobody waits for a third. With an odd number of workers, one is on its own in each round.
+A worker synchronises only with its partner. With an odd number of workers, one is unpaired in each round.
 
-The authors also send activations at random between the workers' pipeline stages, which mixes the models further. There
-are no such stages here, so this is a weaker method than theirs. The public code and summaries of the paper differ in c.
+The paper also routes activations randomly between pipeline stages, which adds mixing. Pipeline parallelism is not
+modelled, so this variant is weaker. The public code and summaries of the paper disagree on c.
 """
 
 from dataclasses import dataclass
@@ -26,20 +26,20 @@ from testbed.api import Algorithm, Node, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of NoLoCo."""
+    """Hyperparameters of NoLoCo."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
-    """H: local steps in a round."""
+    """H: local steps per round."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
-    """e: how far a pair follows its mean change."""
+    """e: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.5
-    """m: momentum of the steps of a pair."""
+    """m: outer momentum."""
     attraction: Annotated[float, Ge(0)] = 0.7
-    """c: how far the models of a pair move towards their mean."""
+    """c: weight of the consensus term, which pulls a pair of models towards their mean."""
 
 
 class NoLoCo(Algorithm[Hyper]):
-    """Many local steps, then a step together with one random worker."""
+    """DiLoCo with random pairwise averaging instead of all-reduce."""
 
     Hyper = Hyper
     reference = "Kolehmainen et al., NoLoCo: No-all-reduce Low Communication Training, 2025, arXiv:2506.10911"
@@ -52,18 +52,18 @@ class NoLoCo(Algorithm[Hyper]):
         model = node.initial_model()
         velocity = np.zeros_like(model)
         for version in count(1):
-            change = await node.train(model, self.hyper.local_steps, reset=False) - model  # G_i
+            delta = await node.train(model, self.hyper.local_steps, reset=False) - model  # G_i
             partner = self.partner(node, version)
-            await node.send(partner, "swap", np.concatenate([model, change]), version=version)
-            swapped = await node.recv("swap", partner, version=version)
-            other, others_change = np.split(swapped.vector, 2)
-            change, middle = weighted_mean([change, others_change]), weighted_mean([model, other])
-            velocity = momentum * velocity + lr * change + attraction * (middle - model)
+            await node.send(partner, "swap", np.concatenate([model, delta]), version=version)
+            message = await node.recv("swap", partner, version=version)
+            peer_model, peer_delta = np.split(message.vector, 2)
+            delta, mean_model = weighted_mean([delta, peer_delta]), weighted_mean([model, peer_model])
+            velocity = momentum * velocity + lr * delta + attraction * (mean_model - model)
             model = model + velocity
             node.snapshot(model, version)
 
     def partner(self, node: Node, version: int) -> str:
-        """Return the other one of this worker's pair, or itself."""
-        order = np.random.default_rng(version).permutation(len(node.workers)).tolist()  # the same on all
-        place = order.index(node.rank) ^ 1  # 0 and 1 are a pair, 2 and 3, ...
-        return node.workers[order[place]] if place < len(order) else node.name
+        """Return this worker's partner for a round, or the worker itself if it is unpaired."""
+        order = np.random.default_rng(version).permutation(len(node.workers)).tolist()  # identical on all workers
+        index = order.index(node.rank) ^ 1  # pairs are (0, 1), (2, 3), ...
+        return node.workers[order[index]] if index < len(order) else node.name

@@ -1,16 +1,16 @@
-"""Overlap-FedAvg: a round's models travel while workers train the next one, and the server makes up for the delay.
+"""Overlap-FedAvg: federated averaging with overlapped communication and staleness compensation.
 
 Zhou, Ye, Lv: "Communication-Efficient Federated Learning with Compensated Overlap-FedAvg", IEEE Transactions on
 Parallel and Distributed Systems, 2021 (arXiv:2012.06706), and its public code.
 
-    worker i:  w_i = W_{t-1} after E local steps;  send w_i;  go on with W_t, and wait only if that is not there yet
-    server:    G = sum_i p_i (W_{t-1} - w_i),  where p_i is worker i's share of all samples
-               G' = G + l (W_t - W_{t-1}) * sum_i p_i (W_{t-1} - w_i)^2,  number by number
+    worker i:  w_i = W_{t-1} after E local steps;  send w_i in the background;  receive W_t
+    server:    G = sum_i p_i (W_{t-1} - w_i),  where p_i is worker i's fraction of all samples
+               G' = G + l (W_t - W_{t-1}) * sum_i p_i (W_{t-1} - w_i)^2,  element-wise
                m = u (m + G' - G) + G';  W_{t+1} = W_t - m
 
-G' estimates what the change would have been from W_t, with squares in place of the curvature. The code squares them
-again, which leaves hardly anything of the correction, and lets fast workers take more steps; here all take E. `nbsync`
-does that, and is otherwise this algorithm with l = u = 0.
+G' estimates the pseudo-gradient at W_t, approximating the Hessian by squared updates. The public code squares them a
+second time, which nearly removes the correction. It also lets fast workers take more steps, whereas all take E here.
+`nbsync` has adaptive step counts and otherwise equals this algorithm with l = u = 0.
 """
 
 from dataclasses import dataclass
@@ -25,18 +25,18 @@ from testbed.api import Algorithm, Node, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of Overlap-FedAvg."""
+    """Hyperparameters of Overlap-FedAvg."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """E: local steps in a round."""
+    """E: local steps per round."""
     compensation: Annotated[float, Ge(0)] = 0.04
-    """l: how much is made up for the delay."""
+    """l: weight of the staleness compensation."""
     momentum: Annotated[float, Ge(0), Lt(1)] = 0.0
-    """u: momentum; the authors' code has 0.9, and diverges if E steps go more than a tenth of the way to an optimum."""
+    """u: server momentum; the authors' 0.9 diverges if E steps cover over 10% of the distance to an optimum."""
 
 
 class OverlapFedAvg(Algorithm[Hyper]):
-    """Federated averaging with changes that are one round late."""
+    """FedAvg with overlapped communication and staleness compensation."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -46,16 +46,16 @@ class OverlapFedAvg(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         weight, u = np.float32(self.hyper.compensation), np.float32(self.hyper.momentum)
-        before = model = node.initial_model()
+        previous = model = node.initial_model()
         velocity = np.zeros_like(model)
         for version in count(1):
-            trained = await node.gather("trained", node.workers, version=version)
-            samples = [message.meta["samples"] for message in trained]
-            changes = [before - message.vector for message in trained]
-            late = weighted_mean(changes, samples)  # G
-            correction = weight * (model - before) * weighted_mean([each**2 for each in changes], samples)  # G' - G
-            velocity = u * (velocity + correction) + late + correction
-            before, model = model, model - velocity
+            updates = await node.gather("trained", node.workers, version=version)
+            samples = [message.meta["samples"] for message in updates]
+            deltas = [previous - message.vector for message in updates]
+            pseudo_grad = weighted_mean(deltas, samples)  # G
+            correction = weight * (model - previous) * weighted_mean([delta**2 for delta in deltas], samples)  # G' - G
+            velocity = u * (velocity + correction) + pseudo_grad + correction
+            previous, model = model, model - velocity
             node.snapshot(model, version)
             await node.broadcast(node.workers, "model", model, version=version)
 

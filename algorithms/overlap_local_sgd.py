@@ -1,13 +1,13 @@
-"""Overlap-Local-SGD: workers are pulled towards a common anchor, which is averaged while they train.
+"""Overlap-Local-SGD: local SGD with pullback to an anchor model that is averaged in the background.
 
 Wang, Liang, Joshi: "Overlap Local-SGD: An Algorithmic Approach to Hide Communication Delays in Distributed SGD", ICASSP
 2020 (arXiv:2002.09539), and its public code.
 
-    worker i:  x_i = x_i after K local steps;  wait for the anchor z, which has been under way since the last round
+    worker i:  x_i = x_i after K local steps;  wait for the anchor z from the previous round's all-reduce
                x_i = (1 - a) x_i + a z
                v_i = b v_i + x_i - z;  start the all-reduce of the next z = mean of all z + v_i
 
-The anchor has a momentum b. Nobody waits if an all-reduce takes less than K steps.
+b is the anchor momentum. Communication is fully hidden if an all-reduce takes less than K steps.
 """
 
 from dataclasses import dataclass
@@ -22,18 +22,18 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of Overlap-Local-SGD."""
+    """Hyperparameters of Overlap-Local-SGD."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """K: local steps between two averages."""
+    """K: local steps per round."""
     pull: Annotated[float, Gt(0), Lt(1)] = 0.6
-    """a: how far models move towards the anchor; 0.2 in the authors' code."""
+    """a: pullback strength; 0.2 in the authors' code."""
     momentum: Annotated[float, Ge(0), Lt(1)] = 0.7
     """b: momentum of the anchor; 0 in the authors' code."""
 
 
 class OverlapLocalSGD(Algorithm[Hyper]):
-    """Local steps near an anchor that is one round late."""
+    """Local SGD with pullback to an anchor model averaged in the background."""
 
     Hyper = Hyper
     reference = "Wang et al., Overlap Local-SGD, 2020, arXiv:2002.09539"

@@ -1,4 +1,4 @@
-"""PowerSGD: all-reduce SGD with gradients of low rank.
+"""PowerSGD: all-reduce SGD with low-rank gradient compression and error feedback.
 
 Vogels, Karimireddy, Jaggi: "PowerSGD: Practical Low-Rank Gradient Compression for Distributed Optimization", NeurIPS
 2019 (arXiv:1905.13727), algorithms 1 and 2.
@@ -9,9 +9,9 @@ Vogels, Karimireddy, Jaggi: "PowerSGD: Practical Low-Rank Gradient Compression f
         R_i = M_i' P;  R = the mean of all R_i, by an all-reduce
         E_i = M_i - P R_i';  step along P R';  Q = R
 
-An n x m matrix costs r (n + m) numbers instead of n m, and a second way around the ring. What a worker could not send
-is added to its next gradient (E_i). Biases and other vectors go whole. The workload's momentum is applied to P R'; the
-paper adds P R' once more to each step. As with PyTorch's hook, clipping and weight decay follow decompression.
+An n x m matrix is sent as r (n + m) values, at the cost of a second all-reduce. E_i is the error feedback buffer.
+Biases and other vectors are not compressed. The workload's momentum is applied to P R'; the paper also adds P R' to
+each step. As with PyTorch's hook, clipping and weight decay follow decompression.
 """
 
 from collections.abc import Sequence
@@ -30,14 +30,14 @@ Matrix: TypeAlias = npt.NDArray[np.float32]
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of PowerSGD."""
+    """Hyperparameters of PowerSGD."""
 
     rank: Annotated[int, Ge(1), Le(4096)] = 2
-    """r: rank of the gradients that are sent, as P and Q have so many columns."""
+    """r: rank of the gradient approximation."""
 
 
 class PowerSGD(Algorithm[Hyper]):
-    """One global step per round, along a mean gradient of low rank."""
+    """Low-rank gradient compression by power iteration, with error feedback."""
 
     Hyper = Hyper
     reference = "Vogels et al., PowerSGD: Practical Low-Rank Gradient Compression, 2019, arXiv:1905.13727"
@@ -48,43 +48,43 @@ class PowerSGD(Algorithm[Hyper]):
         model, optimiser = node.initial_model(), node.optimiser()
         matrices = [tensor for tensor in node.tensors if len(tensor.shape) > 1]
         vectors = [slice(tensor.start, tensor.stop) for tensor in node.tensors if len(tensor.shape) < 2]
-        rng = np.random.default_rng(0)  # the same on all
-        right = [self.first_guess(tensor, rng) for tensor in matrices]  # Q of each matrix
-        left_over = np.zeros_like(model)  # E_i
+        rng = np.random.default_rng(0)  # identical on all workers
+        qs = [self.first_guess(tensor, rng) for tensor in matrices]  # Q of each matrix
+        error = np.zeros_like(model)  # E_i
         p_bytes, r_bytes = self.count_bytes(node.payload_tensors)
         for version in count(1):
-            wanted = left_over + (await node.gradient(model, raw=True)).vector  # M_i
+            grad = error + (await node.gradient(model, raw=True)).vector  # M_i
             await node.charge_compression("low_rank")
-            rows = [wanted[tensor.start : tensor.stop].reshape(tensor.shape[0], -1) for tensor in matrices]
-            left = await self.means(node, f"P {version}", [m @ q for m, q in zip(rows, right, strict=True)], p_bytes)
-            left = [np.linalg.qr(p)[0] for p in left]  # P of each, with orthonormal columns
-            own = [m.T @ p for m, p in zip(rows, left, strict=True)]  # R_i
-            means = await self.means(node, f"R {version}", [*own, *(wanted[vector] for vector in vectors)], r_bytes)
-            right, whole = means[: len(own)], means[len(own) :]  # R, which is the next Q, and the vectors' mean
+            ms = [grad[tensor.start : tensor.stop].reshape(tensor.shape[0], -1) for tensor in matrices]
+            ps = await self.means(node, f"P {version}", [m @ q for m, q in zip(ms, qs, strict=True)], p_bytes)
+            ps = [np.linalg.qr(p)[0] for p in ps]  # orthonormalise
+            local_rs = [m.T @ p for m, p in zip(ms, ps, strict=True)]  # R_i
+            means = await self.means(node, f"R {version}", [*local_rs, *(grad[vector] for vector in vectors)], r_bytes)
+            qs, vector_means = means[: len(local_rs)], means[len(local_rs) :]  # R warm-starts the next Q
 
-            mean, sent = np.empty_like(model), wanted.copy()
-            for tensor, p, r, r_i in zip(matrices, left, right, own, strict=True):
+            mean, sent = np.empty_like(model), grad.copy()
+            for tensor, p, r, r_i in zip(matrices, ps, qs, local_rs, strict=True):
                 mean[tensor.start : tensor.stop] = (p @ r.T).ravel()
                 sent[tensor.start : tensor.stop] = (p @ r_i.T).ravel()
-            for vector, values in zip(vectors, whole, strict=True):
+            for vector, values in zip(vectors, vector_means, strict=True):
                 mean[vector] = values
-            left_over = wanted - sent
+            error = grad - sent
             optimiser.step(model, mean, node.lr, raw=True)
-            if node.rank == 0:  # all have the same model
+            if node.rank == 0:  # replicas are identical
                 node.snapshot(model, version)
 
     def count_bytes(self, tensors: Sequence[Tensor]) -> tuple[int, int]:
-        """Return the sizes of the two all-reduces for a model: of all P, and of all R and the vectors."""
-        first = second = 0
+        """Return the sizes in bytes of the two all-reduces: the P factors, and the R factors plus the vectors."""
+        p_size = r_size = 0
         for tensor in tensors:
             size = tensor.stop - tensor.start
             if len(tensor.shape) < 2:
-                second += size
+                r_size += size
             else:
                 rows, columns = tensor.shape[0], size // tensor.shape[0]
                 rank = min(self.hyper.rank, rows, columns)
-                first, second = first + rows * rank, second + columns * rank
-        return 4 * first, 4 * second
+                p_size, r_size = p_size + rows * rank, r_size + columns * rank
+        return 4 * p_size, 4 * r_size
 
     def first_guess(self, tensor: Tensor, rng: np.random.Generator) -> Matrix:
         """Return a random Q for a matrix."""
@@ -94,7 +94,7 @@ class PowerSGD(Algorithm[Hyper]):
     async def means(
         self, node: Node, tag: str, arrays: Sequence[Matrix], payload_bytes: int | None = None
     ) -> list[Matrix]:
-        """Return the mean of each array over all workers, by a single all-reduce."""
+        """Average a list of arrays over all workers with a single all-reduce."""
         if not arrays:  # a model without matrices
             return []
         flat = np.concatenate([array.ravel() for array in arrays])

@@ -1,19 +1,19 @@
-"""SCAFFOLD: each local step is corrected by how a worker's gradients differ from everybody's.
+"""SCAFFOLD: local SGD with control variates that correct client drift on non-IID data.
 
 Karimireddy, Kale, Mohri, Reddi, Stich, Suresh: "SCAFFOLD: Stochastic Controlled Averaging for Federated Learning",
-ICML 2020 (arXiv:1910.06378), algorithm 1 with option II, where all workers take part in every round.
+ICML 2020 (arXiv:1910.06378), algorithm 1 with option II and full participation.
 
     worker i:  y = x;  K times:  y = y - e (g(y) - c_i + c);  c_i = the mean of these K gradients;  send (y, c_i)
     server:    x = mean of all y;  c = mean of all c_i;  send (x, c)
 
-So workers with unequal data no longer pull x away from the optimum, for twice the traffic of `fedavg`.
+Sending the control variates c_i and c doubles the traffic of `fedavg`.
 
-With a `momentum` m, local steps also lean on the direction G that all took in the last round. That is SCAFFOLD-M, or
-FedAvg-M with `control: false`, which costs no traffic (Cheng, Huang, Wu, Yuan 2024, arXiv:2306.16504):
+`momentum` mixes the previous round's global direction G into each local step. This gives SCAFFOLD-M or, with
+`control: false`, FedAvg-M, which needs no extra traffic (Cheng, Huang, Wu, Yuan 2024, arXiv:2306.16504):
 
-    worker i:  y = y - e ((1 - m) (g(y) - c_i + c) + m G),  G = (x of the round before - x) / (e K)
+    worker i:  y = y - e ((1 - m) (g(y) - c_i + c) + m G),  G = (x_prev - x) / (e K)
 
-Of the workload's optimiser, only weight decay is used. Under AdamW it shrinks y in every step and stays out of c and G.
+The workload's optimiser contributes only weight decay. Under AdamW it is applied to y and excluded from c and G.
 """
 
 from dataclasses import dataclass
@@ -28,18 +28,18 @@ from testbed.api import Algorithm, Node, weighted_mean
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of SCAFFOLD."""
+    """Hyperparameters of SCAFFOLD."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
-    """K: local steps in a round."""
+    """K: local steps per round."""
     control: bool = True
-    """Whether gradients are corrected."""
+    """Whether to use control variates."""
     momentum: Annotated[float, Ge(0), Lt(1)] = 0.0
-    """m: how much of a local step is the last common direction."""
+    """m: weight of the previous global direction in a local step."""
 
 
 class SCAFFOLD(Algorithm[Hyper]):
-    """Local steps that stay with the others' where data differ."""
+    """Local SGD with control variates that correct client drift on non-IID data."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -51,27 +51,27 @@ class SCAFFOLD(Algorithm[Hyper]):
         size = len(node.initial_model())
         for version in count(1):
             pushed = await node.gather("own", node.workers, version=version)
-            mean = weighted_mean([message.vector for message in pushed])  # x, and c behind it
+            mean = weighted_mean([message.vector for message in pushed])  # concatenation of x and c
             node.snapshot(mean[:size], version)
             await node.broadcast(node.workers, "mean", mean, version=version)
 
     async def worker(self, node: Node) -> None:
-        steps, m, fresh = self.hyper.local_steps, np.float32(self.hyper.momentum), np.float32(1 - self.hyper.momentum)
+        steps, m, beta = self.hyper.local_steps, np.float32(self.hyper.momentum), np.float32(1 - self.hyper.momentum)
         x = node.initial_model()
-        own = common = direction = np.zeros_like(x)  # c_i, c and G
+        c_i = c = direction = np.zeros_like(x)  # control variates and G
         for version in count(1):
-            e, y, total = np.float32(node.lr), x.copy(), np.zeros_like(x)
+            e, y, grad_sum = np.float32(node.lr), x.copy(), np.zeros_like(x)
             decay = node.optimiser().decay_factor(node.lr)
             for _ in range(steps):
                 gradient = (await node.gradient(y)).vector
-                y = decay * y - e * (fresh * (gradient - own + common) + m * direction)
-                total += gradient
+                y = decay * y - e * (beta * (gradient - c_i + c) + m * direction)
+                grad_sum += gradient
             if self.hyper.control:
-                own = total / np.float32(steps)
-            await node.send(node.server, "own", np.append(y, own) if self.hyper.control else y, version=version)
+                c_i = grad_sum / np.float32(steps)
+            await node.send(node.server, "own", np.append(y, c_i) if self.hyper.control else y, version=version)
             mean = (await node.recv("mean", node.server)).vector
             x *= decay**steps  # keeps weight decay out of G
-            before, x = x, mean[: len(x)]
-            direction = (before - x) / (e * np.float32(steps))
+            previous, x = x, mean[: len(x)]
+            direction = (previous - x) / (e * np.float32(steps))
             if self.hyper.control:
-                common = mean[len(x) :]
+                c = mean[len(x) :]

@@ -1,19 +1,18 @@
-"""SGP, stochastic gradient push: every worker hands half of its model to one other at every step.
+"""Stochastic Gradient Push: decentralised SGD with PushSum on a directed exponential graph.
 
 Assran, Loizou, Ballas, Rabbat: "Stochastic Gradient Push for Distributed Deep Learning", ICML 2019 (arXiv:1811.10792),
 algorithm 1.
 
-    worker i:  x, and a weight w = 1;  z = x / w is its model
+    worker i:  PushSum weight w = 1;  de-biased model z = x / w
                x = x - e * gradient at z
-               push x / 2 and w / 2 to the worker 2^k places on, where k = 0, 1, 2, ... and again from 0
-               x = x / 2 + the half that comes;  w = w / 2 + its weight
+               push (x / 2, w / 2) to worker i + 2^k, where k cycles through 0, 1, 2, ...
+               on (x', w'):  x = x / 2 + x';  w = w / 2 + w'
 
-Nothing is sent back, so who pushes waits only for the one who pushes to it. The weights make up for halves that are
-still under way: the sum of all x and that of all w stay the same wherever they are. Among 2^n workers, n pushes without
-gradients are an exact average.
+Communication is one-way, so a worker waits only for its in-neighbour. Mixing conserves the sums of x and w, including
+messages in flight, and the weights correct for that missing mass. With 2^n workers and no gradients, n pushes give the
+exact average.
 
-`overlap: t` is the paper's algorithm 2 (OSGP): workers push every t steps, and wait for a half only when they push the
-next one.
+`overlap: t` selects algorithm 2 (OSGP): workers push every t steps, and block on a message only at the next push.
 """
 
 from dataclasses import dataclass
@@ -28,14 +27,14 @@ from testbed.api import Algorithm, Node
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of SGP."""
+    """Hyperparameters of SGP."""
 
     overlap: Annotated[int, Ge(0), Le(1_000_000)] = 0
-    """t: steps that a half may be under way while its receiver computes; with 0 it waits at once."""
+    """t: number of steps overlapped with each push; 0 makes communication blocking."""
 
 
 class SGP(Algorithm[Hyper]):
-    """Half of the model to one other worker at every step, in one direction."""
+    """Decentralised SGD with PushSum gossip on a directed exponential graph."""
 
     Hyper = Hyper
     reference = "Assran et al., Stochastic Gradient Push for Distributed Deep Learning, 2019, arXiv:1811.10792"
@@ -43,23 +42,23 @@ class SGP(Algorithm[Hyper]):
     status = "faithful"
 
     async def worker(self, node: Node) -> None:
-        size, late = len(node.workers), min(self.hyper.overlap, 1)
+        size, delay = len(node.workers), min(self.hyper.overlap, 1)
         optimiser, x, w = node.optimiser(), node.initial_model(), np.float32(1)
         for step in count(1):
             gradient = await node.gradient(x / w)
             optimiser.step(x, gradient.vector, node.lr)
-            push, rest = divmod(step, max(self.hyper.overlap, 1))
-            if size > 1 and rest == 0:
+            push, phase = divmod(step, max(self.hyper.overlap, 1))
+            if size > 1 and phase == 0:
                 half = np.append(x, w) / np.float32(2)
                 x, w = half[:-1], half[-1]
-                to = node.workers[(node.rank + self.distance(push, size)) % size]
-                node.spawn(node.send(to, "half", half, version=push))
-                if (due := push - late) > 0:
-                    sender = node.workers[(node.rank - self.distance(due, size)) % size]
-                    other = (await node.recv("half", sender, version=due)).vector
-                    x, w = x + other[:-1], w + other[-1]
+                receiver = node.workers[(node.rank + self.distance(push, size)) % size]
+                node.spawn(node.send(receiver, "half", half, version=push))
+                if (version := push - delay) > 0:
+                    sender = node.workers[(node.rank - self.distance(version, size)) % size]
+                    received = (await node.recv("half", sender, version=version)).vector
+                    x, w = x + received[:-1], w + received[-1]
             node.snapshot(x / w, step)
 
     def distance(self, push: int, size: int) -> int:
-        """Return how many places on the receiver is: 1, 2, 4, ... below the number of workers."""
+        """Return the rank offset of the receiver, cycling through the powers of two below `size`."""
         return 1 << (push - 1) % (size - 1).bit_length()

@@ -1,17 +1,17 @@
-"""SparseLoCo: DiLoCo that sends only the largest numbers of a change, with 2 bits each.
+"""SparseLoCo: DiLoCo with top-k sparsification, 2-bit quantisation and error feedback.
 
 Sarfi, Thérien, Lidin, Belilovsky: "Communication Efficient LLM Pre-training with SparseLoCo", 2025 (arXiv:2508.15706).
 
     worker i:  D_i = x - x after H local steps;  a_i = b a_i + D_i
-               s_i = the k largest of each 4,096 numbers in a_i, rounded to 2 bits;  a_i = a_i - s_i
-               send s_i to all others;  x = x - e * the mean of all
+               s_i = top-k of each chunk of 4,096 in a_i, quantised to 2 bits;  a_i = a_i - s_i
+               all-gather s_i;  x = x - e * mean_i s_i
 
-What is not sent is kept in a_i and fades, which stands for the momentum of DiLoCo's outer step. An entry takes 14 bits
-with its index. Everybody sends it to N - 1 others, so among many workers `diloco` with 4 bits sends less.
+The decaying error feedback buffer a_i replaces DiLoCo's outer momentum. An entry takes 14 bits including its index, and
+is sent to N - 1 peers, so 4-bit `diloco` sends less for large N.
 
-The authors' code divides an entry by the number of workers that have sent it, which makes rare ones up to N times
-larger; a summary of the paper divides by N. `mean` chooses between them. In that code, chunks are squares of 64 by 64
-numbers of a matrix; here they follow each other in the whole model.
+The authors' code divides each entry by the number of workers that sent it, which amplifies rare entries by up to N,
+whereas a summary of the paper divides by N. `mean` selects the rule. Chunks are 64 x 64 matrix tiles in that code, but
+contiguous ranges of the flat model here.
 """
 
 from dataclasses import dataclass
@@ -24,35 +24,35 @@ from annotated_types import Ge, Gt, Le
 from testbed.api import (
     Algorithm,
     Node,
-    count_largest,
     count_sparse_bytes,
-    largest,
+    count_top_k,
     sparse_mean,
     sparse_vector,
     split_sparse,
+    top_k,
 )
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of SparseLoCo."""
+    """Hyperparameters of SparseLoCo."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 30
-    """H: local steps in a round."""
+    """H: local steps per round."""
     entries: Annotated[int, Ge(1), Le(4096)] = 64
-    """k: how many of 4,096 numbers are sent."""
+    """k: number of entries sent per chunk of 4,096."""
     bits: Literal[2, 32] = 2
-    """Bits of each value that is sent."""
+    """Bit width of the values."""
     decay: Annotated[float, Ge(0), Le(1)] = 0.95
-    """b: how much of what was not sent stays for the next round."""
+    """b: decay of the error feedback buffer."""
     outer_lr: Annotated[float, Gt(0)] = 1.0
-    """e: the length of the outer step."""
+    """e: outer learning rate."""
     mean: Literal["senders", "all"] = "senders"
-    """Whose values an entry's mean is of: those that have sent it, or all, with 0 for the rest."""
+    """Whether an entry is averaged over the workers that sent it or over all workers."""
 
 
 class SparseLoCo(Algorithm[Hyper]):
-    """Many local steps, then an outer step along the largest changes."""
+    """DiLoCo with top-k sparsification, quantisation and error feedback."""
 
     Hyper = Hyper
     reference = "Sarfi et al., Communication Efficient LLM Pre-training with SparseLoCo, 2025, arXiv:2508.15706"
@@ -61,21 +61,20 @@ class SparseLoCo(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         hyper, model = self.hyper, node.initial_model()
-        kept = np.zeros_like(model)
-        parameters = node.payload_tensors[-1].stop
-        size = count_sparse_bytes(count_largest(parameters, hyper.entries), parameters, bits=hyper.bits)
+        residual = np.zeros_like(model)
+        num_params = node.payload_tensors[-1].stop
+        size = count_sparse_bytes(count_top_k(num_params, hyper.entries), num_params, bits=hyper.bits)
         for version in count(1):
-            change = model - await node.train(model, hyper.local_steps, reset=False)
-            kept = np.float32(hyper.decay) * kept + change  # a_i = b a_i + D_i
-            chosen = largest(kept, hyper.entries)
-            message = sparse_vector(chosen, kept[chosen], bits=hyper.bits)
-            indices, values = split_sparse(message)  # as the others read them
-            kept[indices] -= values  # a_i = a_i - s_i
+            pseudo_grad = model - await node.train(model, hyper.local_steps, reset=False)
+            residual = np.float32(hyper.decay) * residual + pseudo_grad  # a_i = b a_i + D_i
+            selected = top_k(residual, hyper.entries)
+            message = sparse_vector(selected, residual[selected], bits=hyper.bits)
+            indices, values = split_sparse(message)  # includes the quantisation error
+            residual[indices] -= values  # a_i = a_i - s_i
             await node.charge_compression("top_k")
-            gathered = await node.all_to_all(
-                node.workers, f"largest {version}", [message] * len(node.workers), payload_bytes=size
-            )
+            copies = [message] * len(node.workers)
+            gathered = await node.all_to_all(node.workers, f"largest {version}", copies, payload_bytes=size)
             mean = sparse_mean(gathered, len(model), of=hyper.mean)
             model = model - np.float32(hyper.outer_lr) * mean
-            if node.rank == 0:  # all have the same model
+            if node.rank == 0:  # replicas are identical
                 node.snapshot(model, version)

@@ -1,4 +1,4 @@
-"""Synchronous SGD through a parameter server.
+"""Synchronous SGD with a parameter server.
 
 Chen, Pan, Monga, Bengio, Jozefowicz: "Revisiting Distributed Synchronous SGD", 2016
 (arXiv:1604.00981), without backup workers.
@@ -6,8 +6,8 @@ Chen, Pan, Monga, Bengio, Jozefowicz: "Revisiting Distributed Synchronous SGD", 
     worker i:  pull W_v;  g_i = grad of the mean loss of its next mini-batch at W_v;  push g_i
     server:    wait for all N gradients of version v;  W_{v+1} = W_v - lr * (1/N) * sum_i g_i
 
-Every round equals one step of one process on the N mini-batches taken together. The workload's momentum
-is kept on the server, which also clips the mean gradient and applies weight decay.
+Each round equals one single-process step on the union of the N mini-batches. The server clips the mean gradient and
+applies the workload's weight decay and momentum.
 """
 
 from itertools import count
@@ -16,7 +16,7 @@ from testbed.api import Algorithm, Node, NoHyper, weighted_mean
 
 
 class SSGD(Algorithm[NoHyper]):
-    """One global step per round, with a barrier after each round."""
+    """Synchronous SGD with a parameter server."""
 
     roles = ("server",)
     reference = "Chen et al., Revisiting Distributed Synchronous SGD, 2016, arXiv:1604.00981"

@@ -1,21 +1,21 @@
-"""Stale synchronous parallel SGD: workers ahead by more than a bound wait for the slowest.
+"""Stale synchronous parallel SGD: asynchronous updates with bounded staleness.
 
 Ho, Cipar, Cui, Lee, Kim, Gibbons, Gibson, Ganger, Xing: "More Effective Distributed ML via a Stale Synchronous
 Parallel Parameter Server", NIPS 2013.
 
     worker i at clock c:  read W from its cache;  u = -lr * g(W);  push u;  c <- c + 1
-    server:               W <- W + u at once;  answers with W as soon as  clock_i - min_j clock_j <= s
+    server:               W <- W + u;  reply with W as soon as  clock_i - min_j clock_j <= s
 
-A read at clock c sees every update of a clock before c - s, all of the worker's own, and whatever newer ones
-have arrived. The cache holds the last answer and the worker's own updates since, so a worker computes while its updates
-travel, and waits only when the cache is too old for its clock. `cache: false` reads from the server at every clock.
+A read at clock c includes all updates from before clock c - s, all of the reader's updates (read-my-writes), and any
+newer ones that have arrived. The cache holds the server's last reply plus subsequent local updates, so a worker blocks
+only when the cache is too stale. `cache: false` reads from the server at every clock.
 
-`extra: r` lets the bound follow speeds. Who would have to wait takes up to r more steps: as many as let it end just
-before the slowest does. That is the idea of DSSP (Zhao et al. 2019, arXiv:1908.11848); its rule is reconstructed.
+`extra: r` makes the bound dynamic: a worker that would block takes up to r extra steps, chosen to minimise its wait for
+the slowest worker. This is a reconstruction of DSSP (Zhao et al. 2019, arXiv:1908.11848).
 
-s = 0 is a barrier, and without momentum it is SSGD. Without bound and cache it is ASGD. As in SSGD a gradient
-counts lr / N; the workload's momentum is kept on the server, where it applies to every single update.
-The cache predicts steps of plain SGD; with another optimiser, or with momentum, it is only an approximation.
+s = 0 is a barrier and, without momentum, equals SSGD. With no bound and no cache, this is ASGD. Gradients are scaled by
+lr / N as in SSGD, and the server applies the workload's momentum at every update. The cache assumes plain SGD, so it is
+approximate with momentum or other optimisers.
 """
 
 from collections.abc import Mapping
@@ -31,18 +31,18 @@ from testbed.api import Algorithm, Clocks, Node, Vector
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of SSP."""
+    """Hyperparameters of SSP."""
 
     bound: Annotated[int, Ge(0), Le(1_000_000)] = 3
-    """s: by how many clocks a worker may be ahead of the slowest when it reads."""
+    """s: staleness bound in clocks."""
     extra: Annotated[int, Ge(0), Le(1000)] = 0
-    """r: how many clocks more it may be ahead if it then waits less."""
+    """r: maximum number of extra clocks allowed to reduce waiting (DSSP)."""
     cache: bool = True
-    """Whether a worker reads its cache while that is new enough, or waits for the server each time."""
+    """Whether workers read from a local cache while it is within the staleness bound."""
 
 
 class SSP(Algorithm[Hyper]):
-    """A global step for every gradient, and a bound on how far workers drift apart."""
+    """Stale synchronous parallel SGD: asynchronous with bounded staleness."""
 
     Hyper = Hyper
     roles = ("server",)
@@ -51,10 +51,9 @@ class SSP(Algorithm[Hyper]):
     status = "faithful"
 
     async def server(self, node: Node) -> None:
-        model = node.initial_model()
-        optimiser, version = node.optimiser(), 0
+        model, optimiser, version = node.initial_model(), node.optimiser(), 0
         clocks = Clocks(node.workers, self.hyper.bound)
-        paces = dict.fromkeys(node.workers, (0.0, 0.0))
+        timings = dict.fromkeys(node.workers, (0.0, 0.0))
         while True:
             for worker in clocks.ready():
                 meta = {"clock": clocks.steps[worker], "until": clocks.last(worker)}
@@ -65,40 +64,36 @@ class SSP(Algorithm[Hyper]):
             version += 1
             clocks.tick(pushed.sender)
             if self.hyper.extra:
-                paces[pushed.sender] = node.now(), node.now() - paces[pushed.sender][0]
-                clocks.allow(pushed.sender, self.more_steps(clocks, paces, pushed.sender))
+                timings[pushed.sender] = node.now(), node.now() - timings[pushed.sender][0]
+                clocks.allow(pushed.sender, self.more_steps(clocks, timings, pushed.sender))
             node.note("gap", clocks.gap)
             node.snapshot(model, version)
 
-    def more_steps(self, clocks: Clocks, paces: Mapping[str, tuple[float, float]], worker: str) -> int:
-        """Return how many steps beyond the bound a worker should take to wait least for the slowest after them.
+    def more_steps(self, clocks: Clocks, timings: Mapping[str, tuple[float, float]], worker: str) -> int:
+        """Return the number of extra steps that minimises a worker's wait for the slowest worker.
 
-        `paces` holds the end and the length of everybody's last step.
+        `timings` maps each worker to the end time and duration of its last step.
         """
         ahead = clocks.steps[worker] - clocks.slowest - self.hyper.bound
-        (end, step), (slow_end, slow_step) = paces[worker], paces[min(clocks.steps, key=clocks.steps.__getitem__)]
+        (end, step), (slow_end, slow_step) = timings[worker], timings[min(clocks.steps, key=clocks.steps.__getitem__)]
         if ahead <= 0 or not slow_step:
             return 0
-        waits = [(slow_end - end - more * step) % slow_step for more in range(self.hyper.extra + 2 - ahead)]
+        waits = [(slow_end - end - extra * step) % slow_step for extra in range(self.hyper.extra + 2 - ahead)]
         return waits.index(min(waits)) if waits else 0
 
     async def worker(self, node: Node) -> None:
-        read = await node.recv("model", node.server)
-        own: dict[int, Vector] = {}  # by clock: updates that the last answer does not include
+        cached = await node.recv("model", node.server)
+        pending: dict[int, Vector] = {}  # local updates missing from the cached model, by clock
         for clock in count():
-            while not self.new_enough(read.meta, clock):
-                read = await node.recv("model", node.server)
+            while not self.new_enough(cached.meta, clock):
+                cached = await node.recv("model", node.server)
             while (newer := node.poll("model", node.server)) is not None:
-                read = newer
-            own = {at: update for at, update in own.items() if at >= read.meta["clock"]}
-            gradient = await node.gradient(sum(own.values(), start=read.vector))
-            own[clock] = np.float32(-node.lr / len(node.workers)) * gradient.vector
-            node.spawn(node.send(node.server, "gradient", gradient.vector, version=read.version))
+                cached = newer
+            pending = {c: update for c, update in pending.items() if c >= cached.meta["clock"]}
+            gradient = await node.gradient(sum(pending.values(), start=cached.vector))
+            pending[clock] = np.float32(-node.lr / len(node.workers)) * gradient.vector
+            node.spawn(node.send(node.server, "gradient", gradient.vector, version=cached.version))
 
     def new_enough(self, cached: Mapping[str, Any], clock: int) -> bool:
-        """Whether a cache may be read at a clock: by the bound, or only if it includes every update of the worker's
-        own.
-        """
-        if self.hyper.cache:
-            return bool(clock <= cached["until"])
-        return bool(clock == cached["clock"])
+        """Return whether the cached model is within the bound or, with caching off, includes all local updates."""
+        return bool(clock <= cached["until"] if self.hyper.cache else clock == cached["clock"])

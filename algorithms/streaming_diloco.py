@@ -1,16 +1,16 @@
-"""Streaming DiLoCo: a part of the model at a time, while training goes on.
+"""Streaming DiLoCo: staggered synchronisation of model fragments, overlapped with training.
 
 Douillard et al.: "Streaming DiLoCo with overlapping communication: Towards a Distributed Free Lunch", 2025
 (arXiv:2501.18512).
 
-    part p of P:   the p-th stretch of the model;  one after the other, each once in H local steps
-    at its turn:   D_i = x_p - w_i,p;  start the all-reduce of its mean D, and train on
-    t steps later: v_p = m v_p + D;  x_p = x_p - e (D + m v_p)
-                   w_i,p = a w_i,p + (1 - a) x_p
+    for each fragment p of P, every H local steps, at staggered offsets:
+        D_i = x_p - w_i,p;  start the all-reduce of the mean D;  continue training
+        t steps later:  v_p = m v_p + D;  x_p = x_p - e (D + m v_p)
+                        w_i,p = a w_i,p + (1 - a) x_p
 
-So DiLoCo's bytes leave in P equal portions, and nobody waits if each arrives within t steps. In the paper a part has
-whole layers, every P-th one; small models have too few of them for that. The paper also sends changes with 4 bits a
-number, as powers of two; with `bits: 4` they are evenly spaced here.
+DiLoCo's traffic is split into P equal transfers, each of which is hidden if it completes within t steps. Fragments are
+contiguous ranges, because small models have too few layers for the paper's strided assignment. `bits: 4` uses uniform
+quantisation, whereas the paper's 4-bit levels are powers of two.
 """
 
 from dataclasses import dataclass
@@ -20,39 +20,39 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, outer_step, parts, rounded
+from testbed.api import Algorithm, Node, fake_quantise, outer_step, split_evenly
 
 
 @dataclass(frozen=True)
 class Hyper:
-    """Hyper-parameters of Streaming DiLoCo."""
+    """Hyperparameters of Streaming DiLoCo."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
-    """H: steps in which every part has its turn once; 100 in the paper."""
+    """H: synchronisation period of each fragment, in steps; 100 in the paper."""
     parts: Annotated[int, Ge(1), Le(1024)] = 2
-    """P: how many parts the model has."""
+    """P: number of fragments."""
     delay: Annotated[int, Ge(0), Le(1_000_000)] = 5
-    """t: local steps that a part's all-reduce may take before workers wait for it; the paper advises 5 at most."""
+    """t: local steps overlapped with each all-reduce; the paper recommends at most 5."""
     mixing: Annotated[float, Ge(0), Le(1)] = 0.5
-    """a: how much of a worker's own part stays."""
+    """a: weight of the local fragment when merging."""
     outer_lr: Annotated[float, Gt(0)] = 0.4
-    """e: the length of the outer step."""
+    """e: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
-    """m: momentum of the outer step."""
+    """m: outer momentum."""
     bits: Literal[1, 2, 4, 8] | None = None
-    """Bits of a number in messages, instead of 32."""
+    """Quantisation bit width; by default values are sent as float32."""
     feedback: bool = True
-    """Whether rounding errors are made up for at a part's next turn."""
+    """Whether to apply error feedback to the quantisation error."""
 
     def __post_init__(self) -> None:
         if self.parts > self.local_steps:
-            raise ValueError(f"{self.parts} parts need as many local_steps, as each has a turn of its own")
-        if self.delay >= (turn := self.local_steps // self.parts):
-            raise ValueError(f"delay {self.delay} must be less than local_steps / parts, rounded down to {turn}")
+            raise ValueError(f"parts ({self.parts}) must not exceed local_steps ({self.local_steps})")
+        if self.delay >= (interval := self.local_steps // self.parts):
+            raise ValueError(f"delay {self.delay} must be less than local_steps / parts, rounded down to {interval}")
 
 
 class StreamingDiLoCo(Algorithm[Hyper]):
-    """Many local steps, and meanwhile one part of the model after the other is averaged."""
+    """DiLoCo with fragment-wise synchronisation overlapped with training."""
 
     Hyper = Hyper
     reference = "Douillard et al., Streaming DiLoCo with Overlapping Communication, 2025, arXiv:2501.18512"
@@ -60,25 +60,24 @@ class StreamingDiLoCo(Algorithm[Hyper]):
     status = "reconstructed"
 
     async def worker(self, node: Node) -> None:
-        steps, number, delay = self.hyper.local_steps, self.hyper.parts, self.hyper.delay
-        shared, own = node.initial_model(), node.initial_model()
-        stretches = parts(len(shared), number)
-        velocity, missing = np.zeros_like(shared), np.zeros_like(shared)
+        hyper = self.hyper
+        steps, num_parts, delay = hyper.local_steps, hyper.parts, hyper.delay
+        x, w = node.initial_model(), node.initial_model()
+        fragments = split_evenly(len(x), num_parts)
+        velocity, residual = np.zeros_like(x), np.zeros_like(x)
         for version in count(1):
-            turn = (version - 1) % number
-            part, waited = stretches[turn], delay if version > 1 else 0
-            since = (turn + 1) * steps // number - turn * steps // number  # local steps from turn to turn
-            own = await node.train(own, since - waited, reset=False)
-            change = shared[part] - own[part] + missing[part]
-            total = node.spawn(node.all_reduce(node.workers, f"part {version}", change, bits=self.hyper.bits))
-            if self.hyper.bits and self.hyper.feedback:
-                missing[part] = change - rounded(change, self.hyper.bits, len(node.workers))
+            p = (version - 1) % num_parts
+            part, overlapped = fragments[p], delay if version > 1 else 0
+            interval = (p + 1) * steps // num_parts - p * steps // num_parts  # steps between synchronisations
+            w = await node.train(w, interval - overlapped, reset=False)
+            pseudo_grad = x[part] - w[part] + residual[part]
+            reduction = node.spawn(node.all_reduce(node.workers, f"part {version}", pseudo_grad, bits=hyper.bits))
+            if hyper.bits and hyper.feedback:
+                residual[part] = pseudo_grad - fake_quantise(pseudo_grad, hyper.bits, len(node.workers))
             if delay:
-                own = await node.train(own, delay, reset=False)
-            mean = await total / np.float32(len(node.workers))
-            shared[part], velocity[part] = outer_step(
-                shared[part], velocity[part], mean, self.hyper.outer_lr, self.hyper.outer_momentum
-            )
-            own[part] = np.float32(self.hyper.mixing) * own[part] + np.float32(1 - self.hyper.mixing) * shared[part]
-            if node.rank == 0:  # all have the same shared model
-                node.snapshot(shared, version)
+                w = await node.train(w, delay, reset=False)
+            mean = await reduction / np.float32(len(node.workers))
+            x[part], velocity[part] = outer_step(x[part], velocity[part], mean, hyper.outer_lr, hyper.outer_momentum)
+            w[part] = np.float32(hyper.mixing) * w[part] + np.float32(1 - hyper.mixing) * x[part]
+            if node.rank == 0:  # the global model is identical on all workers
+                node.snapshot(x, version)

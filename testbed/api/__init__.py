@@ -1,22 +1,29 @@
-"""The interface that algorithms are written against.
+"""Public interface for writing algorithms.
 
-An algorithm is one file with one subclass of `Algorithm`, which defines what each role does. The engine owns everything
-around it: startup, the clock, records, evaluation and shutdown. The same file runs on every engine.
+An algorithm is a file with one subclass of `Algorithm`, which has a coroutine for each role. The engine handles
+startup, timing, recording, evaluation and shutdown, so the same file runs on every engine.
 
-A model is one flat float32 vector. Vectors that a node returns belong to the caller. Vectors passed to a node are read
-during the call and not kept: both sides may modify theirs afterwards, even while a spawned `send` is still in progress.
+A model is a flat float32 vector. The caller owns every vector that a node returns. A node keeps no reference to the
+vectors passed to it, so they may be modified after the call, even while a spawned `send` is in progress.
 """
 
 from testbed.api.algorithm import Algorithm, NoHyper
 from testbed.api.datatypes import Gradient, Message, Tensor, Vector
 from testbed.api.errors import ComputeFailed, DeadlinePassed, PeerLost, TestbedError
-from testbed.api.graphs import Graph, GraphKind, graph_of, mixing_weights, ring
+from testbed.api.graphs import Graph, GraphKind, build_graph, build_ring, mixing_weights
 from testbed.api.node import Activity, Node, Optimiser
 from testbed.api.outer_optimisers import DelayedNesterov, outer_step
-from testbed.api.quantisation import count_packed_bytes, packed, rounded, unpacked
-from testbed.api.sparse import count_largest, count_sparse_bytes, largest, sparse_mean, sparse_vector, split_sparse
+from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
+from testbed.api.sparse import count_sparse_bytes, count_top_k, sparse_mean, sparse_vector, split_sparse, top_k
 from testbed.api.staleness import Clocks
-from testbed.api.vectors import count_fragment_values, fragments, parts, shares, weighted_mean
+from testbed.api.vectors import apportion, build_fragments, count_fragment_values, split_evenly, weighted_mean
+
+# isort: split
+# Backward-compatible aliases
+from testbed.api.graphs import graph_of, ring
+from testbed.api.quantisation import count_packed_bytes, packed, rounded, unpacked
+from testbed.api.sparse import count_largest, largest
+from testbed.api.vectors import fragments, parts, shares
 
 __all__ = [
     "Activity",
@@ -36,10 +43,18 @@ __all__ = [
     "Tensor",
     "TestbedError",
     "Vector",
+    "apportion",
+    "build_fragments",
+    "build_graph",
+    "build_ring",
     "count_fragment_values",
     "count_largest",
     "count_packed_bytes",
+    "count_quantised_bytes",
     "count_sparse_bytes",
+    "count_top_k",
+    "dequantise",
+    "fake_quantise",
     "fragments",
     "graph_of",
     "largest",
@@ -47,12 +62,15 @@ __all__ = [
     "outer_step",
     "packed",
     "parts",
+    "quantise",
     "ring",
     "rounded",
     "shares",
     "sparse_mean",
     "sparse_vector",
+    "split_evenly",
     "split_sparse",
+    "top_k",
     "unpacked",
     "weighted_mean",
 ]

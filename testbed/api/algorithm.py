@@ -1,4 +1,4 @@
-"""The base class of algorithms: roles, hyper-parameters and reference."""
+"""Base class for algorithms."""
 
 from __future__ import annotations
 
@@ -11,35 +11,43 @@ from testbed.api.node import Node
 
 @dataclass(frozen=True)
 class NoHyper:
-    """The hyper-parameters of an algorithm that has none."""
+    """Empty hyperparameter set, for algorithms without hyperparameters."""
 
 
 H = TypeVar("H")
 
 
 class Algorithm(ABC, Generic[H]):
-    """Base class of algorithms: defines what each role does. Every node of a run has its own instance.
+    """Base class for algorithms. Each node of a run gets a separate instance.
 
-    `Hyper` is a frozen dataclass of hyper-parameters; its instance is `self.hyper`. Limits are written as
-    `Annotated[int, Ge(1)]`, and the string below a field describes it to users.
+    Set `Hyper` to a frozen dataclass of hyperparameters. Declare bounds as `Annotated[int, Ge(1)]`; the docstring of a
+    field is its help text.
+
+    Args:
+        hyper: Instance of `Hyper`, stored as `self.hyper`.
     """
 
     Hyper: ClassVar[type] = NoHyper
     roles: ClassVar[tuple[str, ...]] = ()
-    """Roles besides `worker`: `server`, `monitor`, ... Each is the name of an `async def` method whose only argument is
-    the node. The network defines the host or hosts that it runs on."""
+    """Roles other than `worker`, such as `server`. Each names an `async def` method that takes the node as its only
+    argument. The network specification assigns roles to hosts.
+    """
     site_roles: ClassVar[tuple[str, ...]] = ()
-    """Those of `roles` that run once in every site with workers, unless the network places them."""
+    """Subset of `roles` that run once per site with workers, unless the network assigns them to hosts."""
     reference: ClassVar[str] = ""
-    """The paper that the algorithm comes from."""
+    """Citation of the original paper."""
     family: ClassVar[str] = ""
-    """What it has in common with others: `synchronous`, `asynchronous`, `local steps`, `compression`, `gossip`."""
+    """Algorithm family: `synchronous`, `asynchronous`, `local steps`, `compression`, `gossip` or `control`."""
     status: ClassVar[str] = ""
-    """`faithful` to its reference, or `reconstructed` where parts of that are unknown or done differently."""
+    """Fidelity to the paper: `faithful`, or `reconstructed` if details were inferred or changed."""
 
     def __init__(self, hyper: H) -> None:
         self.hyper = hyper
 
     @abstractmethod
     async def worker(self, node: Node) -> None:
-        """What a worker does from start to end; the engine stops it at the horizon."""
+        """Run the training loop of a worker. The engine cancels it at the end of the run.
+
+        Args:
+            node: Node on which the worker runs.
+        """

@@ -1,4 +1,4 @@
-"""Values passed between an algorithm and its node."""
+"""Data types passed between an algorithm and its node."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 Vector: TypeAlias = npt.NDArray[np.float32]
+"""One-dimensional float32 array, such as a flattened model or gradient."""
 
 
 @dataclass(frozen=True)
@@ -16,18 +17,20 @@ class Message:
     """A message from one node to another."""
 
     sender: str
+    """Name of the sending node."""
     tag: str
+    """Label by which the receiver selects messages."""
     version: int
-    """Whatever the algorithm counts: a round, a model version, a step."""
+    """Algorithm-defined counter, such as a round, model version or step."""
     vector: Vector
-    """Empty if the sender sent none."""
+    """Payload; empty if the message has none."""
     meta: dict[str, Any]
-    """A few JSON values sent along with the vector."""
+    """JSON-serialisable metadata."""
 
 
 @dataclass(frozen=True)
 class Gradient:
-    """The mean gradient of one mini-batch, and the mean loss before the step."""
+    """Mean gradient (`vector`) and mean loss (`loss`) of a mini-batch."""
 
     vector: Vector
     loss: float

@@ -10,7 +10,12 @@ class TestbedError(Exception):
 
 
 class PeerLost(TestbedError):
-    """A peer is gone for good. `peer` is its name, `why` the reason as far as it is known."""
+    """A peer has failed or exited permanently.
+
+    Args:
+        peer: Name of the peer, stored as `peer`.
+        why: Cause of the failure, if known, stored as `why`.
+    """
 
     def __init__(self, peer: str, why: str) -> None:
         super().__init__(f"{peer} is lost: {why}")
@@ -19,8 +24,8 @@ class PeerLost(TestbedError):
 
 
 class DeadlinePassed(TestbedError):
-    """An operation was not done by its deadline and has been given up."""
+    """An operation timed out and was cancelled."""
 
 
 class ComputeFailed(TestbedError):
-    """The compute service rejected a job: wrong shape, or non-finite numbers."""
+    """The compute service rejected a job because of a shape mismatch or non-finite values."""

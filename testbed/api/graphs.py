@@ -1,4 +1,4 @@
-"""Graphs of workers that average with their neighbours, and the weights with which they do."""
+"""Communication graphs and mixing weights for decentralised algorithms."""
 
 from __future__ import annotations
 
@@ -7,45 +7,72 @@ from itertools import combinations
 from typing import Literal, TypeAlias
 
 Graph: TypeAlias = dict[str, list[str]]
-"""The neighbours of each worker, in the order of the workers. Who is a neighbour has one there, too."""
+"""Undirected graph as adjacency lists, each in worker order."""
 GraphKind: TypeAlias = Literal["ring", "exponential", "sites", "complete"]
+"""Graph topology; see `build_graph`."""
 
 
-def ring(workers: Sequence[str], distances: Sequence[int] = (1,), *, closed: bool = True) -> Graph:
-    """Join each worker with those that are so many places away, either way; `closed` joins the ends, too."""
+def build_ring(workers: Sequence[str], distances: Sequence[int] = (1,), *, closed: bool = True) -> Graph:
+    """Build a ring, optionally with chords.
+
+    Args:
+        workers: Worker names in ring order.
+        distances: Offsets at which workers are connected, in both directions.
+        closed: Whether offsets wrap around. If false, the ring becomes a path.
+
+    Returns:
+        The neighbours of each worker.
+    """
     size = len(workers)
     graph: Graph = {}
-    for place, worker in enumerate(workers):
-        places = {place + way * distance for distance in distances for way in (1, -1)}
-        places = {other % size for other in places} if closed else places & set(range(size))
-        graph[worker] = [workers[other] for other in sorted(places - {place})]
+    for rank, worker in enumerate(workers):
+        ranks = {rank + sign * distance for distance in distances for sign in (1, -1)}
+        ranks = {peer % size for peer in ranks} if closed else ranks & set(range(size))
+        graph[worker] = [workers[peer] for peer in sorted(ranks - {rank})]
     return graph
 
 
-def graph_of(kind: GraphKind, sites: Sequence[Sequence[str]]) -> Graph:
-    """Join the workers of some sites (see `Node.sites`).
+def build_graph(kind: GraphKind, sites: Sequence[Sequence[str]]) -> Graph:
+    """Build a communication graph over the workers of all sites.
 
-    `ring`: in the order of the sites, so that few neighbours are far away. `exponential`: also those 2, 4, 8, ...
-    places away. `sites`: all within a site, and the first of each site with those of the sites before and after.
-    `complete`: everybody with everybody.
+    Args:
+        kind: Topology. `ring` orders workers by site, to minimise inter-site edges. `exponential` adds chords at
+            offsets 2, 4, 8, ... `sites` is a clique per site plus a ring over the first worker of each. `complete`
+            connects all pairs.
+        sites: Worker names grouped by site, usually `node.sites`.
+
+    Returns:
+        The neighbours of each worker.
     """
     workers = [worker for site in sites for worker in site]
     if kind == "ring":
-        return ring(workers)
+        return build_ring(workers)
     if kind == "exponential":
-        return ring(workers, [2**power for power in range((len(workers) // 2).bit_length())])  # up to half-way around
+        # offsets up to N / 2
+        return build_ring(workers, [2**power for power in range((len(workers) // 2).bit_length())])
     if kind == "complete":
-        return {worker: [other for other in workers if other != worker] for worker in workers}
+        return {worker: [peer for peer in workers if peer != worker] for worker in workers}
     pairs = {pair for site in sites for pair in combinations(site, 2)}
-    pairs |= {(first, other) for first, others in ring([site[0] for site in sites]).items() for other in others}
-    return {one: [other for other in workers if {(one, other), (other, one)} & pairs] for one in workers}
+    pairs |= {(head, peer) for head, peers in build_ring([site[0] for site in sites]).items() for peer in peers}
+    return {worker: [peer for peer in workers if {(worker, peer), (peer, worker)} & pairs] for worker in workers}
 
 
 def mixing_weights(graph: Graph, worker: str) -> dict[str, float]:
-    """Return the weight of each neighbour in a worker's average, of which the rest is its own (see `Node.mix`).
+    """Compute a worker's Metropolis-Hastings weights for `Node.mix`.
 
-    1 / (1 + the larger number of neighbours that the two have), after Metropolis and Hastings: the same both ways, so
-    averaging preserves the sum. On a ring that is 1/3.
+    Edge (i, j) has weight 1 / (1 + max(deg i, deg j)), which is 1/3 on a ring. The weights are symmetric, so mixing
+    preserves the sum over all workers.
+
+    Args:
+        graph: Communication graph.
+        worker: Name of the worker.
+
+    Returns:
+        The weight of each neighbour. The self-weight is 1 minus their sum.
     """
-    own = graph[worker]
-    return {other: 1 / (1 + max(len(own), len(graph[other]))) for other in own}
+    return {peer: 1 / (1 + max(len(graph[worker]), len(graph[peer]))) for peer in graph[worker]}
+
+
+# Backward-compatible aliases
+ring = build_ring
+graph_of = build_graph

@@ -1,12 +1,12 @@
-"""The node: an algorithm's interface to the participant that it runs on.
+"""Interface through which an algorithm computes and communicates.
 
-Every operation that waits takes a `deadline` in seconds from now; None waits until the run ends. DeadlinePassed is
-raised when the deadline passes, PeerLost when the peer that is waited for is gone or never existed. Nodes that have
-been in contact with a peer are notified of its end, one message delay later; others find out when they send to it.
+Blocking communication takes a `deadline`, which is a timeout in seconds; None blocks until the run ends. It raises
+`DeadlinePassed` on timeout, and `PeerLost` if the peer has failed or does not exist. Nodes that have communicated with
+a peer detect its failure after one message latency; other nodes detect it when they send to it.
 
-If the workload has a `payload`, a vector is charged in proportion to its length. Compressed vectors do not grow in
-proportion to the model, so operations that send them take `payload_bytes`: the size that the vector (or each part)
-would have for a model with the layout `node.payload_tensors`. It applies only if the payload is a named model.
+If the workload sets `payload`, message sizes are scaled in proportion to vector length. Compressed sizes are not
+proportional to the model size, so sending operations accept `payload_bytes`: the size of the vector (or of each part)
+for a model with the layout `node.payload_tensors`. It is ignored unless the payload is a named model.
 """
 
 from __future__ import annotations
@@ -23,79 +23,106 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Activity(Awaitable[T_co], Protocol[T_co]):
-    """A task that runs concurrently on a node. Awaiting it returns its result or raises its error.
+    """Handle of a concurrent task. Awaiting it returns the task's result or raises its exception.
 
-    An error that nobody awaits ends the run: at once if nothing refers to the activity any more, otherwise when the
-    run's time is over.
+    An exception that is never retrieved fails the run: immediately if the handle is no longer referenced, otherwise at
+    the end of the run.
     """
 
     @property
     def done(self) -> bool:
-        """Whether it has finished, successfully or not."""
+        """Whether the task has finished, successfully or not."""
         ...
 
     def cancel(self) -> None:
-        """Stop it where it is, unless it has finished; messages that it was receiving stay unread.
+        """Cancel the task if it is still running. Messages that it was receiving remain queued.
 
-        Whoever awaits it gets asyncio's CancelledError, which ends the run unless it is caught.
+        Awaiting a cancelled task raises `asyncio.CancelledError`, which fails the run unless caught.
         """
         ...
 
 
 class Optimiser(Protocol):
-    """The workload's optimiser, which keeps its own state from one step to the next."""
+    """Stateful optimiser, as configured in the workload."""
 
     @property
     def max_norm(self) -> float | None:
-        """The norm to which gradients are clipped (the workload's `clip`); None if they are not clipped."""
+        """Gradient clipping threshold (the workload's `clip`), or None if clipping is disabled."""
         ...
 
     def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
-        """Update `model` in place; for plain SGD that is w <- w - lr g.
+        """Take an optimiser step, which for plain SGD is w <- w - lr g.
 
-        Pass `raw=True` for an average of `node.gradient(..., raw=True)`: it is clipped and regularised first, which is
-        the order of a training script that uses DistributedDataParallel.
+        Args:
+            model: Parameters, updated in place.
+            gradient: Gradient to apply.
+            lr: Learning rate, usually `node.lr`.
+            raw: Whether to clip and regularise the gradient first. Use it for an average of `node.gradient(...,
+                raw=True)`, to match the order of operations under DistributedDataParallel.
         """
         ...
 
     def clip(self, gradient: Vector, scale: float = 1.0) -> Vector:
-        """Return the gradient scaled down to a norm of `scale * max_norm`, or the same array if it is within that."""
+        """Clip a gradient to a norm of at most `scale * max_norm`.
+
+        Args:
+            gradient: Gradient to clip.
+            scale: Multiplier for the threshold.
+
+        Returns:
+            A rescaled copy, or `gradient` itself if it is within the threshold.
+        """
         ...
 
     def regularise(self, model: Vector, gradient: Vector) -> Vector:
-        """Return the gradient plus the L2 penalty `weight_decay * model`, or the same array under AdamW."""
+        """Add the L2 penalty to a gradient.
+
+        Args:
+            model: Current parameters.
+            gradient: Gradient of the loss.
+
+        Returns:
+            `gradient + weight_decay * model`, or `gradient` itself under AdamW.
+        """
         ...
 
     def decay_factor(self, lr: float, *, decouple: bool = False) -> np.float32:
-        """Return the factor by which decoupled weight decay shrinks the model, for update rules that bypass `step`.
+        """Compute the decoupled weight decay factor, for update rules that bypass `step`.
 
-        It is 1 - lr * weight_decay under AdamW. Otherwise it is 1, because gradients contain the L2 penalty. A rule
-        that uses raw gradients and decouples weight decay under every optimiser passes `decouple=True`.
+        Args:
+            lr: Learning rate.
+            decouple: Whether to decouple weight decay under every optimiser, for rules that use raw gradients.
+
+        Returns:
+            `1 - lr * weight_decay` under AdamW or with `decouple`. Otherwise 1, because gradients already include the
+                L2 penalty.
         """
         ...
 
     def copy(self) -> Optimiser:
-        """Return another one with the same state, for a step that may be taken back."""
+        """Return an independent copy of the optimiser and its state, for example for a speculative step."""
         ...
 
 
 class Node(Protocol):
-    """One participant, as seen by the algorithm that runs on it."""
+    """A worker, parameter server or other participant in a run."""
 
     name: str
+    """Unique name, used to address messages."""
     role: str
+    """Role of this node: `worker` or an entry of `Algorithm.roles`."""
     rank: int
-    """Index among the nodes of the same role, from 0."""
+    """Zero-based index among the nodes with the same role."""
     workers: Sequence[str]
     """Names of all workers, in rank order."""
     peers: Sequence[str]
     """Names of all workers except this node, in rank order."""
     sites: Sequence[Sequence[str]]
-    """The workers of each site that has any, in the order of the network; workers of a site share its uplink."""
+    """Worker names grouped by site, in topology order and omitting empty sites. A site's workers share its uplink."""
     server: str
-    """Name of the server (the first one, if there are several); empty if the algorithm has none."""
+    """Name of the first parameter server, or an empty string if there is none."""
     samples: int
-    """Number of training samples that this node holds; 0 unless it is a worker."""
+    """Number of local training samples; 0 for roles other than `worker`."""
     batch: int
     """Mini-batch size of the workload."""
     tensors: Sequence[Tensor]
@@ -103,19 +130,34 @@ class Node(Protocol):
     payload_tensors: Sequence[Tensor]
     """Layout of the model that the workload's `payload` names, with numbered tensors; otherwise `tensors`."""
     rng: np.random.Generator
-    """This node's own random stream, derived from the run's seed."""
+    """Per-node random generator, derived from the run's seed."""
 
     @property
     def lr(self) -> float:
-        """The workload's current learning rate; it may drop after a given number of samples of all workers together."""
+        """Current learning rate. The schedule is driven by the total number of samples processed by all workers."""
         ...
 
     def members(self, role: str) -> Sequence[str]:
-        """Names of the nodes of a role, in rank order; empty if the algorithm does not have that role."""
+        """List the nodes with a given role.
+
+        Args:
+            role: Role name.
+
+        Returns:
+            Node names in rank order; empty if the algorithm has no such role.
+        """
         ...
 
     def nearest(self, role: str) -> str:
-        """Return the node of a role in this node's site, else the one with the least delay; empty if there is none."""
+        """Find the closest node with a given role.
+
+        Args:
+            role: Role name.
+
+        Returns:
+            The name of the node in the same site or, failing that, with the lowest latency. An empty string if no node
+                has the role.
+        """
         ...
 
     def optimiser(self) -> Optimiser:
@@ -125,18 +167,29 @@ class Node(Protocol):
     # Time and concurrency
 
     def now(self) -> float:
-        """Return the seconds since training began."""
+        """Return the time since the start of training, in seconds."""
         ...
 
     async def sleep(self, seconds: float) -> None:
-        """Wait for a number of seconds."""
+        """Suspend the calling task.
+
+        Args:
+            seconds: Duration on the run's clock.
+        """
         ...
 
     def spawn(self, activity: Coroutine[Any, Any, T]) -> Activity[T]:
-        """Run a coroutine concurrently; it starts when the caller next waits."""
+        """Schedule a coroutine as a concurrent task, which starts when the caller next blocks.
+
+        Args:
+            activity: Coroutine to run.
+
+        Returns:
+            A handle for awaiting or cancelling the task.
+        """
         ...
 
-    # Computing
+    # Computation
 
     def initial_model(self) -> Vector:
         """Return the initial model, which is the same on every node."""
@@ -145,49 +198,79 @@ class Node(Protocol):
     async def gradient(
         self, model: Vector, *, batch: int | None = None, again: bool = False, raw: bool = False, distinct: bool = False
     ) -> Gradient:
-        """Return the mean gradient of this worker's next mini-batch at `model`; takes one modelled step.
+        """Compute the gradient of the next mini-batch.
 
-        `batch` replaces the workload's mini-batch size, and the time scales with it. With `again` it is the mini-batch
-        that this worker has computed on last, which takes as long but counts as no new samples. A worker computes one
-        thing at a time.
+        Takes one modelled step time. Concurrent computations on a worker are serialised.
 
-        The gradient is clipped and contains the L2 penalty, as the workload specifies. With `raw` it is the gradient of
-        the loss alone; see `Optimiser.step`.
+        Args:
+            model: Parameters at which to evaluate the gradient.
+            batch: Batch size, if different from the workload's. The step time scales with it.
+            again: Whether to reuse the previous mini-batch. It takes the same time, but its samples are not counted
+                again.
+            raw: Whether to skip the workload's clipping and L2 penalty; see `Optimiser.step`.
+            distinct: Whether to skip to the next epoch if the mini-batch would span two and could thus contain
+                duplicates. `batch=node.samples, distinct=True` gives the full local gradient.
 
-        A mini-batch that spans two epochs may contain a sample twice. With `distinct` it starts at the next epoch
-        instead, so `batch=node.samples, distinct=True` gives the full local gradient.
+        Returns:
+            The mean gradient and mean loss.
+
+        Raises:
+            ComputeFailed: If the model has the wrong shape or values are not finite.
         """
         ...
 
     async def train(self, model: Vector, steps: int, *, batch: int | None = None, reset: bool = True) -> Vector:
-        """Return `model` after `steps` local steps on this worker's next mini-batches.
+        """Take local steps with the workload's optimiser at the current learning rate.
 
-        Uses the workload's optimiser with the current learning rate. The optimiser starts afresh, or with `reset=False`
-        where this worker's last `train` left it. Takes `steps` modelled steps.
+        Args:
+            model: Initial parameters; not modified.
+            steps: Number of steps, each of which takes one modelled step time.
+            batch: Batch size, if different from the workload's.
+            reset: Whether to reset the optimiser state. If false, it carries over from the previous call.
+
+        Returns:
+            The updated parameters.
+
+        Raises:
+            ComputeFailed: If the model has the wrong shape or values are not finite.
         """
         ...
 
     async def charge_compression(
         self, method: Literal["quantisation", "top_k", "low_rank", "dct"], fraction: float = 1.0
     ) -> None:
-        """Wait for the modelled time of encoding and decoding `fraction` of the model once.
+        """Wait for the modelled time of one compression and decompression.
 
-        Returns immediately unless the experiment sets `compute.compression`. `all_reduce(..., bits=...)` charges its
-        own quantisation, and aggregation is charged automatically when a vector arrives.
+        Returns immediately unless the experiment sets `compute.compression`. Quantisation in `all_reduce` and
+        aggregation of received vectors are charged automatically.
+
+        Args:
+            method: Compression method.
+            fraction: Fraction of the model that is compressed.
         """
         ...
 
     def snapshot(self, model: Vector, version: int) -> None:
-        """Submit the current model for evaluation, which happens later and takes no time of the run.
+        """Submit a model for evaluation, which does not count towards training time.
 
-        Call it at every new version, counted from 1: the engine keeps as many as the experiment asks for. If every
-        worker has a model of its own, each submits its own after every step: the engine evaluates their mean and each
-        one individually, all as of the same moment. If all hold the same model, the first worker submits it for all.
+        Call this for every new version; the engine subsamples them as configured. If replicas differ, every worker
+        submits after each step, and the engine evaluates both the individual replicas and their mean at a common time.
+        If replicas are identical, only rank 0 submits.
+
+        Args:
+            model: Current parameters.
+            version: Model version, starting at 1.
         """
         ...
 
     def note(self, name: str, value: float, peer: str = "") -> None:
-        """Record a metric of the algorithm's own: a staleness, a weight, a number of steps."""
+        """Record a custom metric in the `notes` table.
+
+        Args:
+            name: Metric name, such as `staleness`.
+            value: Metric value.
+            peer: Node to which the value refers, if any.
+        """
         ...
 
     # Messages
@@ -203,26 +286,63 @@ class Node(Protocol):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
-        """Send a message to a peer; returns when at most about one message is still unsent.
+        """Send a message, blocking until at most about one message remains in the send buffer.
 
-        Messages to one peer arrive in order, except that one without a vector may overtake those with one. If the
-        deadline passes before the call returns, the message is dropped: the peer never sees it, and others to the same
-        peer are not affected. A message that was sent may still be lost together with the peer. One to the node itself
-        arrives immediately. The vector is copied by the call, so the caller may modify it afterwards.
+        Messages to a peer arrive in order, except that those without a vector may overtake those with one. Completion
+        does not guarantee delivery if the peer fails. Messages to this node itself arrive immediately.
+
+        Args:
+            peer: Destination node.
+            tag: Message tag.
+            vector: Payload, copied at the time of the call.
+            version: Algorithm-defined counter, such as the round.
+            meta: JSON-serialisable metadata.
+            deadline: Timeout in seconds.
+            payload_bytes: Size of the vector for a named payload model.
+
+        Returns:
+            A coroutine to await or pass to `spawn`.
+
+        Raises:
+            DeadlinePassed: On timeout. The message is dropped; other messages to the peer are unaffected.
+            PeerLost: If the peer has failed or does not exist.
         """
         ...
 
     async def recv(
         self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
     ) -> Message:
-        """Return the oldest unread message with that tag, waiting until there is one.
+        """Receive a message, blocking until one matches.
 
-        Only messages from `sender` and of `version` count, where these are given.
+        Args:
+            tag: Tag to match.
+            sender: Sender to match, or None for any.
+            version: Version to match, or None for any.
+            deadline: Timeout in seconds.
+
+        Returns:
+            The oldest matching message.
+
+        Raises:
+            DeadlinePassed: On timeout.
+            PeerLost: If the sender has failed or does not exist.
         """
         ...
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
-        """Like `recv`, but returns None at once if there is no such message yet; raises PeerLost if none can come."""
+        """Receive a message without blocking.
+
+        Args:
+            tag: Tag to match.
+            sender: Sender to match, or None for any.
+            version: Version to match, or None for any.
+
+        Returns:
+            The oldest matching message, or None if none is queued.
+
+        Raises:
+            PeerLost: If no message is queued and the sender has failed or does not exist.
+        """
         ...
 
     def broadcast(
@@ -236,20 +356,43 @@ class Node(Protocol):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
-        """Send the same message to several peers concurrently; this node may be one of them.
+        """Send a message to several peers concurrently.
 
-        A lost peer does not hold up the others; PeerLost is raised once all have been served. A deadline drops the
-        message only for the peers to which it has not been handed over yet.
+        Args:
+            peers: Destination nodes, which may include this node.
+            tag: Message tag.
+            vector: Payload, copied at the time of the call.
+            version: Algorithm-defined counter, such as the round.
+            meta: JSON-serialisable metadata.
+            deadline: Timeout in seconds.
+            payload_bytes: Size of the vector for a named payload model.
+
+        Returns:
+            A coroutine to await or pass to `spawn`.
+
+        Raises:
+            DeadlinePassed: On timeout. Only the sends that are still pending are dropped.
+            PeerLost: If a peer has failed. The sends to the other peers complete first.
         """
         ...
 
     async def gather(
         self, tag: str, senders: Sequence[str], *, version: int | None = None, deadline: float | None = None
     ) -> list[Message]:
-        """Return one message with that tag from each sender, in the order of `senders` regardless of arrival.
+        """Receive one message from each sender. On error, messages that have arrived remain queued.
 
-        If the deadline passes, or a sender is lost before its message has arrived, the messages that did arrive stay
-        unread.
+        Args:
+            tag: Tag to match.
+            senders: Nodes to receive from.
+            version: Version to match, or None for any.
+            deadline: Timeout in seconds.
+
+        Returns:
+            The messages in the order of `senders`.
+
+        Raises:
+            DeadlinePassed: On timeout.
+            PeerLost: If a sender fails before its message arrives.
         """
         ...
 
@@ -263,28 +406,58 @@ class Node(Protocol):
         grace: float | Callable[[], float] = 0.0,
         deadline: float | None = None,
     ) -> list[Message]:
-        """Return the messages of that version that come in time, one from each sender, in the order of `senders`.
+        """Receive from a quorum of senders, then wait for the rest for at most a grace period.
 
-        Waits until `quorum` are there, and from then on at most `grace` seconds for the others; a function is asked for
-        that number at that moment. What these senders send later under this tag, of that version or an older one, is
-        dropped. Lost senders are not waited for; PeerLost is raised if too few are left. If the deadline passes before
-        the quorum is there, messages that did arrive stay unread; after that, it ends the grace.
+        Failed senders are skipped. Late messages from `senders` with this tag and the same or an older version are
+        dropped.
+
+        Args:
+            tag: Tag to match.
+            senders: Nodes to receive from.
+            quorum: Minimum number of messages.
+            version: Version to match.
+            grace: Grace period in seconds, or a function that computes it when the quorum is reached.
+            deadline: Timeout in seconds. Once the quorum is reached, it only limits the grace period.
+
+        Returns:
+            At most one message per sender, in the order of `senders`.
+
+        Raises:
+            DeadlinePassed: If the quorum is not reached in time. Messages that have arrived remain queued.
+            PeerLost: If too few senders remain for a quorum.
         """
         ...
 
-    # Snapshots that others pull without this node's involvement
+    # One-sided communication
 
     def publish(self, vector: Vector, version: int, *, name: str = "model", payload_bytes: int | None = None) -> None:
-        """Make a snapshot available to `pull`, replacing the last one of that name. A pull gets one of them whole."""
+        """Make a vector available to `pull`, atomically replacing the previous one with the same name.
+
+        Args:
+            vector: Vector to publish.
+            version: Version of the vector.
+            name: Key under which peers pull it.
+            payload_bytes: Size of the vector for a named payload model.
+        """
         ...
 
     async def pull(
         self, peer: str, *, name: str = "model", after: int | None = None, deadline: float | None = None
     ) -> Message:
-        """Return the peer's newest snapshot of that name; waits for the first one if none is published yet.
+        """Fetch the latest vector published by a peer, blocking until there is one.
 
-        With `after`, the pull waits at the peer for a version later than that. The result is this node's own copy; a
-        node may pull from itself. A reply that arrives after the deadline is discarded.
+        Args:
+            peer: Source node, which may be this node.
+            name: Key passed to `publish`.
+            after: If set, the peer defers its reply until it publishes a higher version.
+            deadline: Timeout in seconds.
+
+        Returns:
+            A message with a copy of the vector.
+
+        Raises:
+            DeadlinePassed: On timeout. A late reply is discarded.
+            PeerLost: If the peer has failed or does not exist.
         """
         ...
 
@@ -293,37 +466,51 @@ class Node(Protocol):
     def on_exchange(
         self, give: Callable[[], Vector], take: Callable[[Message], None], *, at_once: bool = False
     ) -> None:
-        """Define this node's part in every exchange, whichever side starts it.
+        """Register the callbacks for exchanges initiated by either side. Earlier requests block until this is called.
 
-        `give()` returns the vector for the peer, then `take(message)` receives the peer's; nothing runs between the
-        two. Peers that ask before this call wait.
+        By default the responder calls `give` after the initiator's vector has arrived, and `take` immediately
+        afterwards.
 
-        A node that is asked calls `give` when the other's vector has arrived. With `at_once` it calls it while that
-        vector is still on its way, which takes half the time at best: on links with equal capacity both ways that TCP
-        can fill. The node's own steps may then run between `give` and `take`; `own += (message.vector - given) / 2`
-        preserves them, where `given` is what `give` returned last: it is called again if an exchange with a third node
-        came in between.
+        In a full-duplex exchange, it calls `give` while that vector is in flight. This can halve the duration on
+        symmetric links that TCP can saturate, but local steps may run between the callbacks. To preserve them, use
+        `model += (message.vector - sent) / 2`, where `sent` is the latest result of `give`. If an exchange with a third
+        node intervenes, `give` is called again.
+
+        Args:
+            give: Callback that returns the vector to send.
+            take: Callback that receives the peer's message.
+            at_once: Whether exchanges are full-duplex.
         """
         ...
 
     async def exchange(self, peer: str, *, deadline: float | None = None) -> Message:
-        """Swap vectors with a peer, atomically: between `give` and `take` neither side exchanges with a third.
+        """Swap vectors with a peer by calling `give` and `take` on both sides.
 
-        Calls `give` and `take` on both sides, and also returns the message that was taken. No pattern of exchanges
-        deadlocks: if two nodes ask each other, that is one exchange; if the peer is busy, one side waits and the other
-        asks again, depending on their order among the nodes. Raises ValueError before `on_exchange`, and for a node
-        with itself.
+        The exchange is atomic: neither side exchanges with a third node between the two callbacks. It is also
+        deadlock-free: mutual requests are merged, and if the peer is busy, node order determines which side waits and
+        which retries.
 
-        The vectors travel one after the other, as in AD-PSGD's public code, or both at the same time, as in BlueFog's
-        `pair_gossip`: `on_exchange` selects which.
+        `on_exchange` selects whether the vectors are sent sequentially, as in the public AD-PSGD code, or concurrently,
+        as in BlueFog's `pair_gossip`.
 
-        A request that is cancelled or times out is withdrawn, and a peer that was busy, or had not called
-        `on_exchange`, takes nothing. Only if the peer's answer was already on its way has it taken its part while this
-        node has not.
+        A request that is cancelled or times out is withdrawn, and has no effect on a peer that was busy or had not
+        called `on_exchange`. If the reply was already in flight, however, only the peer has called `take`.
+
+        Args:
+            peer: Node to exchange with.
+            deadline: Timeout in seconds.
+
+        Returns:
+            The message passed to `take`.
+
+        Raises:
+            ValueError: If `on_exchange` has not been called, or `peer` is this node.
+            DeadlinePassed: On timeout.
+            PeerLost: If the peer has failed or does not exist.
         """
         ...
 
-    # Averages with neighbours
+    # Gossip averaging
 
     async def mix(
         self,
@@ -334,24 +521,47 @@ class Node(Protocol):
         version: int = 0,
         deadline: float | None = None,
     ) -> Vector:
-        """Return the weighted mean of this node's vector and its neighbours', who call this with the same tag.
+        """Average a vector with the neighbours, which must call `mix` with the same tag and version.
 
-        `weights` has those of the neighbours, and the rest of 1 is this node's own (see `mixing_weights`). Vectors of
-        another `version` are not mixed in.
+        Args:
+            weights: Weight of each neighbour; see `mixing_weights`. The self-weight is 1 minus their sum.
+            tag: Message tag.
+            vector: Local vector.
+            version: Version to send and match.
+            deadline: Timeout in seconds.
+
+        Returns:
+            The weighted mean.
+
+        Raises:
+            DeadlinePassed: On timeout.
+            PeerLost: If a neighbour has failed or does not exist.
         """
         ...
 
-    # Group operations. Every member calls the same operation with the same group in the same order; concurrent
-    # operations need different tags. ValueError if the group lacks this node or names one twice.
-    # After an error its members are at different steps: continue under another tag. Only a lost member's neighbours
-    # in the ring, which follows the group's order, are notified; the others wait for them, so set a deadline.
+    # Collectives
 
     async def reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, *, deadline: float | None = None
     ) -> Vector:
-        """Sum vectors over the group; each member keeps the part (see `parts`) of its own index in it.
+        """Sum vectors over a group and scatter the result.
 
-        A ring algorithm: len(group) - 1 steps, one part in each. The ring fixes the order of summation.
+        Uses a ring with `len(group) - 1` steps of one part each, which fixes the summation order. See `all_reduce` for
+        the rules that apply to all collectives.
+
+        Args:
+            group: Member names in ring order.
+            tag: Tag that identifies the operation.
+            vector: Local contribution.
+            deadline: Timeout in seconds.
+
+        Returns:
+            The part of the sum at this node's index in `group`; see `split_evenly`.
+
+        Raises:
+            ValueError: If `group` omits this node or contains duplicates.
+            DeadlinePassed: On timeout.
+            PeerLost: If a ring neighbour has failed.
         """
         ...
 
@@ -364,7 +574,23 @@ class Node(Protocol):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Vector:
-        """Concatenate every member's part in the order of the group; lengths may differ. Also a ring algorithm."""
+        """Gather a vector from every member of a group, using a ring.
+
+        Args:
+            group: Member names in ring order.
+            tag: Tag that identifies the operation.
+            part: Local contribution. Lengths may differ between members.
+            deadline: Timeout in seconds.
+            payload_bytes: Size of each part for a named payload model.
+
+        Returns:
+            All parts, concatenated in the order of `group`.
+
+        Raises:
+            ValueError: If `group` omits this node or contains duplicates.
+            DeadlinePassed: On timeout.
+            PeerLost: If a ring neighbour has failed.
+        """
         ...
 
     async def all_to_all(
@@ -376,9 +602,22 @@ class Node(Protocol):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> list[Vector]:
-        """Send `parts[i]` to the i-th member, and return what each member sent here, in the order of the group.
+        """Send a separate vector to every member of a group concurrently, and receive one from each.
 
-        One step, in which every member sends to all others at the same time. Lengths may differ.
+        Args:
+            group: Member names.
+            tag: Tag that identifies the operation.
+            parts: Vector for each member. Lengths may differ.
+            deadline: Timeout in seconds.
+            payload_bytes: Size of each part for a named payload model.
+
+        Returns:
+            The received vectors in the order of `group`.
+
+        Raises:
+            ValueError: If `group` omits this node or contains duplicates.
+            DeadlinePassed: On timeout.
+            PeerLost: If a member has failed.
         """
         ...
 
@@ -392,10 +631,27 @@ class Node(Protocol):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Vector:
-        """Return the sum over the group, identical on every member to the last bit: reduce-scatter, then all-gather.
+        """Sum vectors over a group with a reduce-scatter followed by an all-gather.
 
-        With `bits`, numbers travel with 1, 2, 4 or 8 bits (see `packed`). Each member sums its own part of all vectors
-        in float32, so every number is rounded twice, however large the group: before the sum and after it.
-        `payload_bytes` is the size before that quantisation.
+        As with every collective, all members must make the same call with the same `group`, in the same order, and
+        concurrent operations need distinct tags. After an error the members are out of sync, so continue with a new
+        tag. Only the ring neighbours of a failed member are notified; set a deadline to keep the others from blocking.
+
+        Args:
+            group: Member names in ring order.
+            tag: Tag that identifies the operation.
+            vector: Local contribution.
+            bits: Quantisation bit width (1, 2, 4 or 8), or None for float32; see `quantise`. Each member reduces one
+                part in float32, so values are quantised twice for any group size: before and after summation.
+            deadline: Timeout in seconds.
+            payload_bytes: Size of the vector for a named payload model, before quantisation.
+
+        Returns:
+            The sum, bitwise identical on all members.
+
+        Raises:
+            ValueError: If `group` omits this node or contains duplicates.
+            DeadlinePassed: On timeout.
+            PeerLost: If a ring neighbour has failed.
         """
         ...

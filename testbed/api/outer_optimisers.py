@@ -1,7 +1,6 @@
-"""How a shared model follows what rounds of local steps have changed: the outer optimisers of DiLoCo and its kin.
+"""Outer optimisers for DiLoCo and its variants.
 
-A change D is the model that a worker began a round with, minus the one that it ended with. So it is used like a
-gradient.
+They apply pseudo-gradients: D is the model before a round of local steps minus the model after it.
 """
 
 from __future__ import annotations
@@ -14,9 +13,18 @@ from testbed.api.datatypes import Vector
 def outer_step(
     model: Vector, velocity: Vector, change: Vector, lr: float, momentum: float, *, nesterov: bool = True
 ) -> tuple[Vector, Vector]:
-    """Return model and velocity after a step of SGD with momentum; without `nesterov` it follows the velocity alone.
+    """Take an outer SGD step with momentum: v = m v + D;  x = x - e (D + m v).
 
-    v = m v + D;  x = x - e (D + m v), where the change D is the model before a round minus the one after it.
+    Args:
+        model: Global model x.
+        velocity: Momentum buffer v.
+        change: Pseudo-gradient D, the model before the round minus the model after it.
+        lr: Outer learning rate e.
+        momentum: Momentum factor m.
+        nesterov: Whether to use Nesterov momentum. If false, the update is x = x - e v.
+
+    Returns:
+        The new model and momentum buffer. The arguments are not modified.
     """
     e, m = np.float32(lr), np.float32(momentum)
     velocity = m * velocity + change
@@ -24,25 +32,34 @@ def outer_step(
 
 
 class DelayedNesterov:
-    """Steps along changes that arrive one by one, in which only every n-th renews the momentum (Liu et al. 2024).
+    """Delayed Nesterov optimiser for asynchronous pseudo-gradients (Liu et al. 2024).
 
-    x = x - e D / n;  after every n-th D:  v = m v + the mean of the last n;  x = x - e m v
+        x = x - e D / n;  after every n-th D:  v = m v + mean of the last n;  x = x - e m v
 
-    So n changes that began with the same model move it as far as one `outer_step` along their mean.
+    Applying n pseudo-gradients computed from the same model equals one `outer_step` with their mean.
+
+    Args:
+        lr: Outer learning rate e.
+        momentum: Momentum factor m.
+        every: Number n of pseudo-gradients per momentum update.
     """
 
     def __init__(self, lr: float, momentum: float, every: int) -> None:
-        """`lr` is e, `momentum` m, `every` n."""
-        self._lr, self._momentum, self._every = np.float32(lr), np.float32(momentum), every
+        self._lr, self._momentum, self._period = np.float32(lr), np.float32(momentum), every
         self._velocity = self._sum = np.zeros(1, np.float32)
         self._count = 0
 
     def step(self, model: Vector, change: Vector) -> None:
-        """Update `model` in place; the change is the model before a round minus the one after it."""
-        share = change / np.float32(self._every)
-        self._sum, self._count = self._sum + share, self._count + 1
-        model -= self._lr * share
-        if self._count == self._every:
+        """Apply one pseudo-gradient.
+
+        Args:
+            model: Global model, updated in place.
+            change: Pseudo-gradient, the model before the round minus the model after it.
+        """
+        update = change / np.float32(self._period)
+        self._sum, self._count = self._sum + update, self._count + 1
+        model -= self._lr * update
+        if self._count == self._period:
             self._velocity = self._momentum * self._velocity + self._sum
             model -= self._lr * self._momentum * self._velocity
             self._sum, self._count = np.zeros(1, np.float32), 0

@@ -1,9 +1,11 @@
-"""Vectors with 1, 2, 4 or 8 bits a number, for messages that cost a fraction of the whole ones.
+"""Block-wise quantisation to 1, 2, 4 or 8 bits.
 
-    codes, one after the other, filled up to 4 bytes | a float32 for each block: its scale
+Wire format:
 
-A block's scale s is its largest magnitude. A number v has the code round(L v / s), where L = 2^(bits - 1) - 1, and is
-read as code / L * s. With 1 bit the code is the sign, and the scale the mean magnitude.
+    bit-packed codes, padded to a multiple of 4 bytes | one float32 scale per block
+
+The scale s is the maximum magnitude in the block. A value v is encoded as round(L v / s), with L = 2^(bits - 1) - 1,
+and decoded as code / L * s. With 1 bit, the code is the sign and the scale is the mean magnitude.
 """
 
 from __future__ import annotations
@@ -15,86 +17,127 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api.datatypes import Vector
-from testbed.api.vectors import parts
+from testbed.api.vectors import split_evenly
 
 SIZES = (1, 2, 4, 8)
-_PIECE = 1 << 16
-"""numbers that are packed at a time, few enough for a processor's cache."""
+_CHUNK_SIZE = 1 << 16
+"""Number of values processed at a time, chosen to fit in the CPU cache."""
 
 
-def packed(vector: Vector, bits: int, block: int = 1024) -> Vector:
-    """Round a vector to numbers of 1, 2, 4 or 8 bits, for a message; `unpacked` reads it.
+def quantise(vector: Vector, bits: int, block: int = 1024) -> Vector:
+    """Quantise a vector for transmission.
 
-    Each `block` numbers share a scale of 4 bytes. They come back at most half a bin off, which is their largest
-    magnitude / (2^bits - 2); with 1 bit, as their sign times their mean magnitude. What has been rounded once stays as
-    it is when it is packed again. A block with an infinite number or a NaN comes back as NaN.
+    The error is at most half a bin: the block's maximum magnitude / (2^bits - 2). With 1 bit, a value decodes to its
+    sign times the block's mean magnitude. Quantisation is idempotent. A block that contains an infinity or NaN decodes
+    to NaN.
 
-    The result is bits, not numbers: send it, but do not compute with it.
+    Args:
+        vector: Values to quantise.
+        bits: Bit width: 1, 2, 4 or 8.
+        block: Number of values that share a 4-byte scale; a positive multiple of 8.
+
+    Returns:
+        An opaque buffer typed as float32. Decode it with `dequantise` before doing arithmetic.
+
+    Raises:
+        ValueError: If `bits` or `block` is invalid.
     """
-    codes, scales = _layout(len(vector), bits, block)
-    message = np.zeros(codes + scales, np.float32)
-    into, first = message[:codes].view(np.uint8), codes
-    for piece, width in _pieces(len(vector), block):
-        found, scale = _encoded(vector[piece].reshape(-1, width), bits)
-        begin, end = piece.start * bits // 8, -(-piece.stop * bits // 8)
-        into[begin:end] = joined(found.reshape(-1), bits)
-        message[first : first + len(scale)] = scale
-        first += len(scale)
+    code_words, num_scales = _count_words(len(vector), bits, block)
+    message = np.zeros(code_words + num_scales, np.float32)
+    stream, offset = message[:code_words].view(np.uint8), code_words
+    for chunk, width in _iter_chunks(len(vector), block):
+        codes, scale = _encode(vector[chunk].reshape(-1, width), bits)
+        begin, end = chunk.start * bits // 8, -(-chunk.stop * bits // 8)
+        stream[begin:end] = joined(codes.reshape(-1), bits)
+        message[offset : offset + len(scale)] = scale
+        offset += len(scale)
     return message
 
 
-def unpacked(message: Vector, size: int, bits: int, block: int = 1024) -> Vector:
-    """Return the `size` numbers that `packed` has put into a message, with the same `bits` and `block`."""
-    codes, scales = _layout(size, bits, block)
-    if len(message) != codes + scales:
+def dequantise(message: Vector, size: int, bits: int, block: int = 1024) -> Vector:
+    """Decode a quantised vector.
+
+    Args:
+        message: Result of `quantise`.
+        size: Length of the original vector.
+        bits: Bit width passed to `quantise`.
+        block: Block size passed to `quantise`.
+
+    Returns:
+        An approximation of the original vector.
+
+    Raises:
+        ValueError: If `bits` or `block` is invalid, or the message length does not match the arguments.
+    """
+    code_words, num_scales = _count_words(size, bits, block)
+    if len(message) != code_words + num_scales:
         raise ValueError(
-            f"{size} numbers of {bits} bits in blocks of {block} make a message of {codes + scales} float32, "
-            f"not of {len(message)}"
+            f"invalid message length for {size} {bits}-bit values in blocks of {block}: "
+            f"expected {code_words + num_scales}, got {len(message)}"
         )
-    stream, first, levels = message[:codes].view(np.uint8), codes, _levels(bits)
+    stream, offset, levels = message[:code_words].view(np.uint8), code_words, _build_decode_table(bits)
     vector = np.empty(size, np.float32)
-    for piece, width in _pieces(size, block):
-        begin, end = piece.start * bits // 8, -(-piece.stop * bits // 8)
-        read = levels.take(stream[begin:end], axis=0).reshape(-1)[: piece.stop - piece.start].reshape(-1, width)
-        np.multiply(read, message[first : first + len(read), None], out=vector[piece].reshape(-1, width))
-        first += len(read)
+    for chunk, width in _iter_chunks(size, block):
+        begin, end = chunk.start * bits // 8, -(-chunk.stop * bits // 8)
+        values = levels.take(stream[begin:end], axis=0).reshape(-1)[: chunk.stop - chunk.start].reshape(-1, width)
+        np.multiply(values, message[offset : offset + len(values), None], out=vector[chunk].reshape(-1, width))
+        offset += len(values)
     return vector
 
 
-def count_packed_bytes(size: int, bits: int, block: int = 1024) -> int:
-    """Return the size in bytes of the message that `packed` makes of `size` values."""
-    return 4 * sum(_layout(size, bits, block))
+def count_quantised_bytes(size: int, bits: int, block: int = 1024) -> int:
+    """Compute the size of a quantised vector without encoding it.
 
+    Args:
+        size: Number of values.
+        bits: Bit width.
+        block: Number of values per scale.
 
-def rounded(vector: Vector, bits: int, members: int = 1) -> Vector:
-    """Return what arrives of a vector that a group of so many members sums with `all_reduce(..., bits=bits)`.
+    Returns:
+        The size in bytes of the result of `quantise`.
 
-    For error feedback: what is missing from it can be added to the next vector.
+    Raises:
+        ValueError: If `bits` or `block` is invalid.
     """
-    cuts = parts(len(vector), members)
-    return np.concatenate([unpacked(packed(vector[cut], bits), cut.stop - cut.start, bits) for cut in cuts])
+    return 4 * sum(_count_words(size, bits, block))
 
 
-def _layout(size: int, bits: int, block: int) -> tuple[int, int]:
-    """Return how many float32 the codes take, and how many scales there are."""
+def fake_quantise(vector: Vector, bits: int, members: int = 1) -> Vector:
+    """Quantise and dequantise a vector in the same way as the input of a quantised `Node.all_reduce`.
+
+    Args:
+        vector: Local contribution to the all-reduce.
+        bits: Bit width.
+        members: Group size, which determines the block boundaries.
+
+    Returns:
+        The values that enter the sum. Subtract them from `vector` to get the residual for error feedback.
+
+    Raises:
+        ValueError: If `bits` is invalid.
+    """
+    slices = split_evenly(len(vector), members)
+    return np.concatenate([dequantise(quantise(vector[s], bits), s.stop - s.start, bits) for s in slices])
+
+
+def _count_words(size: int, bits: int, block: int) -> tuple[int, int]:
+    """Return the number of 32-bit words occupied by the codes and by the scales."""
     if bits not in SIZES or block < 8 or block % 8:
-        raise ValueError(
-            f"cannot pack {bits} bits a number in blocks of {block}: 1, 2, 4 or 8 bits, blocks of 8, 16, ..."
-        )
+        raise ValueError(f"expected 1, 2, 4 or 8 bits and a block size of 8, 16, ...; got {bits=}, {block=}")
     return -(-size * bits // 32), -(-size // block)
 
 
-def _pieces(size: int, block: int) -> Iterator[tuple[slice, int]]:
-    """Cut a vector into pieces of whole blocks, and what is left, each with the length of its blocks."""
-    whole, step = size // block * block, max(_PIECE // block, 1) * block
-    for start in range(0, whole, step):
-        yield slice(start, min(start + step, whole)), block
-    if whole < size:
-        yield slice(whole, size), size - whole
+def _iter_chunks(size: int, block: int) -> Iterator[tuple[slice, int]]:
+    """Yield (slice, block size) for each chunk of full blocks, then for the final partial block, if any."""
+    aligned, step = size // block * block, max(_CHUNK_SIZE // block, 1) * block
+    for start in range(0, aligned, step):
+        yield slice(start, min(start + step, aligned)), block
+    if aligned < size:
+        yield slice(aligned, size), size - aligned
 
 
-def _encoded(blocks: Vector, bits: int) -> tuple[npt.NDArray[np.uint8], Vector]:
-    """Return the codes, counted from 0, and the scale of each row."""
+def _encode(blocks: Vector, bits: int) -> tuple[npt.NDArray[np.uint8], Vector]:
+    """Return the unsigned codes and the scale of each row."""
     magnitudes = np.abs(blocks)
     scales = magnitudes.max(axis=1) if bits > 1 else magnitudes.mean(axis=1, dtype=np.float64).astype(np.float32)
     finite = np.isfinite(scales)
@@ -103,30 +146,37 @@ def _encoded(blocks: Vector, bits: int) -> tuple[npt.NDArray[np.uint8], Vector]:
         blocks = np.where(finite[:, None], blocks, np.float32(0))
     if bits == 1:
         return (blocks >= 0).view(np.uint8), scales
-    largest = np.float32(2 ** (bits - 1) - 1)
+    max_level = np.float32(2 ** (bits - 1) - 1)
     codes = blocks / np.where(scales > 0, scales, np.float32(1))[:, None]
-    codes *= largest
+    codes *= max_level
     np.rint(codes, out=codes)
-    codes += largest
+    codes += max_level
     return codes.astype(np.uint8), scales
 
 
 def joined(codes: npt.NDArray[np.uint8], bits: int) -> npt.NDArray[np.uint8]:
-    """Put as many codes into a byte as it holds, the first one lowest."""
-    each = 8 // bits
-    if missing := -len(codes) % each:
-        codes = np.append(codes, np.zeros(missing, np.uint8))
-    columns = codes.reshape(-1, each)
-    whole = columns[:, 0].copy()
-    for place in range(1, each):
-        whole |= columns[:, place] << (bits * place)
-    return whole
+    """Pack codes into bytes, least significant bits first."""
+    per_byte = 8 // bits
+    if padding := -len(codes) % per_byte:
+        codes = np.append(codes, np.zeros(padding, np.uint8))
+    columns = codes.reshape(-1, per_byte)
+    result = columns[:, 0].copy()
+    for i in range(1, per_byte):
+        result |= columns[:, i] << (bits * i)
+    return result
 
 
 @cache
-def _levels(bits: int) -> Vector:
-    """For each byte what its codes stand for, in units of the scale."""
+def _build_decode_table(bits: int) -> Vector:
+    """Build a lookup table from each byte to its decoded values, in units of the scale."""
     codes = np.arange(256)[:, None] >> np.arange(0, 8, bits) & (2**bits - 1)
-    largest = 2 ** (bits - 1) - 1
-    levels: Vector = ((codes - largest) / largest if largest else 2 * codes - 1).astype(np.float32)
+    max_level = 2 ** (bits - 1) - 1
+    levels: Vector = ((codes - max_level) / max_level if max_level else 2 * codes - 1).astype(np.float32)
     return levels
+
+
+# Backward-compatible aliases
+packed = quantise
+unpacked = dequantise
+rounded = fake_quantise
+count_packed_bytes = count_quantised_bytes

@@ -1,4 +1,4 @@
-"""Operations on flat vectors that several algorithms need."""
+"""Averaging and partitioning of flat vectors."""
 
 from __future__ import annotations
 
@@ -13,87 +13,134 @@ from testbed.api.datatypes import Tensor, Vector
 
 
 def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float] | None = None) -> Vector:
-    """Return the mean of vectors, optionally weighted; summed in the order given, so it is reproducible bit for bit.
+    """Average vectors, summing them in the given order for bitwise reproducibility.
 
-    Weights need not sum to one. ValueError if there is nothing to average or the weights sum to 0.
+    Args:
+        vectors: Vectors of equal length.
+        weights: Weight of each vector, not necessarily normalised. Defaults to uniform weights.
+
+    Returns:
+        The weighted mean.
+
+    Raises:
+        ValueError: If there are no vectors, the number of weights differs, or their sum is not positive.
     """
-    shares = [1.0] * len(vectors) if weights is None else list(weights)
-    total = sum(shares)
-    if len(shares) != len(vectors) or total <= 0:
-        raise ValueError(f"cannot average {len(vectors)} vectors with weights {shares}")
-    mean = np.multiply(vectors[0], np.float32(shares[0] / total))
-    for vector, share in zip(vectors[1:], shares[1:], strict=True):
-        mean += vector * np.float32(share / total)
+    weights = [1.0] * len(vectors) if weights is None else list(weights)
+    total = sum(weights)
+    if len(weights) != len(vectors) or total <= 0:
+        raise ValueError(f"cannot average {len(vectors)} vectors with weights {weights}")
+    mean = np.multiply(vectors[0], np.float32(weights[0] / total))
+    for vector, weight in zip(vectors[1:], weights[1:], strict=True):
+        mean += vector * np.float32(weight / total)
     return mean
 
 
-def parts(length: int, count: int) -> list[slice]:
-    """Split `length` entries into `count` contiguous parts whose lengths differ by at most one.
+def split_evenly(length: int, count: int) -> list[slice]:
+    """Split a range into contiguous slices whose lengths differ by at most one.
 
-    The longer ones come first; with more parts than entries the last ones are empty.
+    Args:
+        length: Length of the range.
+        count: Number of slices.
+
+    Returns:
+        The slices, longer ones first. Trailing slices are empty if `count` exceeds `length`.
     """
-    short, longer = divmod(length, count)
-    bounds = [short * i + min(i, longer) for i in range(count + 1)]
-    return [slice(first, last) for first, last in pairwise(bounds)]
+    size, remainder = divmod(length, count)
+    bounds = [size * i + min(i, remainder) for i in range(count + 1)]
+    return [slice(start, stop) for start, stop in pairwise(bounds)]
 
 
-def shares(speeds: Sequence[float], total: int) -> list[int]:
-    """Divide `total` into whole numbers that are as proportional to `speeds` as possible, and at least 1.
+def apportion(speeds: Sequence[float], total: int) -> list[int]:
+    """Split an integer proportionally, using the largest remainder method.
 
-    ValueError if there are fewer than speeds, or if a speed is not positive.
+    Args:
+        speeds: Weights, such as worker throughputs.
+        total: Integer to split.
+
+    Returns:
+        One positive integer per weight. They sum to `total`.
+
+    Raises:
+        ValueError: If `total` is less than the number of weights, or a weight is not positive and finite.
     """
     if total < len(speeds) or not all(0 < speed < np.inf for speed in speeds):
-        raise ValueError(f"cannot divide {total} into shares for the speeds {list(speeds)}")
-    exact = total * np.array(speeds) / sum(speeds)
-    found = np.maximum(exact.astype(int), 1)
-    missing = total - int(found.sum())
-    found[np.argsort(found - exact, kind="stable")[: max(missing, 0)]] += 1  # to those that lack most
-    for _ in range(-missing):
-        found[np.argmax(np.where(found > 1, found - exact, -np.inf))] -= 1
-    return [int(share) for share in found]
+        raise ValueError(f"cannot divide {total} into positive integers proportional to {list(speeds)}")
+    quotas = total * np.array(speeds) / sum(speeds)
+    counts = np.maximum(quotas.astype(int), 1)
+    deficit = total - int(counts.sum())
+    counts[np.argsort(counts - quotas, kind="stable")[: max(deficit, 0)]] += 1  # largest remainders first
+    for _ in range(-deficit):
+        counts[np.argmax(np.where(counts > 1, counts - quotas, -np.inf))] -= 1
+    return [int(count) for count in counts]
 
 
-def fragments(
+def build_fragments(
     tensors: Sequence[Tensor],
     count: int,
     how: Literal["strided", "balanced"] = "strided",
     *,
     like: Sequence[Tensor] | None = None,
 ) -> list[npt.NDArray[np.int64]]:
-    """Share a model's tensors out to `count` fragments, and return the indices of each one's numbers.
+    """Partition a model into fragments at tensor boundaries.
 
-    Strided: fragment p has the tensors p, p + count, p + 2 count, ... Balanced: the largest tensor goes first, each to
-    the fragment that is the lightest so far. With more fragments than tensors, some are empty.
+    Args:
+        tensors: Model layout, usually `node.tensors`.
+        count: Number of fragments. Some are empty if there are fewer tensors.
+        how: `strided` assigns tensors p, p + count, p + 2 count, ... to fragment p. `balanced` assigns tensors in
+            decreasing order of size, each to the currently smallest fragment.
+        like: Layout of another model, usually `node.payload_tensors`. If it differs from `tensors`, that model is
+            partitioned instead, and the flat vector is split into contiguous ranges with the same proportions.
 
-    If `like` is the layout of another model, usually `node.payload_tensors`, that model is fragmented instead, and the
-    flat vector is cut into contiguous ranges with the same proportions.
+    Returns:
+        The indices of each fragment in the flat vector.
+
+    Raises:
+        ValueError: If `how` is invalid.
     """
     if like is not None and [tensor.shape for tensor in like] != [tensor.shape for tensor in tensors]:
         sizes = count_fragment_values(like, count, how)
-        lengths = iter(shares([size for size in sizes if size], tensors[-1].stop))
+        lengths = iter(apportion([size for size in sizes if size], tensors[-1].stop))
         bounds = accumulate((next(lengths) if size else 0 for size in sizes), initial=0)
         return [np.arange(start, stop) for start, stop in pairwise(bounds)]
-    ranges = [[np.arange(tensor.start, tensor.stop) for tensor in share] for share in _group(tensors, count, how)]
-    return [np.sort(np.concatenate(share or [np.arange(0)])) for share in ranges]
+    ranges = [[np.arange(tensor.start, tensor.stop) for tensor in group] for group in _group(tensors, count, how)]
+    return [np.sort(np.concatenate(group or [np.arange(0)])) for group in ranges]
 
 
 def count_fragment_values(
     tensors: Sequence[Tensor], count: int, how: Literal["strided", "balanced"] = "strided"
 ) -> list[int]:
-    """Return the length of each of `fragments(tensors, count, how)` without building their indices."""
+    """Compute fragment sizes without building the index arrays.
+
+    Args:
+        tensors: Model layout.
+        count: Number of fragments.
+        how: Partitioning strategy, as for `build_fragments`.
+
+    Returns:
+        The number of values in each fragment.
+
+    Raises:
+        ValueError: If `how` is invalid.
+    """
     return [sum(tensor.stop - tensor.start for tensor in group) for group in _group(tensors, count, how)]
 
 
-def _group(tensors: Sequence[Tensor], count: int, how: str) -> list[list[Tensor]]:
+def _group(tensors: Sequence[Tensor], count: int, strategy: str) -> list[list[Tensor]]:
     groups: list[list[Tensor]] = [[] for _ in range(count)]
-    if how == "strided":
-        groups = [list(tensors[first::count]) for first in range(count)]
-    elif how == "balanced":
-        weights = [0] * count
-        for tensor in sorted(tensors, key=lambda one: one.start - one.stop):
-            lightest = weights.index(min(weights))
-            groups[lightest].append(tensor)
-            weights[lightest] += tensor.stop - tensor.start
+    if strategy == "strided":
+        groups = [list(tensors[start::count]) for start in range(count)]
+    elif strategy == "balanced":
+        sizes = [0] * count
+        for tensor in sorted(tensors, key=lambda t: t.start - t.stop):
+            smallest = sizes.index(min(sizes))
+            groups[smallest].append(tensor)
+            sizes[smallest] += tensor.stop - tensor.start
     else:
-        raise ValueError(f'fragments are "strided" or "balanced", not {how!r}')
+        raise ValueError(f'invalid fragment strategy: expected "strided" or "balanced", got {strategy!r}')
     return groups
+
+
+# Backward-compatible aliases
+parts = split_evenly
+shares = apportion
+fragments = build_fragments

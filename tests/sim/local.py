@@ -1,4 +1,4 @@
-"""An algorithm on the simulated network until its server has shown some versions."""
+"""Helper that simulates a parameter server algorithm for a minimum number of model versions."""
 
 from __future__ import annotations
 
@@ -17,32 +17,32 @@ from testbed.workload.objective import Objective
 
 
 @dataclass
-class Seen:
-    """What one node showed and sent."""
+class NodeLog:
+    """Snapshots and outgoing messages of one node."""
 
     snapshots: list[tuple[int, Vector]] = field(default_factory=list)
     sent: list[tuple[str, str, int]] = field(default_factory=list)
-    """target, tag and version."""
+    """Tuples of (target, tag, version)."""
 
 
 def run_locally(
     algorithm: Algorithm[Any], objective: Objective, versions: int, order: Sequence[int] | None = None
-) -> dict[str, Seen]:
-    """`order` says which worker is how many times slower, and with it whose messages come first."""
+) -> dict[str, NodeLog]:
+    """Run an algorithm and return the log of each node. `order` sets the slowdowns, and thus the arrival order."""
     workers = len(objective.parts)
     channel = Channel(20e6, 0.010)
-    slowdown = tuple(float(1 + place) for place in (order or [0] * workers))
+    slowdown = tuple(float(1 + position) for position in (order or [0] * workers))
     run = RunSpec(
         "local", AlgorithmChoice("x", "x"), 5, star([(channel, channel)] * workers), Tcp(), objective.workload,
         Compute(0.001, slowdown), Horizon(0.5 * versions, 1e-6, 0.8), engine="sim",
     )  # fmt: skip
-    shown: list[Snapshot] = []
-    left = simulate(run, lambda: algorithm, objective, shown.append)
-    seen = {name: Seen() for name in ("server", *run.network.workers)}
-    for shot in shown:
-        if shot.version:
-            seen[shot.node].snapshots.append((shot.version, shot.model))
-    for row in left.rows["messages"]:
-        seen[row["source"]].sent.append((row["target"], row["tag"], row["version"]))
-    assert len(seen["server"].snapshots) >= versions
-    return seen
+    snapshots: list[Snapshot] = []
+    result = simulate(run, lambda: algorithm, objective, snapshots.append)
+    logs = {name: NodeLog() for name in ("server", *run.network.workers)}
+    for snapshot in snapshots:
+        if snapshot.version:
+            logs[snapshot.node].snapshots.append((snapshot.version, snapshot.model))
+    for row in result.rows["messages"]:
+        logs[row["source"]].sent.append((row["target"], row["tag"], row["version"]))
+    assert len(logs["server"].snapshots) >= versions
+    return logs

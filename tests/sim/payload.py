@@ -1,4 +1,4 @@
-"""What each algorithm sends, held against a table: B is the bytes of a model, N the number of workers."""
+"""Expected traffic of each algorithm. B is the model size in bytes and N the number of workers."""
 
 from __future__ import annotations
 
@@ -7,135 +7,139 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
-MOST_HEAD = 400
-EXCHANGE = ("\0ask", "\0answer", "\0early", "\0holds")
+MAX_HEADER_BYTES = 400
+EXCHANGE_TAGS = ("\0ask", "\0answer", "\0early", "\0holds")
 Row = Mapping[str, Any]
 
 
 @dataclass(frozen=True)
-class Sent:
-    """The records of a run that a rule looks at."""
+class Traffic:
+    """Recorded traffic of a run."""
 
     messages: list[Row]
     notes: list[Row]
     model: int
-    """B."""
+    """Model size B in bytes."""
     workers: int
-    """N."""
+    """Number of workers N."""
 
-    def whole_models(self) -> list[Row]:
-        """The messages with a vector, all of which have one of B."""
+    def get_model_messages(self) -> list[Row]:
+        """Return the messages with a vector, asserting that each carries exactly one model."""
         vectors = [row for row in self.messages if row["bytes"] >= self.model]
-        assert all(row["bytes"] - self.model <= MOST_HEAD for row in vectors)
-        assert all(row["bytes"] <= MOST_HEAD for row in self.messages if row["bytes"] < self.model)
+        assert all(row["bytes"] - self.model <= MAX_HEADER_BYTES for row in vectors)
+        assert all(row["bytes"] <= MAX_HEADER_BYTES for row in self.messages if row["bytes"] < self.model)
         return vectors
 
 
-Rule: TypeAlias = Callable[[Sent], None]
+Rule: TypeAlias = Callable[[Traffic], None]
 
 
 def refuse_other_payload(name: str, messages: Iterable[Row], notes: Iterable[Row], model: int, workers: int) -> None:
-    """AssertionError where an algorithm has sent anything else than the table says; `model` in bytes."""
-    RULES[name](Sent(list(messages), list(notes), model, workers))
+    """Assert that an algorithm's traffic satisfies its entry in `RULES`; `model` is the model size in bytes."""
+    RULES[name](Traffic(list(messages), list(notes), model, workers))
 
 
-def served(behind: int = 0, *, models: int = 1, unread: int = 0) -> Rule:
-    """B up and B down: one push and one answer of each worker, for a round, or for every update of the server.
+def expect_push_pull(behind: int = 0, *, models: int = 1, unread: int = 0) -> Rule:
+    """Expect one push and one reply per worker and round, or per server update.
 
-    Up to `behind` answers may be on their way beside the last one, where workers do not wait for each. A message may
-    have several B, and the server may leave the last ones `unread`.
+    Args:
+        behind: Number of additional replies that may be in flight, for non-blocking workers.
+        models: Message size in multiples of B.
+        unread: Number of final pushes per worker that the server may leave unprocessed.
     """
 
-    def rule(sent: Sent) -> None:
-        vectors = replace(sent, model=models * sent.model).whole_models()
-        updates = Counter(note["peer"] for note in sent.notes if note["name"] == "staleness")
-        ways = Counter((row["source"], row["target"]) for row in vectors)
+    def rule(traffic: Traffic) -> None:
+        vectors = replace(traffic, model=models * traffic.model).get_model_messages()
+        updates = Counter(note["peer"] for note in traffic.notes if note["name"] == "staleness")
+        flows = Counter((row["source"], row["target"]) for row in vectors)
         rounds = Counter((row["source"], row["target"], row["tag"], row["version"]) for row in vectors)
-        for (source, target), count in ways.items():
-            assert abs(count - ways[target, source]) <= 1 + behind
+        for (source, target), count in flows.items():
+            assert abs(count - flows[target, source]) <= 1 + behind
             if source != "server":
                 assert 0 <= count - updates[source] <= unread if updates else max(rounds.values()) == 1
 
     return rule
 
 
-def served_in_regions(merge_after: int) -> Rule:
-    """B up and B down within a region, and the same beyond it for every so many at most."""
+def expect_hierarchical(merge_after: int) -> Rule:
+    """Expect B each way within a region, and at most one global exchange per `merge_after` updates."""
 
-    def rule(sent: Sent) -> None:
-        beyond = [row for row in sent.messages if "server" in (row["source"], row["target"])]
-        served()(replace(sent, messages=beyond))
-        vectors = [row for row in sent.whole_models() if row not in beyond]
-        changes = Counter((row["source"], row["target"]) for row in vectors if "@" not in row["source"])
-        answers = Counter((row["target"], row["source"]) for row in vectors if "@" not in row["target"])
-        assert len(changes) == sent.workers
-        assert all(0 <= count - answers[pair] <= 1 for pair, count in changes.items())
-        for region in {region for _, region in changes}:
-            taken = sum(count for (_, target), count in changes.items() if target == region)
-            assert 1 <= sum(row["source"] == region for row in beyond) <= taken / merge_after
+    def rule(traffic: Traffic) -> None:
+        wan = [row for row in traffic.messages if "server" in (row["source"], row["target"])]
+        expect_push_pull()(replace(traffic, messages=wan))
+        vectors = [row for row in traffic.get_model_messages() if row not in wan]
+        pushes = Counter((row["source"], row["target"]) for row in vectors if "@" not in row["source"])
+        replies = Counter((row["target"], row["source"]) for row in vectors if "@" not in row["target"])
+        assert len(pushes) == traffic.workers
+        assert all(0 <= count - replies[pair] <= 1 for pair, count in pushes.items())
+        for region in {region for _, region in pushes}:
+            applied = sum(count for (_, target), count in pushes.items() if target == region)
+            assert 1 <= sum(row["source"] == region for row in wan) <= applied / merge_after
 
     return rule
 
 
-def served_in_groups(sent: Sent) -> None:
-    """B up and B down within a group, and B to each other group for as many pushes as it has workers."""
-    vectors = sent.whole_models()
-    ways = Counter((row["source"], row["target"]) for row in vectors)
-    home = {source: target for source, target in ways if "@" not in source}
-    groups = sorted(set(home.values()))
-    assert len(home) == sent.workers and len(groups) == 2
-    assert all(0 <= ways[worker, group] - ways[group, worker] + 1 <= 2 for worker, group in home.items())
+def check_group_servers(traffic: Traffic) -> None:
+    """Check for B each way within a group of n workers, and B to the other group per n pushes."""
+    vectors = traffic.get_model_messages()
+    flows = Counter((row["source"], row["target"]) for row in vectors)
+    membership = {source: target for source, target in flows if "@" not in source}
+    groups = sorted(set(membership.values()))
+    assert len(membership) == traffic.workers and len(groups) == 2
+    assert all(0 <= flows[worker, group] - flows[group, worker] + 1 <= 2 for worker, group in membership.items())
     for group, other in (groups, groups[::-1]):
-        members = [worker for worker in home if home[worker] == group]
-        pushes = sum(ways[worker, group] for worker in members)
-        assert 0 <= pushes // len(members) - ways[group, other] <= 2  # the last may be under way
-    assert sum(ways.values()) == len(vectors) and len(ways) == 2 * sent.workers + 2
+        members = [worker for worker in membership if membership[worker] == group]
+        pushes = sum(flows[worker, group] for worker in members)
+        assert 0 <= pushes // len(members) - flows[group, other] <= 2  # the last may be in flight
+    assert sum(flows.values()) == len(vectors) and len(flows) == 2 * traffic.workers + 2
 
 
-def served_in_fragments(*sizes: int) -> Rule:
-    """Of each fragment one up from everybody who answers in time, and one down to all; they make up B."""
+def expect_fragments(*sizes: int) -> Rule:
+    """Expect at most one upload and one download per worker and fragment, with fragment sizes that sum to B."""
 
-    def rule(sent: Sent) -> None:
-        assert sum(sizes) == sent.model
+    def rule(traffic: Traffic) -> None:
+        assert sum(sizes) == traffic.model
         largest = max(sizes)
-        vectors = [row for row in sent.messages if row["bytes"] >= largest]
-        assert all(row["bytes"] - largest <= MOST_HEAD for row in vectors)
-        assert all(row["bytes"] <= MOST_HEAD for row in sent.messages if row["bytes"] < largest)
+        vectors = [row for row in traffic.messages if row["bytes"] >= largest]
+        assert all(row["bytes"] - largest <= MAX_HEADER_BYTES for row in vectors)
+        assert all(row["bytes"] <= MAX_HEADER_BYTES for row in traffic.messages if row["bytes"] < largest)
         rounds = Counter((row["source"] == "server", row["version"]) for row in vectors)
-        ways = Counter((row["source"], row["target"], row["version"]) for row in vectors)
-        assert len(rounds) >= 8 and max(rounds.values()) <= sent.workers and max(ways.values()) == 1
+        flows = Counter((row["source"], row["target"], row["version"]) for row in vectors)
+        assert len(rounds) >= 8 and max(rounds.values()) <= traffic.workers and max(flows.values()) == 1
 
     return rule
 
 
-def served_in_part(share: float, whole: int) -> Rule:
-    """That share of B up and down in a round, and all of B in every so many."""
+def expect_partial(fraction: float, period: int) -> Rule:
+    """Expect a fraction of B each way per round, and all of B every `period` rounds."""
 
-    def rule(sent: Sent) -> None:
+    def rule(traffic: Traffic) -> None:
         rounds: dict[int, list[Row]] = defaultdict(list)
-        for row in sent.messages:
+        for row in traffic.messages:
             rounds[row["version"]].append(row)
-        assert len(rounds) > whole
+        assert len(rounds) > period
         for version, rows in rounds.items():
-            assert {payload(row) for row in rows} == {sent.model if version % whole == 0 else share * sent.model}
-            assert len({(row["source"], row["target"]) for row in rows}) == len(rows) <= 2 * sent.workers
+            assert {payload(row) for row in rows} == {
+                traffic.model if version % period == 0 else fraction * traffic.model
+            }
+            assert len({(row["source"], row["target"]) for row in rows}) == len(rows) <= 2 * traffic.workers
 
     return rule
 
 
-def pulled(sent: Sent) -> None:
-    """B for a pull."""
-    ways = Counter((row["source"], row["target"]) for row in sent.whole_models())
-    taken = Counter((note["peer"], note["node"]) for note in sent.notes if note["name"] in ("weight", "averaged"))
-    assert set(taken) <= set(ways)
-    assert all(0 <= count - taken[pair] <= 1 for pair, count in ways.items())  # the last may be under way
+def check_pulls(traffic: Traffic) -> None:
+    """Check for B per pull."""
+    flows = Counter((row["source"], row["target"]) for row in traffic.get_model_messages())
+    applied = Counter((note["peer"], note["node"]) for note in traffic.notes if note["name"] in ("weight", "averaged"))
+    assert set(applied) <= set(flows)
+    assert all(0 <= count - applied[pair] <= 1 for pair, count in flows.items())  # the last may be in flight
 
 
-def swapped(sent: Sent) -> None:
-    """2 B each way between the two of a pair, and each worker in one pair a round."""
+def check_pairs(traffic: Traffic) -> None:
+    """Check for 2 B each way per pair, with each worker in one pair per round."""
     rounds: dict[int, set[tuple[str, str]]] = defaultdict(set)
-    for row in sent.messages:
-        assert payload(row) == 2 * sent.model
+    for row in traffic.messages:
+        assert payload(row) == 2 * traffic.model
         rounds[row["version"]].add((row["source"], row["target"]))
     assert len(rounds) >= 4
     for pairs in rounds.values():
@@ -143,174 +147,180 @@ def swapped(sent: Sent) -> None:
     assert all(pairs == {pair[::-1] for pair in pairs} for pairs in [rounds[1], rounds[2]])
 
 
-def exchanged(sent: Sent) -> None:
-    """B each way for an exchange; back again where a third came first."""
-    ways = Counter((row["source"], row["target"]) for row in sent.whole_models())
-    assert len(ways) >= 2 * (sent.workers - 1)
-    tags = {tag: Counter((row["source"], row["target"]) for row in sent.messages if row["tag"] == tag)
-            for tag in EXCHANGE}  # fmt: skip
-    asked, answered, early, holds = tags.values()
-    for pair, count in asked.items():
-        back = pair[::-1]
-        assert 0 <= count - answered[back] - holds[back] <= 1  # the last may be under way
-        assert holds[back] <= early[back] <= count
-    assert ways == asked + answered + early
+def check_exchanges(traffic: Traffic) -> None:
+    """Check for B each way per exchange, plus a second reply if another exchange intervened."""
+    flows = Counter((row["source"], row["target"]) for row in traffic.get_model_messages())
+    assert len(flows) >= 2 * (traffic.workers - 1)
+    tags = {tag: Counter((row["source"], row["target"]) for row in traffic.messages if row["tag"] == tag)
+            for tag in EXCHANGE_TAGS}  # fmt: skip
+    requests, replies, early, holds = tags.values()
+    for pair, count in requests.items():
+        reverse = pair[::-1]
+        assert 0 <= count - replies[reverse] - holds[reverse] <= 1  # the last may be in flight
+        assert holds[reverse] <= early[reverse] <= count
+    assert flows == requests + replies + early
 
 
-def mixed(neighbours: int = 2) -> Rule:
-    """B to each neighbour at every step."""
+def expect_gossip(neighbours: int = 2) -> Rule:
+    """Expect B per neighbour and step."""
 
-    def rule(sent: Sent) -> None:
+    def rule(traffic: Traffic) -> None:
         steps: dict[str, dict[int, set[tuple[str, str]]]] = defaultdict(lambda: defaultdict(set))
-        vectors = [row for row in sent.messages if payload(row)]
+        vectors = [row for row in traffic.messages if payload(row)]
         for row in vectors:
-            assert payload(row) == sent.model
+            assert payload(row) == traffic.model
             steps[row["tag"]][row["version"]].add((row["source"], row["target"]))
-        assert len(vectors) == sum(len(pairs) for found in steps.values() for pairs in found.values())  # none twice
-        for found in steps.values():
-            whole = [step for step, pairs in found.items() if len(pairs) == neighbours * sent.workers]
-            assert len(whole) >= 8 and sorted(whole) == [*range(1, len(whole) + 1)]  # those after them are under way
-            assert all(found[step] == {pair[::-1] for pair in found[step]} for step in whole)
+        assert len(vectors) == sum(
+            len(pairs) for by_round in steps.values() for pairs in by_round.values()
+        )  # no duplicates
+        for by_round in steps.values():
+            complete = [step for step, pairs in by_round.items() if len(pairs) == neighbours * traffic.workers]
+            assert len(complete) >= 8 and sorted(complete) == [
+                *range(1, len(complete) + 1)
+            ]  # those after them are in flight
+            assert all(by_round[step] == {pair[::-1] for pair in by_round[step]} for step in complete)
 
     return rule
 
 
-def pushed(sent: Sent) -> None:
-    """B and a weight to one other worker at every step: 1, 2, 4, ... places on."""
+def check_push_sum(traffic: Traffic) -> None:
+    """Check for one push of B plus a weight per step, at rank offsets 1, 2, 4, ..."""
     pushes: dict[int, set[int]] = defaultdict(set)
-    for row in sent.messages:
-        assert payload(row) == sent.model + 4
-        pushes[row["version"]].add((int(row["target"][1:]) - int(row["source"][1:])) % sent.workers)
-    assert [pushes[number] for number in range(1, 8)] == [{1}, {2}, {4}, {1}, {2}, {4}, {1}]
-    assert len(sent.messages) > (max(pushes) - sent.workers) * sent.workers
+    for row in traffic.messages:
+        assert payload(row) == traffic.model + 4
+        pushes[row["version"]].add((int(row["target"][1:]) - int(row["source"][1:])) % traffic.workers)
+    assert [pushes[index] for index in range(1, 8)] == [{1}, {2}, {4}, {1}, {2}, {4}, {1}]
+    assert len(traffic.messages) > (max(pushes) - traffic.workers) * traffic.workers
 
 
-def reduced(share: float = 1.0, *, rounds: int = 1, reductions: int = 1) -> Rule:
-    """2 (N - 1) shares of B over all workers together, in any so many rounds in a row, each of some all-reduces."""
+def expect_all_reduce(fraction: float = 1.0, *, rounds: int = 1, reductions: int = 1) -> Rule:
+    """Expect a total of 2 (N - 1) * fraction * B in any `rounds` consecutive rounds of `reductions` all-reduces."""
 
-    def rule(sent: Sent) -> None:
-        found: dict[int, list[Row]] = defaultdict(list)
-        for row in sent.messages:
-            found[int(row["tag"].partition("\0")[0].split()[-1])].append(row)
-        messages = 2 * (sent.workers - 1) * sent.workers * reductions  # of a round that all have finished
-        sizes = [sum(map(payload, found[number])) for number in sorted(found) if len(found[number]) == messages]
+    def rule(traffic: Traffic) -> None:
+        by_round: dict[int, list[Row]] = defaultdict(list)
+        for row in traffic.messages:
+            by_round[int(row["tag"].partition("\0")[0].split()[-1])].append(row)
+        messages = 2 * (traffic.workers - 1) * traffic.workers * reductions  # per complete round
+        sizes = [sum(map(payload, by_round[index])) for index in sorted(by_round) if len(by_round[index]) == messages]
         assert len(sizes) >= 4
         for first in range(len(sizes) - rounds + 1):
-            assert sum(sizes[first : first + rounds]) == round(2 * (sent.workers - 1) * share * sent.model)
+            assert sum(sizes[first : first + rounds]) == round(2 * (traffic.workers - 1) * fraction * traffic.model)
 
     return rule
 
 
-def scattered(size: int, most: int) -> Rule:
-    """Messages of that size only, and no more than so many from a worker in a round."""
+def expect_scatter(size: int, limit: int) -> Rule:
+    """Expect fixed-size messages, at most `limit` per worker and round."""
 
-    def rule(sent: Sent) -> None:
-        assert {payload(row) for row in sent.messages} == {size}
-        rounds = Counter((row["source"], row["version"]) for row in sent.messages)
-        assert len(rounds) >= 4 * sent.workers and max(rounds.values()) <= most
-
-    return rule
-
-
-def gathered(size: int) -> Rule:
-    """From each worker a message of that size for each other one in every round, whoever passes it on."""
-
-    def rule(sent: Sent) -> None:
-        rounds = Counter(int(row["tag"].partition("\0")[0].split()[-1]) for row in sent.messages)
-        assert {payload(row) for row in sent.messages} == {size}
-        assert max(rounds.values()) == sent.workers * (sent.workers - 1)
-        assert sum(count == sent.workers * (sent.workers - 1) for count in rounds.values()) >= 4
+    def rule(traffic: Traffic) -> None:
+        assert {payload(row) for row in traffic.messages} == {size}
+        rounds = Counter((row["source"], row["version"]) for row in traffic.messages)
+        assert len(rounds) >= 4 * traffic.workers and max(rounds.values()) <= limit
 
     return rule
 
 
-def reduced_in_chunks(sent: Sent) -> None:
-    """2 (N - 1) B over all workers together for a step, in equal messages."""
-    chunks = {row["tag"].partition("\0")[0] for row in sent.messages}
-    assert {row["source"] for row in sent.messages} == {row["target"] for row in sent.messages}
-    assert len({row["source"] for row in sent.messages}) == sent.workers
-    whole = 2 * (sent.workers - 1) * sent.model
-    assert sum(map(payload, sent.messages)) > 3 * whole  # whole steps, and one that was not over
-    share = sent.model / sent.workers / len(chunks)
-    assert all(abs(payload(row) - share) < 4 for row in sent.messages)  # to one number
-    each = Counter(row["source"] for row in sent.messages)
-    assert max(each.values()) - min(each.values()) <= 2 * (sent.workers - 1) * 4
+def expect_all_gather(size: int) -> Rule:
+    """Expect N (N - 1) fixed-size messages per round."""
+
+    def rule(traffic: Traffic) -> None:
+        rounds = Counter(int(row["tag"].partition("\0")[0].split()[-1]) for row in traffic.messages)
+        assert {payload(row) for row in traffic.messages} == {size}
+        assert max(rounds.values()) == traffic.workers * (traffic.workers - 1)
+        assert sum(count == traffic.workers * (traffic.workers - 1) for count in rounds.values()) >= 4
+
+    return rule
 
 
-def reduced_in_groups(sent: Sent) -> None:
-    """2 (G - 1) B over all G members of a group."""
+def check_chunked_all_reduce(traffic: Traffic) -> None:
+    """Check for a total of 2 (N - 1) B per step, in messages of equal size."""
+    chunks = {row["tag"].partition("\0")[0] for row in traffic.messages}
+    assert {row["source"] for row in traffic.messages} == {row["target"] for row in traffic.messages}
+    assert len({row["source"] for row in traffic.messages}) == traffic.workers
+    step_bytes = 2 * (traffic.workers - 1) * traffic.model
+    assert sum(map(payload, traffic.messages)) > 3 * step_bytes  # at least three complete steps
+    shard_bytes = traffic.model / traffic.workers / len(chunks)
+    assert all(abs(payload(row) - shard_bytes) < 4 for row in traffic.messages)  # within one float32
+    per_worker = Counter(row["source"] for row in traffic.messages)
+    assert max(per_worker.values()) - min(per_worker.values()) <= 2 * (traffic.workers - 1) * 4
+
+
+def check_partial_reduce(traffic: Traffic) -> None:
+    """Check for a total of 2 (G - 1) B per group of G workers."""
     groups: dict[str, list[Row]] = defaultdict(list)
-    for row in sent.messages:
+    for row in traffic.messages:
         if row["tag"].startswith("P-Reduce"):
-            groups[row["tag"].partition("\0")[0]].append(row)  # scattering and gathering
-    whole = 0
+            groups[row["tag"].partition("\0")[0]].append(row)  # reduce-scatter and all-gather
+    complete = 0
     for group in groups.values():
         members = {row["source"] for row in group} | {row["target"] for row in group}
-        if len(group) == 2 * (len(members) - 1) * len(members):  # no member was still at it
-            whole += 1
-            assert sum(map(payload, group)) == 2 * (len(members) - 1) * sent.model
-    assert whole >= 5
+        if len(group) == 2 * (len(members) - 1) * len(members):  # the all-reduce has completed
+            complete += 1
+            assert sum(map(payload, group)) == 2 * (len(members) - 1) * traffic.model
+    assert complete >= 5
 
 
-def silent(sent: Sent) -> None:
-    assert sent.messages == []
+def check_no_traffic(traffic: Traffic) -> None:
+    assert traffic.messages == []
 
 
 RULES: dict[str, Rule] = {
-    "local": silent,
-    "ssgd": served(),
-    "fedavg": served(),
-    "fedprox": served(),
-    "fedbuff": served(),
-    "scaffold": served(models=2),  # a model and a correction
-    "hermes": served(),
-    "nbsync": served(),
-    "overlap_fedavg": served(behind=1),
-    "esync": served(),
-    "lb_bsp": served(),
-    "sharded_ssgd": served(),  # with one server
-    "gssp": served_in_groups,
-    "asgd": served(),
-    "fair_asgd": served(unread=1),
-    "groups_in_turn": served(unread=1),
-    "ssp": served(behind=3),
-    "fedasync": served(),
-    "async_diloco": served(),
-    "decoupled_diloco": served_in_fragments(4 * 640, 4 * 10),
-    "halos": served_in_regions(merge_after=2),
-    "hips": served_in_regions(merge_after=1),  # with one worker in each
-    "slim_dp": served_in_part(0.3, whole=20),
-    "netmax": pulled,
-    "adpsgd_pull": pulled,
-    "adpsgd": exchanged,
-    "allreduce": reduced_in_chunks,
-    "prague": reduced_in_groups,
-    "diloco": reduced(),
-    "colearning": reduced(),
-    "dga": reduced(),
-    "overlap_local_sgd": reduced(),
-    "streaming_diloco": reduced(rounds=2),
-    "acco": reduced(2 * 652 / 650, reductions=2),  # each with the number of gradients, and their learning rate
-    "noloco": swapped,
-    "divshare": scattered(4 * 65, most=10 * 6),
-    "dpsgd": mixed(),
-    "dse_sgd": mixed(),
-    "sgp": pushed,
-    "hop": mixed(neighbours=5),  # 1, 2 and 4 places away
-    # 4 + 2 bytes, 64 places of 12 bits, 4 means and 64 values of 2 bits, filled up to an odd number of float32
-    "sparseloco": gathered(4 * 35),
-    # 4 + 2 bytes; of 10 x 64 weights 32 coefficients and of 10 biases all: 42 places of 12 bits and as many float32
-    "demo": gathered(4 * 61),
-    "dgc": gathered(4 * 93),  # 4 + 2 bytes, 65 places of 12 bits and as many float32
-    "powersgd": reduced((2 * (64 + 10) + 10) / 650, reductions=2),  # 10 x 64 weights with rank 2, and 10 biases
+    "local": check_no_traffic,
+    "ssgd": expect_push_pull(),
+    "fedavg": expect_push_pull(),
+    "fedprox": expect_push_pull(),
+    "fedbuff": expect_push_pull(),
+    "scaffold": expect_push_pull(models=2),  # model and control variate
+    "hermes": expect_push_pull(),
+    "nbsync": expect_push_pull(),
+    "overlap_fedavg": expect_push_pull(behind=1),
+    "esync": expect_push_pull(),
+    "lb_bsp": expect_push_pull(),
+    "sharded_ssgd": expect_push_pull(),  # with one server
+    "gssp": check_group_servers,
+    "asgd": expect_push_pull(),
+    "fair_asgd": expect_push_pull(unread=1),
+    "groups_in_turn": expect_push_pull(unread=1),
+    "ssp": expect_push_pull(behind=3),
+    "fedasync": expect_push_pull(),
+    "async_diloco": expect_push_pull(),
+    "decoupled_diloco": expect_fragments(4 * 640, 4 * 10),
+    "halos": expect_hierarchical(merge_after=2),
+    "hips": expect_hierarchical(merge_after=1),  # one worker per region
+    "slim_dp": expect_partial(0.3, period=20),
+    "netmax": check_pulls,
+    "adpsgd_pull": check_pulls,
+    "adpsgd": check_exchanges,
+    "allreduce": check_chunked_all_reduce,
+    "prague": check_partial_reduce,
+    "diloco": expect_all_reduce(),
+    "colearning": expect_all_reduce(),
+    "dga": expect_all_reduce(),
+    "overlap_local_sgd": expect_all_reduce(),
+    "streaming_diloco": expect_all_reduce(rounds=2),
+    "acco": expect_all_reduce(2 * 652 / 650, reductions=2),  # plus the gradient count and learning rate
+    "noloco": check_pairs,
+    "divshare": expect_scatter(4 * 65, limit=10 * 6),
+    "dpsgd": expect_gossip(),
+    "dse_sgd": expect_gossip(),
+    "sgp": check_push_sum,
+    "hop": expect_gossip(neighbours=5),  # ring offsets 1, 2 and 4
+    # 6-byte header, 64 12-bit indices, a 4-entry codebook and 64 2-bit codes, padded to an odd number of words
+    "sparseloco": expect_all_gather(4 * 35),
+    # 6-byte header and 42 entries (32 for the weights, 10 for the biases), each a 12-bit index and a float32
+    "demo": expect_all_gather(4 * 61),
+    "dgc": expect_all_gather(4 * 93),  # 6-byte header and 65 entries, each a 12-bit index and a float32
+    "powersgd": expect_all_reduce(
+        (2 * (64 + 10) + 10) / 650, reductions=2
+    ),  # 10 x 64 weights with rank 2, and 10 biases
 }
 
 
 def payload(row: Row) -> int:
-    """The numbers in a message, in bytes. Beside them are 40 bytes and the tag, filled up to a multiple of 16."""
+    """Return the size of a message in bytes, excluding its header."""
     return int(row["bytes"]) - head(row["tag"])
 
 
 def head(tag: str) -> int:
-    """Bytes of a message of a group beside its numbers."""
+    """Return the header size without metadata: 40 bytes plus the tag, padded to a multiple of 16."""
     return -(-(40 + len(tag)) // 16) * 16

@@ -1,4 +1,4 @@
-"""Peers that begin apart and stop after some steps, so that what averaging alone does can be seen."""
+"""Helpers for testing gossip averaging in isolation from optimisation."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from testbed.api import Algorithm, Gradient, Node, Vector
 from tests.support.quadratic import Quadratic, Reference
 
 SETTLED = 10**6
-"""the version of what a peer shows when all that was under way has come"""
+"""Version of the final snapshot, taken after all messages in flight have arrived."""
 
 
 class Pushed(Quadratic):
-    """Each worker's gradient is the same everywhere, so that what was applied can be counted."""
+    """Objective with a constant gradient per worker, so that applied updates can be counted."""
 
     def __init__(self, workers: int, strength: float = 1.0) -> None:
         super().__init__(workers)
@@ -24,30 +24,30 @@ class Pushed(Quadratic):
         return self.direction[rank]
 
 
-def apart(kind: type[Algorithm[Any]], steps: int, quiet: float = 30.0) -> type[Algorithm[Any]]:
-    """The algorithm with models of its own at the start, which ends its computing after so many steps."""
+def apart(cls: type[Algorithm[Any]], steps: int, drain_time: float = 30.0) -> type[Algorithm[Any]]:
+    """Subclass an algorithm so that workers start from different models and stop computing after `steps` steps."""
 
-    class Apart(kind):  # type: ignore[misc, valid-type]
+    class Variant(cls):  # type: ignore[misc, valid-type]
         async def worker(self, node: Node) -> None:
-            taken, gradient, initial = 0, node.gradient, start(node.initial_model(), node.rank)
+            num_steps, gradient, initial = 0, node.gradient, start(node.initial_model(), node.rank)
 
-            async def limited(model: Vector, **settings: Any) -> Gradient:
-                nonlocal taken
-                if taken == steps:
-                    await node.sleep(quiet)
+            async def limited_gradient(model: Vector, **settings: Any) -> Gradient:
+                nonlocal num_steps
+                if num_steps == steps:
+                    await node.sleep(drain_time)
                     node.snapshot(model, SETTLED)
                     await node.sleep(1e9)
-                taken += 1
+                num_steps += 1
                 return await gradient(model, **settings)
 
-            node.gradient = limited  # type: ignore[method-assign]
+            node.gradient = limited_gradient  # type: ignore[method-assign]
             node.initial_model = initial.copy  # type: ignore[method-assign, assignment]
             await super().worker(node)
 
-    Apart.Hyper, Apart.roles = kind.Hyper, kind.roles
-    return Apart
+    Variant.Hyper, Variant.roles = cls.Hyper, cls.roles
+    return Variant
 
 
 def start(initial: Vector, rank: int) -> Vector:
-    """Where a worker begins."""
+    """Return a worker's randomly perturbed initial model."""
     return initial + np.random.default_rng(100 + rank).normal(size=len(initial)).astype(np.float32)

@@ -1,4 +1,4 @@
-"""Every algorithm on workers and links that differ in everything."""
+"""Helpers for running any algorithm on heterogeneous workers and links."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "sparseloco": {"local_steps": 10},
     "streaming_diloco": {"local_steps": 10, "delay": 2},
 }
-"""Hyper-parameters of those that would have too few rounds in the few seconds of a test."""
+"""Hyperparameter overrides that fit enough rounds into a short test."""
 VARIANTS: dict[str, tuple[str, dict[str, Any]]] = {
     "allreduce in one chunk": ("allreduce", {"chunks": 1}),
     "dpsgd with tracking": ("dpsgd", {"momentum": "tracking"}),
@@ -48,7 +48,7 @@ SPEEDS = (1.0, 1.2, 1.7, 3.0, 10.0)
 
 
 def uneven(workers: int, seed: int = 3) -> Network:
-    """A star of links that differ in everything, both ways."""
+    """Build a star network with a random bandwidth and latency for each link direction."""
     rng = np.random.default_rng(seed)
 
     def channel() -> Channel:
@@ -57,40 +57,40 @@ def uneven(workers: int, seed: int = 3) -> Network:
     return star([(channel(), channel()) for _ in range(workers)])
 
 
-def run(name: str, seconds: float, speeds: Sequence[float] = SPEEDS, **changes: Any) -> Trial:
+def run(name: str, seconds: float, speeds: Sequence[float] = SPEEDS, **overrides: Any) -> Trial:
     name, settings = VARIANTS.get(name, (name, SETTINGS.get(name, {})))
-    kind = find_algorithm(AlgorithmChoice(name, name))
+    cls = find_algorithm(AlgorithmChoice(name, name))
     return solve(
-        kind, from_plain(kind.Hyper, settings), workers=len(speeds), speeds=tuple(speeds),
-        jitter=Jitter("lognormal", 0.5), network=uneven(len(speeds)), horizon=seconds, **changes,
+        cls, from_plain(cls.Hyper, settings), workers=len(speeds), speeds=tuple(speeds),
+        jitter=Jitter("lognormal", 0.5), network=uneven(len(speeds)), horizon=seconds, **overrides,
     )[0]  # fmt: skip
 
 
-def steps(left: Trial, last: float) -> float:
-    """Steps of all workers until the last model was shown, which was after `last` seconds at the earliest."""
-    shot = max(left.snapshots, key=lambda shot: shot.samples)
-    assert shot.time > last
-    return shot.samples / WORKLOAD.batch
+def steps(result: Trial, min_time: float) -> float:
+    """Return the total step count at the last snapshot, asserting that it was taken after `min_time`."""
+    snapshot = max(result.snapshots, key=lambda snapshot: snapshot.samples)
+    assert snapshot.time > min_time
+    return snapshot.samples / WORKLOAD.batch
 
 
-class Turns(Quadratic):
-    """Counts how often each worker has computed something."""
+class CountingQuadratic(Quadratic):
+    """Quadratic objective that counts the compute jobs of each worker."""
 
     def __init__(self, workers: int) -> None:
         super().__init__(workers)
-        self.taken = [0] * workers
+        self.job_counts = [0] * workers
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
-        self.taken[rank] += 1
+        self.job_counts[rank] += 1
         return super().gradient(model, rank, first, batch)
 
     def train(self, model: Vector, rank: int, *job: Any) -> tuple[Vector, float]:
-        self.taken[rank] += 1
+        self.job_counts[rank] += 1
         return super().train(model, rank, *job)
 
 
-def go_on(name: str, turns: int) -> None:
-    """Run until every worker has computed so often; AssertionError if one of them does not get there."""
-    problem = Turns(len(SPEEDS))
-    run(name, 5.0 * turns, problem=problem, finished=lambda: min(problem.taken) >= turns)
-    assert min(problem.taken) >= turns, problem.taken
+def go_on(name: str, num_jobs: int) -> None:
+    """Assert that every worker completes at least `num_jobs` compute jobs."""
+    problem = CountingQuadratic(len(SPEEDS))
+    run(name, 5.0 * num_jobs, problem=problem, finished=lambda: min(problem.job_counts) >= num_jobs)
+    assert min(problem.job_counts) >= num_jobs, problem.job_counts

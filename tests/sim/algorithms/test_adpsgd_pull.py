@@ -1,4 +1,4 @@
-"""AD-PSGD by pulls: an average changes one worker, and everybody waits for their own."""
+"""Tests for pull-based AD-PSGD."""
 
 from __future__ import annotations
 
@@ -11,23 +11,21 @@ from tests.sim.peers import Pushed, apart, start
 from tests.support.quadratic import WORKLOAD, models, notes, solve
 
 
-def test_a_step_averages_with_a_peer_and_applies_the_whole_gradient() -> None:
-    """Two workers that begin apart; w2 takes 50 times as long, so its first model is the one that w1 pulls."""
+def test_step_averages_then_applies_gradient() -> None:
+    """w2 is 50 times slower, so w1 pulls its initial model."""
     problem = Pushed(2)
-    left, _ = solve(apart(ADPSGDPull, 10**9), workers=2, problem=problem, speeds=(1.0, 50.0), horizon=1.0)
-    mine, other = (start(problem.initial, rank) for rank in range(2))
-    expected = (mine + other) / 2 - WORKLOAD.lr * problem.direction[0]
-    np.testing.assert_allclose(models(left, "w1")[1], expected, rtol=0, atol=1e-5)
-    assert not any(version > 1 for version in models(left, "w2"))  # which nobody has changed
+    result, _ = solve(apart(ADPSGDPull, 10**9), workers=2, problem=problem, speeds=(1.0, 50.0), horizon=1.0)
+    local, remote = (start(problem.initial, rank) for rank in range(2))
+    expected = (local + remote) / 2 - WORKLOAD.lr * problem.direction[0]
+    np.testing.assert_allclose(models(result, "w1")[1], expected, rtol=0, atol=1e-5)
+    assert not any(version > 1 for version in models(result, "w2"))  # pulls do not update w2
 
 
-def test_every_worker_waits_for_its_pulls() -> None:
-    """Pulls from w4, or by it, take a second there and back, and a step some 20 ms: w4 pulls once a second, and the
-    others wait for one pull in three.
-    """
+def test_workers_block_on_pulls() -> None:
+    """A pull involving w4 takes 1 s and a step 20 ms. All pulls by w4 are slow, but only a third of the others."""
     fast, slow = Channel(None, 0.005), Channel(None, 0.5)
-    left, _ = solve(ADPSGDPull, network=star([(fast, fast)] * 3 + [(slow, slow)]), horizon=200.0)
-    taken = [sum(note["node"] == f"w{rank}" for note in left.notes) for rank in range(1, 5)]
-    assert 190 < taken[3] < 200
-    assert all(abs(count / (3 * taken[3]) - 1) < 0.15 for count in taken[:3])
-    assert set(notes(left, "averaged")) == {1}
+    result, _ = solve(ADPSGDPull, network=star([(fast, fast)] * 3 + [(slow, slow)]), horizon=200.0)
+    pulls = [sum(note["node"] == f"w{rank}" for note in result.notes) for rank in range(1, 5)]
+    assert 190 < pulls[3] < 200
+    assert all(abs(count / (3 * pulls[3]) - 1) < 0.15 for count in pulls[:3])
+    assert set(notes(result, "averaged")) == {1}

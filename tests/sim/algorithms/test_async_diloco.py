@@ -1,4 +1,4 @@
-"""Asynchronous DiLoCo: with a barrier it is DiLoCo, and without one each takes the steps that its speed allows."""
+"""Tests for asynchronous DiLoCo."""
 
 from __future__ import annotations
 
@@ -11,29 +11,29 @@ from algorithms.diloco import Hyper as DiLoCoHyper
 from tests.support.quadratic import models, notes, solve
 
 
-@pytest.mark.parametrize("waiting", [{"synchronous_rounds": 100}, {"grace": 0.05}])
-def test_rounds_in_which_all_wait_are_those_of_diloco(waiting: dict[str, float]) -> None:
-    speeds = (1.0, 1.1, 1.2, 1.3)  # the last change comes 30 ms after the first
-    ours, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, dynamic=False, **waiting), speeds=speeds)
-    theirs, _ = solve(DiLoCo, DiLoCoHyper(local_steps=5), speeds=speeds)
-    shown, expected = models(ours, "server"), models(theirs, "w1")
+@pytest.mark.parametrize("options", [{"synchronous_rounds": 100}, {"grace": 0.05}])
+def test_synchronous_rounds_match_diloco(options: dict[str, float]) -> None:
+    speeds = (1.0, 1.1, 1.2, 1.3)  # updates arrive within 30 ms
+    result, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, dynamic=False, **options), speeds=speeds)
+    baseline, _ = solve(DiLoCo, DiLoCoHyper(local_steps=5), speeds=speeds)
+    history, expected = models(result, "server"), models(baseline, "w1")
     for round in (1, 2, 3, 10):
-        np.testing.assert_allclose(shown[4 * round], expected[round], rtol=1e-4, atol=1e-5)
+        np.testing.assert_allclose(history[4 * round], expected[round], rtol=1e-4, atol=1e-5)
 
 
-def test_the_barrier_falls_after_its_rounds() -> None:
-    left, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, synchronous_rounds=3), speeds=(1.0, 1.1, 1.2, 5.0))
-    stale = notes(left, "staleness")
-    assert stale[:12] == [0, 1, 2, 3] * 3  # the others of the round came first
-    assert max(notes(left, "staleness", "server")[12:]) > 3
+def test_asynchronous_after_warm_up() -> None:
+    result, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, synchronous_rounds=3), speeds=(1.0, 1.1, 1.2, 5.0))
+    stale = notes(result, "staleness")
+    assert stale[:12] == [0, 1, 2, 3] * 3  # position within the round
+    assert max(notes(result, "staleness", "server")[12:]) > 3
 
 
 @pytest.mark.parametrize(("dynamic", "expected"), [(True, [10, 5, 2]), (False, [10, 10, 10])])
 def test_slow_workers_take_fewer_steps(dynamic: bool, expected: list[int]) -> None:
-    # Speeds of 1, 1/2 and 1/4.2: 10, 5 and 2.4 steps, rounded, once the server has heard of the fastest.
+    # Speeds of 1, 1/2 and 1/4.2 give 10, 5 and 2.4 steps, once the fastest worker has reported.
     speeds = (1.0, 2.0, 4.2)
-    left, _ = solve(AsyncDiLoCo, Hyper(local_steps=10, dynamic=dynamic), workers=3, speeds=speeds)
+    result, _ = solve(AsyncDiLoCo, Hyper(local_steps=10, dynamic=dynamic), workers=3, speeds=speeds)
     for rank, slowdown in enumerate(speeds):
-        spans = [row for row in left.spans if row["phase"] == "compute" and row["node"] == f"w{rank + 1}"]
+        spans = [row for row in result.spans if row["phase"] == "compute" and row["node"] == f"w{rank + 1}"]
         steps = [round((row["end"] - row["start"]) / (0.02 * slowdown)) for row in spans]
-        assert steps[0] == 10 and set(steps[1:-1]) == {expected[rank]}  # the last may have been cut short
+        assert steps[0] == 10 and set(steps[1:-1]) == {expected[rank]}  # the last round may be truncated

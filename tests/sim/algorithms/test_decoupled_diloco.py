@@ -1,4 +1,4 @@
-"""Decoupled DiLoCo: its mean, its patience, and DiLoCo where all are waited for."""
+"""Tests for Decoupled DiLoCo."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ import numpy as np
 import pytest
 
 from algorithms.decoupled_diloco import DecoupledDiLoCo, Hyper, radial_mean
-from testbed.api import rounded
+from testbed.api import fake_quantise
 from testbed.engines.sim.trial import Trial
 from testbed.spec.run import Failure
 from tests.support.quadratic import models, solve
 
 
-def answered(left: Trial) -> list[dict[str, int]]:
-    """The steps in every worker's answer, by round."""
+def get_step_counts(result: Trial) -> list[dict[str, int]]:
+    """Return each worker's reported step count, by round."""
     rounds: dict[float, dict[str, int]] = {}
-    for row in left.notes:
+    for row in result.notes:
         rounds.setdefault(row["time"], {})[row["peer"]] = int(row["value"])
     return list(rounds.values())
 
 
-def test_a_mean_of_directions_is_as_long_as_the_changes() -> None:
+def test_radial_mean_preserves_norm() -> None:
     east, north = np.array([1, 0], np.float32), np.array([0, 1], np.float32)
     # (4, 1) / 5 has a length of 0.825.
     np.testing.assert_allclose(radial_mean([east, north], [4, 1]), [0.970, 0.243], atol=1e-3)
@@ -30,60 +30,60 @@ def test_a_mean_of_directions_is_as_long_as_the_changes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("waited", "expected"),
+    ("quorum_time", "expected"),
     [
-        (0.3, 0.5 * (2 * 1.0 - 2 * 0.3)),  # half of what is left of two steps
-        (0.0001, 1.0),  # a step at most
+        (0.3, 0.5 * (2 * 1.0 - 2 * 0.3)),  # half of the slack within two steps
+        (0.0001, 1.0),  # capped at one step
         (1.0, 0.0),
         (7.0, 0.0),
     ],
 )
-def test_the_server_waits_longer_only_while_there_is_time(waited: float, expected: float) -> None:
-    algorithm = DecoupledDiLoCo(Hyper(patience=0.5 if waited > 0.01 else 0.99))
+def test_grace_period_is_limited_by_slack(quorum_time: float, expected: float) -> None:
+    algorithm = DecoupledDiLoCo(Hyper(patience=0.5 if quorum_time > 0.01 else 0.99))
     algorithm.step, algorithm.quorum = 1.0, 0.0
-    assert algorithm.grace(waited) == pytest.approx(expected, abs=0.02)
+    assert algorithm.grace(quorum_time) == pytest.approx(expected, abs=0.02)
 
 
 @pytest.mark.parametrize("speeds", [(1.0, 1.0, 1.0, 1.0), (1.0, 1.2, 1.7, 3.0)])
-def test_with_everybody_and_a_single_fragment_it_is_diloco(speeds: tuple[float, ...]) -> None:
-    # What workers compute while their answers are under way is replaced by the server's model, as if they had waited.
+def test_full_quorum_with_one_fragment_matches_diloco(speeds: tuple[float, ...]) -> None:
+    # Steps taken while an update is in flight are overwritten by the global model, which is equivalent to blocking.
     hyper = Hyper(local_steps=8, fragments=1, quorum=4, merge="mean")
-    left, problem = solve(DecoupledDiLoCo, hyper, speeds=speeds)
-    shown, model = models(left, "server"), problem.initial.astype(np.float64)
+    result, problem = solve(DecoupledDiLoCo, hyper, speeds=speeds)
+    history, model = models(result, "server"), problem.initial.astype(np.float64)
     velocity = np.zeros_like(model)
-    for version, steps in enumerate(answered(left)[:6], 1):
+    for version, steps in enumerate(get_step_counts(result)[:6], 1):
         assert len(steps) == 4
-        changes = [model - problem.after(model, rank, steps[f"w{rank + 1}"]) for rank in range(4)]
-        change = np.average(changes, axis=0, weights=list(map(steps.__getitem__, ("w1", "w2", "w3", "w4"))))
-        velocity = 0.9 * velocity + change
-        model = model - 0.7 * (change + 0.9 * velocity)
-        np.testing.assert_allclose(shown[version], model, rtol=1e-4, atol=1e-4)
+        deltas = [model - problem.after(model, rank, steps[f"w{rank + 1}"]) for rank in range(4)]
+        delta = np.average(deltas, axis=0, weights=list(map(steps.__getitem__, ("w1", "w2", "w3", "w4"))))
+        velocity = 0.9 * velocity + delta
+        model = model - 0.7 * (delta + 0.9 * velocity)
+        np.testing.assert_allclose(history[version], model, rtol=1e-4, atol=1e-4)
 
 
-def test_answers_of_a_few_bits_are_read_as_they_were_rounded() -> None:
-    # 650 numbers of 4 bits are 325 bytes, and the scale of a block 4. The head and what else a worker tells are less.
+def test_quantised_updates() -> None:
+    # 650 4-bit values take 325 bytes plus a 4-byte scale. Header and metadata take less than another 329.
     hyper = Hyper(local_steps=8, fragments=1, quorum=4, merge="mean", outer_lr=1.0, outer_momentum=0.0, bits=4)
-    left, problem = solve(DecoupledDiLoCo, hyper)
-    assert {row["bytes"] // 329 for row in left.messages if row["tag"] == "change 0"} == {1}
-    (steps,) = set(answered(left)[0].values())
-    changes = [problem.initial - problem.after(problem.initial.astype(np.float64), rank, steps) for rank in range(4)]
-    expected = problem.initial - np.mean([rounded(change.astype(np.float32), 4) for change in changes], axis=0)
-    np.testing.assert_allclose(models(left, "server")[1], expected, rtol=1e-4, atol=1e-5)
+    result, problem = solve(DecoupledDiLoCo, hyper)
+    assert {row["bytes"] // 329 for row in result.messages if row["tag"] == "change 0"} == {1}
+    (steps,) = set(get_step_counts(result)[0].values())
+    deltas = [problem.initial - problem.after(problem.initial.astype(np.float64), rank, steps) for rank in range(4)]
+    expected = problem.initial - np.mean([fake_quantise(delta.astype(np.float32), 4) for delta in deltas], axis=0)
+    np.testing.assert_allclose(models(result, "server")[1], expected, rtol=1e-4, atol=1e-5)
 
 
-def test_a_dead_or_slow_worker_delays_nobody() -> None:
-    calm, _ = solve(DecoupledDiLoCo, Hyper(local_steps=8, quorum=2), horizon=20.0)
-    hard, _ = solve(
+def test_tolerates_stragglers_and_failures() -> None:
+    baseline, _ = solve(DecoupledDiLoCo, Hyper(local_steps=8, quorum=2), horizon=20.0)
+    degraded, _ = solve(
         DecoupledDiLoCo, Hyper(local_steps=8, quorum=2), speeds=(1.0, 1.0, 1.0, 50.0), horizon=20.0,
         failures=(Failure("w3", 5.0),),
     )  # fmt: skip
-    assert max(models(hard, "server")) > 0.9 * max(models(calm, "server"))
+    assert max(models(degraded, "server")) > 0.9 * max(models(baseline, "server"))
 
 
-def test_every_fragment_has_its_turn_once_in_so_many_steps() -> None:
-    left, problem = solve(DecoupledDiLoCo, Hyper(local_steps=20, under_way=1), horizon=40.0)
-    shown, biases = models(left, "server"), problem.tensors[1]
+def test_fragment_schedule() -> None:
+    result, problem = solve(DecoupledDiLoCo, Hyper(local_steps=20, under_way=1), horizon=40.0)
+    history, biases = models(result, "server"), problem.tensors[1]
     for version in (2, 3, 4, 5):
-        moved = np.flatnonzero(shown[version] != shown[version - 1])
-        assert (moved.min() >= biases.start) == (version % 2 == 0)  # the weights are larger, so they come first
-    assert 40.0 / 0.02 / 20 * 2 * 0.7 < max(shown) <= 40.0 / 0.02 / 20 * 2 + 2
+        updated = np.flatnonzero(history[version] != history[version - 1])
+        assert (updated.min() >= biases.start) == (version % 2 == 0)  # the weights are larger, so they come first
+    assert 40.0 / 0.02 / 20 * 2 * 0.7 < max(history) <= 40.0 / 0.02 / 20 * 2 + 2

@@ -1,4 +1,4 @@
-"""DivShare: means of what has come, and nothing old on thin links."""
+"""Tests for DivShare."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ from testbed.network.presets import star
 from tests.support.quadratic import models, solve
 
 
-def test_with_everybody_it_is_the_mean_of_all_a_round_late() -> None:
-    left, problem = solve(DivShare, Hyper(local_steps=5, fragments=3, receivers=10), step=0.1)
-    own = [problem.initial.astype(np.float64)] * 4
+def test_full_fanout_averages_with_previous_round() -> None:
+    result, problem = solve(DivShare, Hyper(local_steps=5, fragments=3, receivers=10), step=0.1)
+    local = [problem.initial.astype(np.float64)] * 4
     sent: list[np.ndarray] = []
     for version in range(1, 6):
-        trained = [problem.after(model, rank, 5) for rank, model in enumerate(own)]
-        own = trained
+        trained = [problem.after(model, rank, 5) for rank, model in enumerate(local)]
+        local = trained
         if sent:
             others = [np.sum(sent[:rank] + sent[rank + 1 :], axis=0) for rank in range(4)]
-            own = [(mine + other) / 4 for mine, other in zip(trained, others, strict=True)]
+            local = [(model + other) / 4 for model, other in zip(trained, others, strict=True)]
         sent = trained
         for rank in range(4):
-            np.testing.assert_allclose(models(left, f"w{rank + 1}")[version], own[rank], rtol=1e-4, atol=1e-5)
+            np.testing.assert_allclose(models(result, f"w{rank + 1}")[version], local[rank], rtol=1e-4, atol=1e-5)
 
 
-def test_a_thin_link_carries_a_part_of_every_round() -> None:
-    # A round takes 0.1 s, in which 1 Mbit/s carry 12,500 bytes: some 30 of 60 messages of 260 and what is around them.
-    wide, thin = Channel(100e6, 0.001), Channel(1e6, 0.001)
-    network = star([(wide, wide)] * 7 + [(thin, wide)])
-    left, _ = solve(DivShare, Hyper(local_steps=5), workers=8, network=network, horizon=20.0)
-    rounds = [row["version"] for row in left.messages if row["source"] == "w8"]
-    each = np.bincount(rounds)[2:-2]
-    assert len(each) > 150 and each.min() > 0 and each.max() < 60
-    assert max(models(left, "w8")) == max(models(left, "w1"))  # and it waits for nothing
-    late = [row["arrived"] - row["version"] * 0.1 for row in left.messages if row["source"] == "w8"]
-    assert max(late) < 0.2
+def test_slow_link_sends_fresh_fragments_every_round() -> None:
+    # In a 0.1 s round, 1 Mbit/s carries 12,500 bytes: about 30 of the 60 messages of 260 bytes plus headers.
+    fast, slow = Channel(100e6, 0.001), Channel(1e6, 0.001)
+    network = star([(fast, fast)] * 7 + [(slow, fast)])
+    result, _ = solve(DivShare, Hyper(local_steps=5), workers=8, network=network, horizon=20.0)
+    rounds = [row["version"] for row in result.messages if row["source"] == "w8"]
+    per_round = np.bincount(rounds)[2:-2]
+    assert len(per_round) > 150 and per_round.min() > 0 and per_round.max() < 60
+    assert max(models(result, "w8")) == max(models(result, "w1"))  # the straggler never blocks
+    ages = [row["arrived"] - row["version"] * 0.1 for row in result.messages if row["source"] == "w8"]
+    assert max(ages) < 0.2

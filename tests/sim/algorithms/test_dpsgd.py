@@ -1,4 +1,4 @@
-"""D-PSGD: where each kind of momentum comes to rest, and how the mean of all models gets there."""
+"""Tests for the fixed points and mean dynamics of D-PSGD and its momentum variants."""
 
 from __future__ import annotations
 
@@ -12,105 +12,110 @@ from algorithms.dpsgd import DPSGD, Hyper
 from testbed.engines.sim.trial import Trial
 from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, solve
 
-RATE, BETA, PEERS = 0.2, 0.5, 5
-RING = np.array([[1 / 3 if (i - j) % PEERS in (0, 1, PEERS - 1) else 0 for j in range(PEERS)] for i in range(PEERS)])
+LR, BETA, NUM_WORKERS = 0.2, 0.5, 5
+RING = np.array(
+    [
+        [1 / 3 if (i - j) % NUM_WORKERS in (0, 1, NUM_WORKERS - 1) else 0 for j in range(NUM_WORKERS)]
+        for i in range(NUM_WORKERS)
+    ]
+)
 
 
-def problem() -> Quadratic:
-    return Quadratic(PEERS, dataclasses.replace(WORKLOAD, lr=RATE), curvature=(0.5, 1.5))
+def build_problem() -> Quadratic:
+    return Quadratic(NUM_WORKERS, dataclasses.replace(WORKLOAD, lr=LR), curvature=(0.5, 1.5))
 
 
 def run(hyper: Hyper, seconds: float = 8.0) -> Trial:
-    return solve(DPSGD, hyper, workers=PEERS, problem=problem(), horizon=seconds)[0]
+    return solve(DPSGD, hyper, workers=NUM_WORKERS, problem=build_problem(), horizon=seconds)[0]
 
 
-def all_models(left: Trial, version: int) -> Reference:
-    return np.stack([models(left, f"w{rank + 1}")[version] for rank in range(PEERS)]).astype(np.float64)
+def stack_models(result: Trial, version: int) -> Reference:
+    return np.stack([models(result, f"w{rank + 1}")[version] for rank in range(NUM_WORKERS)]).astype(np.float64)
 
 
 @cache
-def rest(rate: float, step_first: bool) -> Reference:
-    """The models x for which x = W (x - e A (x - b)), or x = W x - e A (x - b): five equations for each number."""
-    one, found = np.eye(PEERS), problem()
-    models = np.empty((PEERS, found.dimension))
-    for number in range(found.dimension):
-        step = rate * np.diag(found.curvature[:, number])
+def solve_fixed_point(rate: float, step_first: bool) -> Reference:
+    """Solve x = W (x - e A (x - b)) if `step_first`, else x = W x - e A (x - b), separately for each parameter."""
+    identity, quadratic = np.eye(NUM_WORKERS), build_problem()
+    models = np.empty((NUM_WORKERS, quadratic.dimension))
+    for index in range(quadratic.dimension):
+        step = rate * np.diag(quadratic.curvature[:, index])
         step = RING @ step if step_first else step
-        models[:, number] = np.linalg.solve(one - RING + step, step @ found.optimum[:, number])
+        models[:, index] = np.linalg.solve(identity - RING + step, step @ quadratic.optimum[:, index])
     return models
 
 
-def optimum() -> Reference:
-    """Where the mean gradient is zero, for all."""
-    found = problem()
-    best = (found.curvature * found.optimum).sum(axis=0) / found.curvature.sum(axis=0)
-    return np.tile(best, (PEERS, 1))
+def compute_optimum() -> Reference:
+    """Return the global optimum, replicated for each worker."""
+    quadratic = build_problem()
+    best = (quadratic.curvature * quadratic.optimum).sum(axis=0) / quadratic.curvature.sum(axis=0)
+    return np.tile(best, (NUM_WORKERS, 1))
 
 
 @pytest.mark.parametrize(
     ("hyper", "expected"),
     [
-        (Hyper(), rest(RATE, step_first=False)),
-        (Hyper("heavy-ball", BETA, shared=0.0), rest(RATE, step_first=False)),
-        (Hyper("heavy-ball", BETA, shared=0.5), rest(RATE, step_first=False)),
-        (Hyper("local", 0.0), rest(RATE, step_first=True)),
-        (Hyper("quasi-global", BETA), rest(RATE, step_first=True)),
-        (Hyper("decentlam", BETA), rest(RATE, step_first=True)),
-        (Hyper("local", BETA), rest(RATE / (1 - BETA), step_first=True)),
-        (Hyper("local", BETA, nesterov=1.0), rest(RATE / (1 - BETA), step_first=True)),
-        (Hyper("tracking", BETA), optimum()),
+        (Hyper(), solve_fixed_point(LR, step_first=False)),
+        (Hyper("heavy-ball", BETA, shared=0.0), solve_fixed_point(LR, step_first=False)),
+        (Hyper("heavy-ball", BETA, shared=0.5), solve_fixed_point(LR, step_first=False)),
+        (Hyper("local", 0.0), solve_fixed_point(LR, step_first=True)),
+        (Hyper("quasi-global", BETA), solve_fixed_point(LR, step_first=True)),
+        (Hyper("decentlam", BETA), solve_fixed_point(LR, step_first=True)),
+        (Hyper("local", BETA), solve_fixed_point(LR / (1 - BETA), step_first=True)),
+        (Hyper("local", BETA, nesterov=1.0), solve_fixed_point(LR / (1 - BETA), step_first=True)),
+        (Hyper("tracking", BETA), compute_optimum()),
     ],
     ids=lambda value: f"{value.momentum} {value.beta} {value.nesterov} {value.shared}" if type(value) is Hyper else "",
 )
-def test_it_rests_where_algebra_says(hyper: Hyper, expected: Reference) -> None:
-    left = run(hyper)
-    np.testing.assert_allclose(all_models(left, max(models(left, "w1")) - 1), expected, rtol=0, atol=2e-4)
+def test_converges_to_analytic_fixed_point(hyper: Hyper, expected: Reference) -> None:
+    result = run(hyper)
+    np.testing.assert_allclose(stack_models(result, max(models(result, "w1")) - 1), expected, rtol=0, atol=2e-4)
 
 
-def test_a_momentum_of_ones_own_rests_further_from_the_optimum() -> None:
-    """Of the places that the test above finds."""
-    near, far = (np.mean((rest(rate, True) - optimum()) ** 2) for rate in (RATE, RATE / (1 - BETA)))
+def test_local_momentum_increases_bias() -> None:
+    """Compares the analytic fixed points verified above."""
+    near, far = (np.mean((solve_fixed_point(rate, True) - compute_optimum()) ** 2) for rate in (LR, LR / (1 - BETA)))
     assert 0 < near < far
 
 
 @pytest.mark.parametrize("momentum", ["heavy-ball", "tracking"])
-def test_the_mean_has_the_momentum_of_one_process(momentum: str) -> None:
-    """x = x - e m with m = b m + the mean gradient: averaging with neighbours adds nothing."""
-    left, found = run(Hyper(momentum, BETA), 1.0), problem()  # type: ignore[arg-type]
-    at = np.tile(found.initial.astype(np.float64), (PEERS, 1))
-    mean, momentum_of_all = at.mean(axis=0), np.zeros(found.dimension)
+def test_mean_follows_centralised_momentum_sgd(momentum: str) -> None:
+    """Mixing preserves the mean, which follows m = b m + mean gradient;  x = x - e m."""
+    result, quadratic = run(Hyper(momentum, BETA), 1.0), build_problem()  # type: ignore[arg-type]
+    replicas = np.tile(quadratic.initial.astype(np.float64), (NUM_WORKERS, 1))
+    mean, velocity = replicas.mean(axis=0), np.zeros(quadratic.dimension)
     for version in range(1, 11):
-        gradients = [found.slope(at[rank], rank) for rank in range(PEERS)]
-        momentum_of_all = BETA * momentum_of_all + np.mean(gradients, axis=0)
-        mean = mean - RATE * momentum_of_all
-        at = all_models(left, version)
-        np.testing.assert_allclose(at.mean(axis=0), mean, rtol=0, atol=1e-5)
+        gradients = [quadratic.slope(replicas[rank], rank) for rank in range(NUM_WORKERS)]
+        velocity = BETA * velocity + np.mean(gradients, axis=0)
+        mean = mean - LR * velocity
+        replicas = stack_models(result, version)
+        np.testing.assert_allclose(replicas.mean(axis=0), mean, rtol=0, atol=1e-5)
 
 
 @pytest.mark.parametrize("nesterov", [0.0, 0.5, 1.0])
-def test_a_momentum_of_ones_own_is_the_unified_one(nesterov: float) -> None:
-    """y = x - e g;  z = x - s e g;  x = y + b (z - z one step before): heavy ball for s = 0, Nesterov's for s = 1."""
-    left, found = solve(DPSGD, Hyper("local", BETA, nesterov=nesterov), workers=1, horizon=1.0)
-    model = found.initial.astype(np.float64)
-    ahead = model
+def test_local_momentum_matches_unified_momentum(nesterov: float) -> None:
+    """y = x - e g;  z = x - s e g;  x = y + b (z - z_prev): heavy ball for s = 0, Nesterov's for s = 1."""
+    result, quadratic = solve(DPSGD, Hyper("local", BETA, nesterov=nesterov), workers=1, horizon=1.0)
+    model = quadratic.initial.astype(np.float64)
+    z = model
     for version in range(1, 20):
-        step = WORKLOAD.lr * found.slope(model, 0)
-        before, ahead = ahead, model - nesterov * step
-        model = model - step + BETA * (ahead - before)
-        np.testing.assert_allclose(models(left, "w1")[version], model, rtol=0, atol=1e-5)
+        step = WORKLOAD.lr * quadratic.slope(model, 0)
+        z_prev, z = z, model - nesterov * step
+        model = model - step + BETA * (z - z_prev)
+        np.testing.assert_allclose(models(result, "w1")[version], model, rtol=0, atol=1e-5)
 
 
-def test_local_steps_on_a_complete_graph_are_rounds_of_federated_averaging() -> None:
-    left, found = run(Hyper("local", 0.0, graph="complete", local_steps=3), 1.0), problem()
-    model = found.initial.astype(np.float64)
+def test_complete_graph_reduces_to_fedavg() -> None:
+    result, quadratic = run(Hyper("local", 0.0, graph="complete", local_steps=3), 1.0), build_problem()
+    model = quadratic.initial.astype(np.float64)
     for version in (3, 6, 9):
-        model = np.mean([found.after(model, rank, 3) for rank in range(PEERS)], axis=0)
-        np.testing.assert_allclose(all_models(left, version), np.tile(model, (PEERS, 1)), rtol=0, atol=1e-5)
-    assert {row["version"] for row in left.messages} >= {3, 6, 9} and not any(
-        row["version"] % 3 for row in left.messages
+        model = np.mean([quadratic.after(model, rank, 3) for rank in range(NUM_WORKERS)], axis=0)
+        np.testing.assert_allclose(stack_models(result, version), np.tile(model, (NUM_WORKERS, 1)), rtol=0, atol=1e-5)
+    assert {row["version"] for row in result.messages} >= {3, 6, 9} and not any(
+        row["version"] % 3 for row in result.messages
     )
 
 
-def test_settings_of_another_momentum_are_refused() -> None:
+def test_rejects_local_steps_with_other_momentum() -> None:
     with pytest.raises(ValueError, match="need momentum: local"):
         Hyper("tracking", local_steps=5)

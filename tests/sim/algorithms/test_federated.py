@@ -1,4 +1,4 @@
-"""FedProx with FedNova, SCAFFOLD with momentum, and FedBuff: what unequal data and speeds do to them."""
+"""Tests for FedProx, FedNova, SCAFFOLD and FedBuff with non-IID data and heterogeneous workers."""
 
 from __future__ import annotations
 
@@ -19,110 +19,115 @@ from testbed.api import Algorithm
 from tests.sim.peers import Pushed
 from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, notes, solve
 
-RATE, SPEEDS = 0.2, (1.0, 1.0, 2.0, 5.0)
+LR, SPEEDS = 0.2, (1.0, 1.0, 2.0, 5.0)
 
 
-def problem(**changes: float) -> Quadratic:
-    return Quadratic(4, dataclasses.replace(WORKLOAD, lr=RATE, **changes), curvature=(0.5, 1.5))
+def build_problem(**overrides: float) -> Quadratic:
+    return Quadratic(4, dataclasses.replace(WORKLOAD, lr=LR, **overrides), curvature=(0.5, 1.5))
 
 
-def between(weights: Reference) -> Reference:
-    """Where x = the mean of all x + w_i (b_i - x), which is where the mean of all w_i (b_i - x) is 0."""
-    return (weights * problem().optimum).sum(axis=0) / weights.sum(axis=0)
+def solve_fixed_point(weights: Reference) -> Reference:
+    """Solve mean_i w_i (b_i - x) = 0 for x."""
+    return (weights * build_problem().optimum).sum(axis=0) / weights.sum(axis=0)
 
 
-def way(steps: list[int], rate: float = RATE) -> Reference:
-    """How much of the way to its own optimum local steps take each worker."""
-    shares: Reference = 1 - (1 - rate * problem().curvature) ** np.array(steps)[:, None]
-    return shares
+def compute_progress(steps: list[int], rate: float = LR) -> Reference:
+    """Return the fraction of the distance to its local optimum that each worker covers in a round."""
+    progress: Reference = 1 - (1 - rate * build_problem().curvature) ** np.array(steps)[:, None]
+    return progress
 
 
-def rest(kind: type[Algorithm], hyper: object, speeds: tuple[float, ...] = (), seconds: float = 16.0) -> Reference:
-    left, _ = solve(kind, hyper, problem=problem(), speeds=speeds, horizon=seconds)
-    shown = models(left, "server")
-    return shown[max(shown)].astype(np.float64)
+def run_to_convergence(
+    cls: type[Algorithm], hyper: object, speeds: tuple[float, ...] = (), seconds: float = 16.0
+) -> Reference:
+    result, _ = solve(cls, hyper, problem=build_problem(), speeds=speeds, horizon=seconds)
+    history = models(result, "server")
+    return history[max(history)].astype(np.float64)
 
 
-def test_fedprox_with_all_steps_and_no_pull_is_fedavg() -> None:
-    ours, _ = solve(FedProx, FedProxHyper(3, proximal=0.0, partial=False), speeds=SPEEDS)
-    theirs, _ = solve(FedAvg, FedAvgHyper(3), speeds=SPEEDS)
+def test_fedprox_reduces_to_fedavg() -> None:
+    result, _ = solve(FedProx, FedProxHyper(3, proximal=0.0, partial=False), speeds=SPEEDS)
+    baseline, _ = solve(FedAvg, FedAvgHyper(3), speeds=SPEEDS)
     for version in (1, 2, 10):
-        np.testing.assert_allclose(models(ours, "server")[version], models(theirs, "server")[version], atol=1e-5)
+        np.testing.assert_allclose(models(result, "server")[version], models(baseline, "server")[version], atol=1e-5)
 
 
-def test_slow_workers_take_fewer_steps() -> None:
-    left, _ = solve(FedProx, FedProxHyper(10), speeds=SPEEDS)
-    taken = [notes(left, "steps", f"w{rank + 1}") for rank in range(4)]
-    assert [own[0] for own in taken] == [10] * 4
-    assert [set(own[1:]) for own in taken] == [{10}, {10}, {5}, {2}]
+def test_stragglers_take_fewer_steps() -> None:
+    result, _ = solve(FedProx, FedProxHyper(10), speeds=SPEEDS)
+    step_counts = [notes(result, "steps", f"w{rank + 1}") for rank in range(4)]
+    assert [c_i[0] for c_i in step_counts] == [10] * 4
+    assert [set(c_i[1:]) for c_i in step_counts] == [{10}, {10}, {5}, {2}]
 
 
-def test_more_steps_pull_the_model_and_fednova_lets_all_count_the_same() -> None:
-    """Steps 10, 10, 5 and 2: worker i goes the way w_i, and with FedNova the mean way of its steps."""
-    taken = [10, 10, 5, 2]
-    pulled, fair = way(taken), way(taken) / np.array(taken)[:, None]
+def test_fednova_reduces_objective_inconsistency() -> None:
+    """With 10, 10, 5 and 2 steps, a worker's weight is its progress per round, or per step under FedNova."""
+    step_counts = [10, 10, 5, 2]
+    biased, normalised = compute_progress(step_counts), compute_progress(step_counts) / np.array(step_counts)[:, None]
     plain = FedProxHyper(10, proximal=0.0)
-    np.testing.assert_allclose(rest(FedProx, plain, SPEEDS), between(pulled), atol=2e-4)
+    np.testing.assert_allclose(run_to_convergence(FedProx, plain, SPEEDS), solve_fixed_point(biased), atol=2e-4)
     nova = dataclasses.replace(plain, normalise=True)
-    np.testing.assert_allclose(rest(FedProx, nova, SPEEDS), between(fair), atol=2e-4)
-    off = [np.mean((between(weights) - between(problem().curvature)) ** 2) for weights in (fair, pulled)]
-    assert off[0] < off[1]
+    np.testing.assert_allclose(run_to_convergence(FedProx, nova, SPEEDS), solve_fixed_point(normalised), atol=2e-4)
+    error = [
+        np.mean((solve_fixed_point(weights) - solve_fixed_point(build_problem().curvature)) ** 2)
+        for weights in (normalised, biased)
+    ]
+    assert error[0] < error[1]
 
 
-@pytest.mark.parametrize(("momentum", "proximal", "way"), [
+@pytest.mark.parametrize(("momentum", "proximal", "factor"), [
     (0.0, 0.0, 3.0),
-    (0.5, 0.0, 1 + 1.5 + 1.75),  # m v + 1, over and over
+    (0.5, 0.0, 1 + 1.5 + 1.75),  # v = m v + 1
     (0.0, 0.5, 1 + 0.9 + 0.81),  # a = (1 - lr rho) a + 1
 ])  # fmt: skip
-def test_fednova_counts_what_a_gradient_does_to_the_model(momentum: float, proximal: float, way: float) -> None:
-    """Two workers with gradients that are the same everywhere take 3 steps and one."""
-    same = Pushed(2, strength=0.1)
-    same.workload = dataclasses.replace(WORKLOAD, lr=RATE, momentum=momentum)
+def test_fednova_normalisation_factor(momentum: float, proximal: float, factor: float) -> None:
+    """Two workers with constant gradients take three steps and one step."""
+    problem = Pushed(2, strength=0.1)
+    problem.workload = dataclasses.replace(WORKLOAD, lr=LR, momentum=momentum)
     hyper = FedProxHyper(3, proximal, normalise=True)
-    left, _ = solve(FedProx, hyper, workers=2, problem=same, speeds=(1.0, 3.0), horizon=3.0)
-    first, second, third = (models(left, "server")[version] for version in (1, 2, 3))
-    np.testing.assert_allclose(same.initial - first, RATE * way * same.direction.mean(axis=0), atol=1e-5)
+    result, _ = solve(FedProx, hyper, workers=2, problem=problem, speeds=(1.0, 3.0), horizon=3.0)
+    first, second, third = (models(result, "server")[version] for version in (1, 2, 3))
+    np.testing.assert_allclose(problem.initial - first, LR * factor * problem.direction.mean(axis=0), atol=1e-5)
     for before, after in ((first, second), (second, third)):
-        moved = RATE * (way + 1) / 2 * same.direction.mean(axis=0)
-        np.testing.assert_allclose(before - after, moved, atol=1e-5)
+        displacement = LR * (factor + 1) / 2 * problem.direction.mean(axis=0)
+        np.testing.assert_allclose(before - after, displacement, atol=1e-5)
 
 
 @pytest.mark.parametrize("momentum", [0.0, 0.5])
-def test_scaffold_rests_at_the_optimum_and_fedavg_does_not(momentum: float) -> None:
-    optimum = between(problem().curvature)
-    np.testing.assert_allclose(rest(SCAFFOLD, ScaffoldHyper(5, momentum=momentum)), optimum, atol=2e-4)
-    assert np.abs(rest(FedAvg, FedAvgHyper(5)) - optimum).max() > 0.1
+def test_scaffold_corrects_client_drift(momentum: float) -> None:
+    optimum = solve_fixed_point(build_problem().curvature)
+    np.testing.assert_allclose(run_to_convergence(SCAFFOLD, ScaffoldHyper(5, momentum=momentum)), optimum, atol=2e-4)
+    assert np.abs(run_to_convergence(FedAvg, FedAvgHyper(5)) - optimum).max() > 0.1
 
 
-def test_momentum_alone_rests_where_shorter_local_steps_do() -> None:
+def test_fedavg_m_fixed_point() -> None:
     """With G = 0, a local step is one with the rate (1 - m) lr."""
-    found = rest(SCAFFOLD, ScaffoldHyper(5, control=False, momentum=0.75))
-    np.testing.assert_allclose(found, between(way([5] * 4, RATE / 4)), atol=2e-4)
+    model = run_to_convergence(SCAFFOLD, ScaffoldHyper(5, control=False, momentum=0.75))
+    np.testing.assert_allclose(model, solve_fixed_point(compute_progress([5] * 4, LR / 4)), atol=2e-4)
 
 
-def test_scaffold_begins_as_fedavg_and_then_corrects_every_step() -> None:
-    """The first correction is the mean gradient of the first round, of all workers less one's own."""
-    left, found = solve(SCAFFOLD, ScaffoldHyper(3), problem=problem())
-    shown, start = models(left, "server"), problem().initial.astype(np.float64)
-    trained = np.array([found.after(start, rank, 3) for rank in range(4)])
-    np.testing.assert_allclose(shown[1], trained.mean(axis=0), atol=1e-5)
-    own = (start - trained) / (3 * RATE)
+def test_scaffold_first_two_rounds() -> None:
+    """The first correction is the global minus the local mean gradient of round 1."""
+    result, problem = solve(SCAFFOLD, ScaffoldHyper(3), problem=build_problem())
+    history, start = models(result, "server"), build_problem().initial.astype(np.float64)
+    trained = np.array([problem.after(start, rank, 3) for rank in range(4)])
+    np.testing.assert_allclose(history[1], trained.mean(axis=0), atol=1e-5)
+    c_i = (start - trained) / (3 * LR)
     corrected = np.tile(trained.mean(axis=0), (4, 1))
     for _ in range(3):
-        slopes = np.array([found.slope(model, rank) for rank, model in enumerate(corrected)])
-        corrected = corrected - RATE * (slopes - own + own.mean(axis=0))
-    np.testing.assert_allclose(shown[2], corrected.mean(axis=0), atol=1e-5)
+        grads = np.array([problem.slope(model, rank) for rank, model in enumerate(corrected)])
+        corrected = corrected - LR * (grads - c_i + c_i.mean(axis=0))
+    np.testing.assert_allclose(history[2], corrected.mean(axis=0), atol=1e-5)
 
 
-def test_fedbuff_steps_along_so_many_changes_with_less_weight_for_late_ones() -> None:
-    """Gradients are the same everywhere, so a change tells only how many steps it is of."""
-    same = Pushed(4, strength=0.1)
-    left, _ = solve(FedBuff, FedBuffHyper(3, buffer=3, server_lr=0.5), problem=same, speeds=(1.0, 1.3, 1.7, 9.1))
-    came = [row for row in left.notes if row["name"] == "staleness"]
-    assert {0, 1} < {row["value"] for row in came}
-    model, shown = same.initial.astype(np.float64), models(left, "server")
+def test_fedbuff_weights_buffered_updates_by_staleness() -> None:
+    """With constant gradients, an update depends only on the worker and its step count."""
+    problem = Pushed(4, strength=0.1)
+    result, _ = solve(FedBuff, FedBuffHyper(3, buffer=3, server_lr=0.5), problem=problem, speeds=(1.0, 1.3, 1.7, 9.1))
+    updates = [row for row in result.notes if row["name"] == "staleness"]
+    assert {0, 1} < {row["value"] for row in updates}
+    model, history = problem.initial.astype(np.float64), models(result, "server")
     for version in range(1, 30):
-        for row in came[3 * version - 3 : 3 * version]:
-            change = 3 * WORKLOAD.lr * same.direction[int(row["peer"][1:]) - 1]
-            model = model - 0.5 / 3 * change / np.sqrt(1 + row["value"])
-        np.testing.assert_allclose(shown[version], model, atol=1e-4)
+        for row in updates[3 * version - 3 : 3 * version]:
+            delta = 3 * WORKLOAD.lr * problem.direction[int(row["peer"][1:]) - 1]
+            model = model - 0.5 / 3 * delta / np.sqrt(1 + row["value"])
+        np.testing.assert_allclose(history[version], model, atol=1e-4)

@@ -1,4 +1,4 @@
-"""What algorithms have in common: alone each is plain SGD, and without staleness each is one step of all workers."""
+"""Tests that algorithms reduce to plain SGD with one worker, and to SSGD without staleness."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ from algorithms.ssp import Hyper as SSPHyper
 from testbed.api import Algorithm
 from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
 
-ALONE: list[tuple[type[Algorithm[Any]], object, str, int]] = [
+SINGLE_WORKER_CASES: list[tuple[type[Algorithm[Any]], object, str, int]] = [
     (SSGD, None, "server", 1), (FedAvg, FedAvgHyper(local_steps=3), "server", 3), (ESync, None, "server", 1),
     (ASGD, None, "server", 1), (SSP, None, "server", 1), (Allreduce, None, "w1", 1), (ADPSGD, None, "w1", 1),
     (ADPSGDPull, None, "w1", 1), (Prague, None, "w1", 1), (NetMax, None, "w1", 1),
@@ -83,9 +83,9 @@ ALONE: list[tuple[type[Algorithm[Any]], object, str, int]] = [
     (DGA, DGAHyper(3), "w1", 3), (SCAFFOLD, ScaffoldHyper(3), "server", 3),
     (CoLearning, CoLearningHyper(3, settled=0.0, low=1.0), "w1", 3),
 ]  # fmt: skip
-"""An algorithm, its settings, who shows its model, and steps in a version."""
+"""Tuples of (algorithm, hyperparameters, node that submits snapshots, steps per version)."""
 
-TOGETHER: list[tuple[type[Algorithm[Any]], object, str, int]] = [
+SYNCHRONOUS_CASES: list[tuple[type[Algorithm[Any]], object, str, int]] = [
     (SSGD, None, "server", 1), (FedAvg, FedAvgHyper(local_steps=1), "server", 1), (ESync, None, "server", 1),
     (Allreduce, None, "w1", 1), (Allreduce, AllreduceHyper(chunks=1), "w1", 1),
     (Allreduce, AllreduceHyper(ring="measured"), "w1", 1), (Prague, PragueHyper(size=4), "w3", 1),
@@ -100,42 +100,44 @@ TOGETHER: list[tuple[type[Algorithm[Any]], object, str, int]] = [
     (GroupsInTurn, GroupsInTurnHyper(1), "server", 1),
     (HiPS, None, "server", 1), (DGC, DGCHyper(1.0), "w1", 1), (SlimDP, SlimDPHyper(1.0), "server", 1),
 ]  # fmt: skip
-"""The same; versions in a round of all."""
+"""Tuples of (algorithm, hyperparameters, node that submits snapshots, versions per round)."""
 
 
-@pytest.mark.parametrize(("kind", "hyper", "node", "steps"), ALONE, ids=lambda value: getattr(value, "__name__", ""))
-def test_alone_each_is_plain_sgd(kind: type[Algorithm[Any]], hyper: object, node: str, steps: int) -> None:
-    left, problem = solve(kind, hyper, workers=1, horizon=20.0)
-    shown = models(left, node)
+@pytest.mark.parametrize(
+    ("cls", "hyper", "node", "steps"), SINGLE_WORKER_CASES, ids=lambda value: getattr(value, "__name__", "")
+)
+def test_reduces_to_sgd_with_one_worker(cls: type[Algorithm[Any]], hyper: object, node: str, steps: int) -> None:
+    result, problem = solve(cls, hyper, workers=1, horizon=20.0)
+    history = models(result, node)
     model = problem.initial.astype(np.float64)
     for version in range(1, 21):
         model = problem.after(model, 0, steps)
-        np.testing.assert_allclose(shown[version], model, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(history[version], model, rtol=0, atol=1e-5)
 
 
-@pytest.mark.parametrize(("kind", "hyper", "node", "versions"), TOGETHER, ids=lambda v: getattr(v, "__name__", ""))
-def test_together_each_is_one_step_on_the_mean(
-    kind: type[Algorithm[Any]], hyper: object, node: str, versions: int
-) -> None:
-    # With equal speeds pushes come at one moment, of which only the first version is shown.
-    speeds = (1.0, 1.1, 1.2, 1.3) if kind is SSP else ()
-    left, problem = solve(kind, hyper, workers=4, horizon=20.0, speeds=speeds)
-    shown = models(left, node)
+@pytest.mark.parametrize(
+    ("cls", "hyper", "node", "versions"), SYNCHRONOUS_CASES, ids=lambda v: getattr(v, "__name__", "")
+)
+def test_reduces_to_ssgd(cls: type[Algorithm[Any]], hyper: object, node: str, versions: int) -> None:
+    # With equal speeds, pushes are simultaneous and only the first resulting version is recorded.
+    speeds = (1.0, 1.1, 1.2, 1.3) if cls is SSP else ()
+    result, problem = solve(cls, hyper, workers=4, horizon=20.0, speeds=speeds)
+    history = models(result, node)
     model = problem.initial.astype(np.float64)
     for round in range(1, 21):
         model = model - problem.workload.lr * problem.mean_slope(model)
-        np.testing.assert_allclose(shown[versions * round], model, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(history[versions * round], model, rtol=0, atol=1e-5)
 
 
-@pytest.mark.parametrize(("kind", "hyper", "node"), [(SSGD, None, "server"), (Allreduce, None, "w1"),
+@pytest.mark.parametrize(("cls", "hyper", "node"), [(SSGD, None, "server"), (Allreduce, None, "w1"),
                                                     (FedAvg, FedAvgHyper(local_steps=1), "server")])  # fmt: skip
-def test_the_learning_rate_drops_with_the_samples_of_all(kind: type[Algorithm[Any]], hyper: object, node: str) -> None:
-    """Ten rounds of four workers and 16 samples are 640."""
+def test_learning_rate_schedule_counts_global_samples(cls: type[Algorithm[Any]], hyper: object, node: str) -> None:
+    """Ten rounds with four workers and a batch size of 16 process 640 samples."""
     problem = Quadratic(4, dataclasses.replace(WORKLOAD, lr_drops=((640, 0.1),)))
-    left, _ = solve(kind, hyper, problem=problem, horizon=20.0)
-    shown, model = models(left, node), problem.initial.astype(np.float64)
+    result, _ = solve(cls, hyper, problem=problem, horizon=20.0)
+    history, model = models(result, node), problem.initial.astype(np.float64)
     for round in range(1, 21):
         # SSGD and Allreduce step when the round's samples are counted, FedAvg's workers before.
-        rate = 0.1 if round < 10 or (round == 10 and kind is FedAvg) else 0.01
+        rate = 0.1 if round < 10 or (round == 10 and cls is FedAvg) else 0.01
         model = model - rate * problem.mean_slope(model)
-        np.testing.assert_allclose(shown[round], model, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(history[round], model, rtol=0, atol=1e-5)

@@ -1,4 +1,4 @@
-"""NetMax: the policy against the algebra of its paper, the workers against the policy."""
+"""Tests for NetMax's policy generation and worker updates."""
 
 from __future__ import annotations
 
@@ -32,253 +32,261 @@ from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
 LR = 0.1
 
 
-def racks(slower: float) -> Matrix:
-    """Two racks of four, 0.05 s within and 0.5 s across, steps of 0.1 s, one link across slower."""
+def build_rack_times(slowdown: float) -> Matrix:
+    """Build iteration times for two racks of four workers, with one inter-rack link slowed down.
+
+    Pulls take 0.05 s within a rack and 0.5 s between racks; a step takes 0.1 s.
+    """
     pulls = np.full((8, 8), 0.5)
     pulls[:4, :4] = pulls[4:, 4:] = 0.05
-    pulls[0, 4] = pulls[4, 0] = 0.5 * slower
+    pulls[0, 4] = pulls[4, 0] = 0.5 * slowdown
     seconds = np.maximum(pulls, 0.1)
     np.fill_diagonal(seconds, 0.1)
     return seconds
 
 
-def exact_plan(times: Matrix, hyper: Hyper) -> Plan | None:
-    """A plan whose workers take equally long to the last digit, as the paper has it."""
+def find_exact_policy(times: Matrix, hyper: Hyper) -> Plan | None:
+    """Find a policy with exactly equal mean iteration times, as in the paper."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(netmax, "SLACK", 0.0)
         return best_plan(times, hyper)
 
 
-def expected_mixing(chances: Matrix, step: float, linked: Matrix) -> tuple[Matrix, Matrix]:
-    """E[D^T D] and E[D] by adding up every pair that a global step may be of."""
-    size = len(chances)
-    square, plain = np.zeros((size, size)), np.zeros((size, size))
+def enumerate_mixing(probs: Matrix, step: float, adj: Matrix) -> tuple[Matrix, Matrix]:
+    """Compute E[D^T D] and E[D] by enumerating all worker pairs."""
+    size = len(probs)
+    square, mean = np.zeros((size, size)), np.zeros((size, size))
     for i in range(size):
         for m in range(size):
             d = np.eye(size)
-            if m != i and linked[i, m]:
-                weight = step * (linked[i, m] + linked[m, i]) / (2 * chances[i, m]) if chances[i, m] else 0.0
+            if m != i and adj[i, m]:
+                weight = step * (adj[i, m] + adj[m, i]) / (2 * probs[i, m]) if probs[i, m] else 0.0
                 d[i, m] += weight
                 d[i, i] -= weight
-            square += chances[i, m] / size * d.T @ d
-            plain += chances[i, m] / size * d
-    return square, plain
+            square += probs[i, m] / size * d.T @ d
+            mean += probs[i, m] / size * d
+    return square, mean
 
 
 seconds = (
     st.lists(st.floats(0.01, 20.0), min_size=25, max_size=25)
     .map(lambda values: np.array(values).reshape(5, 5))
-    .map(lambda times: np.maximum(times, np.diag(times)[:, None]))  # no pull is done before the gradient
+    .map(lambda times: np.maximum(times, np.diag(times)[:, None]))  # at least the compute time
 )
 
 
 @settings(max_examples=40, deadline=None)
 @given(seconds, st.booleans())
-def test_a_plan_keeps_its_constraints_and_its_matrix_is_doubly_stochastic(times: Matrix, prune: bool) -> None:
-    found = exact_plan(times, Hyper(grid=6, prune=prune))
-    if found is None:
+def test_policy_is_feasible_and_doubly_stochastic(times: Matrix, prune: bool) -> None:
+    policy = find_exact_policy(times, Hyper(grid=6, prune=prune))
+    if policy is None:
         return
-    both = found.linked + found.linked.T
-    off = ~np.eye(5, dtype=bool)
-    assert np.allclose(found.chances.sum(axis=1), 1) and found.chances.min() >= 0
-    assert (found.chances >= found.lr_rho * both * found.linked - 1e-7).all()
-    assert np.abs(found.chances[off & (found.linked == 0)]).max(initial=0.0) < 1e-9
-    means = (times * found.chances).sum(axis=1)
+    symmetric = policy.linked + policy.linked.T
+    off_diagonal = ~np.eye(5, dtype=bool)
+    assert np.allclose(policy.chances.sum(axis=1), 1) and policy.chances.min() >= 0
+    assert (policy.chances >= policy.lr_rho * symmetric * policy.linked - 1e-7).all()
+    assert np.abs(policy.chances[off_diagonal & (policy.linked == 0)]).max(initial=0.0) < 1e-9
+    means = (times * policy.chances).sum(axis=1)
     assert np.allclose(means, means[0], rtol=1e-5)
-    used = off & (found.linked > 0)
-    assert (found.lr_rho * both[used] / (2 * found.chances[used]) <= 0.5 + 1e-6).all()
-    square, plain = expected_mixing(found.chances, found.lr_rho, found.linked)
-    matrix = mixing(found.chances, found.lr_rho, found.linked)
+    used = off_diagonal & (policy.linked > 0)
+    assert (policy.lr_rho * symmetric[used] / (2 * policy.chances[used]) <= 0.5 + 1e-6).all()
+    square, mean = enumerate_mixing(policy.chances, policy.lr_rho, policy.linked)
+    matrix = mixing(policy.chances, policy.lr_rho, policy.linked)
     np.testing.assert_allclose(matrix, square, atol=1e-9)
     np.testing.assert_allclose(matrix, matrix.T, atol=1e-12)
     assert matrix.min() >= -1e-7 and np.allclose(matrix.sum(axis=1), 1)
     values = np.linalg.eigvalsh(matrix)
     assert values[-1] == pytest.approx(1) and 0 < values[-2] < 1
-    np.testing.assert_allclose(plain.sum(axis=0), 1, atol=1e-9)  # the mean is kept in expectation
-    assert found.cost == pytest.approx(means[0] / 5 * np.log(0.01) / np.log(values[-2]), rel=1e-5)
+    np.testing.assert_allclose(mean.sum(axis=0), 1, atol=1e-9)  # the mean is kept in expectation
+    assert policy.cost == pytest.approx(means[0] / 5 * np.log(0.01) / np.log(values[-2]), rel=1e-5)
 
 
 @settings(max_examples=40, deadline=None)
 @given(seconds, st.floats(0.02, 0.98), st.floats(0.5, 1.5))
-def test_a_plan_solves_the_linear_programme(times: Matrix, part: float, length: float) -> None:
-    """It is as seldom idle as what a general solver finds, and feasible in the same cases."""
-    linked, lr_rho = 1 - np.eye(5), part * 0.5 / 4
-    mean = length * float(np.median(times))
-    found, feasible = fewest_idle(times, linked, np.array([lr_rho]), np.array([mean]))
-    rows = np.kron(np.eye(5), np.ones(5))  # row i adds up the chances of worker i
-    taken = rows * times.ravel()
-    literal = linprog(
+def test_policy_solves_linear_programme(times: Matrix, fraction: float, scale: float) -> None:
+    """The objective value and feasibility must match `linprog`."""
+    adj, lr_rho = 1 - np.eye(5), fraction * 0.5 / 4
+    mean = scale * float(np.median(times))
+    policy, feasible = fewest_idle(times, adj, np.array([lr_rho]), np.array([mean]))
+    rows = np.kron(np.eye(5), np.ones(5))  # row i sums the probabilities of worker i
+    mean_times = rows * times.ravel()
+    reference = linprog(
         np.eye(5).ravel(), A_eq=rows, b_eq=np.ones(5),
-        A_ub=np.vstack([taken, -taken]), b_ub=np.repeat([mean, -(1 - 2 * netmax.SLACK) * mean], 5),
-        bounds=np.stack([(2 * lr_rho * linked).ravel(), np.ones(25)], axis=1),
+        A_ub=np.vstack([mean_times, -mean_times]), b_ub=np.repeat([mean, -(1 - 2 * netmax.SLACK) * mean], 5),
+        bounds=np.stack([(2 * lr_rho * adj).ravel(), np.ones(25)], axis=1),
     )  # fmt: skip
-    assert feasible[0] == literal.success
-    if literal.success:
-        assert np.trace(found[0]) == pytest.approx(literal.fun, abs=1e-6)
-        means = (found[0] * times).sum(axis=1)
+    assert feasible[0] == reference.success
+    if reference.success:
+        assert np.trace(policy[0]) == pytest.approx(reference.fun, abs=1e-6)
+        means = (policy[0] * times).sum(axis=1)
         assert means.max() <= mean * (1 + 1e-6) and means.min() >= (1 - 2 * netmax.SLACK) * mean * (1 - 1e-6)
-        assert (found[0] >= 2 * lr_rho * linked - 1e-9).all() and np.allclose(found[0].sum(axis=1), 1)
+        assert (policy[0] >= 2 * lr_rho * adj - 1e-9).all() and np.allclose(policy[0].sum(axis=1), 1)
 
 
-def test_of_many_solutions_a_plan_is_the_most_even_one() -> None:
-    """Pulls take 1, 2 and 3 s, and 11/7 s on average: with the highest entropy they are 4, 2 and 1 of seven."""
+def test_ties_are_broken_by_maximum_entropy() -> None:
+    """For pull times of 1, 2 and 3 s and a mean of 11/7 s, the maximum-entropy distribution is (4, 2, 1) / 7."""
     times = np.array([[1.0, 1, 2, 3], [1, 1, 2, 3], [1, 2, 1, 3], [1, 2, 3, 1]])
-    found = most_even(times, 1 - np.eye(4), np.full((1, 4), 11 / 7))
-    np.testing.assert_allclose(found[0, 0], [0, 4 / 7, 2 / 7, 1 / 7], atol=1e-9)
+    policy = most_even(times, 1 - np.eye(4), np.full((1, 4), 11 / 7))
+    np.testing.assert_allclose(policy[0, 0], [0, 4 / 7, 2 / 7, 1 / 7], atol=1e-9)
 
 
-def test_a_plan_does_not_depend_on_the_order_of_workers() -> None:
+def test_policy_is_permutation_equivariant() -> None:
     order = np.random.default_rng(2).permutation(8)
-    one, other = best_plan(racks(10), Hyper()), best_plan(racks(10)[np.ix_(order, order)], Hyper())
-    assert one is not None and other is not None
-    np.testing.assert_allclose(other.chances, one.chances[np.ix_(order, order)], atol=1e-9)
+    policy, permuted = (
+        best_plan(build_rack_times(10), Hyper()),
+        best_plan(build_rack_times(10)[np.ix_(order, order)], Hyper()),
+    )
+    assert policy is not None and permuted is not None
+    np.testing.assert_allclose(permuted.chances, policy.chances[np.ix_(order, order)], atol=1e-9)
 
 
-def test_a_plan_that_counts_training_steps_stays_on_fast_links() -> None:
-    """Quickest would be 0.1 s. With the paper's cost a step takes as long as with uniform peers."""
-    taken, uniform = {}, (racks(1).sum(axis=1) - 0.1).mean() / 7
+def test_step_cost_favours_fast_links() -> None:
+    """The minimum iteration time is 0.1 s. The paper's cost gives about the same time as uniform selection."""
+    mean_times, uniform = {}, (build_rack_times(1).sum(axis=1) - 0.1).mean() / 7
     for steps in (0, 30, 1000):
-        found = best_plan(racks(1), Hyper(steps=steps))
-        assert found is not None
-        taken[steps] = (found.chances * racks(1)).sum(axis=1).mean()
-        agreeing = np.log(0.01) / np.log(np.linalg.eigvalsh(mixing(found.chances, found.lr_rho, found.linked))[-2])
-        assert found.cost == pytest.approx(taken[steps] * (steps + agreeing / 8), rel=0.01)
-    assert taken[0] > 0.9 * uniform and taken[30] < 0.7 * uniform and taken[1000] < 0.55 * uniform
+        policy = best_plan(build_rack_times(1), Hyper(steps=steps))
+        assert policy is not None
+        mean_times[steps] = (policy.chances * build_rack_times(1)).sum(axis=1).mean()
+        consensus_steps = np.log(0.01) / np.log(
+            np.linalg.eigvalsh(mixing(policy.chances, policy.lr_rho, policy.linked))[-2]
+        )
+        assert policy.cost == pytest.approx(mean_times[steps] * (steps + consensus_steps / 8), rel=0.01)
+    assert mean_times[0] > 0.9 * uniform and mean_times[30] < 0.7 * uniform and mean_times[1000] < 0.55 * uniform
 
 
 @pytest.mark.parametrize(
-    ("slower", "whole", "pruned"),
+    ("slowdown", "full", "pruned"),
     [(1, 2.57, 2.57), (2, 2.97, 2.97), (10, 6.79, 3.08), (100, 47.8, 3.08)],
 )
-def test_one_slow_link_throttles_everything_unless_it_may_be_left_out(
-    slower: float, whole: float, pruned: float
-) -> None:
-    """Values of an independent search with general solvers: a linear one, then a convex one for the most even pulls."""
-    for prune, cost in ((False, whole), (True, pruned)):
-        found = exact_plan(racks(slower), Hyper(grid=20, prune=prune))
-        assert found is not None and found.cost == pytest.approx(cost, rel=0.003)
-        assert connected(found.linked)
+def test_slow_link_dominates_cost_unless_pruned(slowdown: float, full: float, pruned: float) -> None:
+    """Expected costs come from an independent search with generic linear and convex solvers."""
+    for prune, cost in ((False, full), (True, pruned)):
+        policy = find_exact_policy(build_rack_times(slowdown), Hyper(grid=20, prune=prune))
+        assert policy is not None and policy.cost == pytest.approx(cost, rel=0.003)
+        assert connected(policy.linked)
 
 
-def test_the_plan_pulls_over_a_slow_link_as_seldom_as_it_may() -> None:
-    found = exact_plan(racks(10), Hyper(grid=20))
-    assert found is not None
-    assert found.chances[0, 4] == pytest.approx(2 * found.lr_rho, rel=0.03)  # rows have to take equally long
-    assert found.chances[0, 4] < 0.1 * (found.chances[0].sum() - found.chances[0, 4])
+def test_slow_link_gets_minimum_probability() -> None:
+    policy = find_exact_policy(build_rack_times(10), Hyper(grid=20))
+    assert policy is not None
+    assert policy.chances[0, 4] == pytest.approx(2 * policy.lr_rho, rel=0.03)  # subject to equal mean times
+    assert policy.chances[0, 4] < 0.1 * (policy.chances[0].sum() - policy.chances[0, 4])
 
 
-def test_noise_in_what_was_measured_changes_a_plan_by_little() -> None:
-    """Steps that hide every pull, measured to a hundredth: nothing keeps a uniform policy with weights of one half."""
+def test_policy_is_robust_to_noise() -> None:
+    """If computation hides every pull, 1% noise must still give a uniform policy with weights of 1/2."""
     noisy = 0.1 * np.random.default_rng(1).normal(1.0, 0.01, size=(8, 8))
-    found, quiet = best_plan(noisy, Hyper()), best_plan(np.full((8, 8), 0.1), Hyper())
-    assert found is not None and quiet is not None
-    assert found.cost == pytest.approx(quiet.cost, rel=0.1)
-    off = ~np.eye(8, dtype=bool)
-    assert np.median(found.lr_rho / found.chances[off]) == pytest.approx(0.5, abs=0.05)
+    policy, noiseless = best_plan(noisy, Hyper()), best_plan(np.full((8, 8), 0.1), Hyper())
+    assert policy is not None and noiseless is not None
+    assert policy.cost == pytest.approx(noiseless.cost, rel=0.1)
+    off_diagonal = ~np.eye(8, dtype=bool)
+    assert np.median(policy.lr_rho / policy.chances[off_diagonal]) == pytest.approx(0.5, abs=0.05)
 
 
-@pytest.mark.parametrize("slower", [1000, 100_000])
-def test_there_is_a_plan_however_slow_a_link_is(slower: float) -> None:
-    """Every worker's mean time can be that of the fastest link: rho only has to be small enough."""
-    found = best_plan(racks(slower), Hyper())
-    assert found is not None and 0 < found.lr_rho < 0.5 / 7 and found.cost < np.inf
+@pytest.mark.parametrize("slowdown", [1000, 100_000])
+def test_policy_exists_for_arbitrarily_slow_link(slowdown: float) -> None:
+    """For sufficiently small rho, the mean iteration time approaches that of the fastest link."""
+    policy = best_plan(build_rack_times(slowdown), Hyper())
+    assert policy is not None and 0 < policy.lr_rho < 0.5 / 7 and policy.cost < np.inf
 
 
-def test_a_graph_that_falls_apart_is_not_joined() -> None:
+def test_detects_disconnected_graph() -> None:
     pair = np.array([[0.0, 1.0], [1.0, 0.0]])
     assert connected(pair) and not connected(np.kron(np.eye(2), pair))
 
 
-def test_what_was_never_measured_counts_as_computing_alone() -> None:
+def test_unmeasured_times_default_to_compute_time() -> None:
     times = completed(np.array([[0.1, 0.0], [0.7, 0.2]]))
     assert times.tolist() == [[0.1, 0.1], [0.7, 0.2]]
 
 
-def slow_link() -> list[tuple[Channel, Channel]]:
+def build_links() -> list[tuple[Channel, Channel]]:
     fast, slow = Channel(None, 0.005), Channel(None, 0.5)
     return [(fast, fast)] * 3 + [(slow, slow)]
 
 
-def test_workers_learn_times_and_take_over_plans() -> None:
-    left, _ = solve(NetMax, Hyper(period=20.0, grid=6), network=star(slow_link()), horizon=400.0)
-    assert len(notes(left, "planned")) == 19 and min(notes(left, "planned")) > 0  # an answer takes one second at most
+def test_workers_adopt_policy() -> None:
+    result, _ = solve(NetMax, Hyper(period=20.0, grid=6), network=star(build_links()), horizon=400.0)
+    assert len(notes(result, "planned")) == 19 and min(notes(result, "planned")) > 0  # a report takes at most 1 s
 
     def steps(begin: float, last: float) -> list[int]:
-        """Of each worker."""
-        ends = [(span["node"], span["end"]) for span in left.spans if span["phase"] == "compute"]
+        """Count each worker's steps in a time interval."""
+        ends = [(span["node"], span["end"]) for span in result.spans if span["phase"] == "compute"]
         return [sum(node == f"w{n}" and begin <= end < last for node, end in ends) for n in range(1, 5)]
 
-    # At first w4 waits a second for each pull, the others for one of three; a plan makes all equally frequent.
+    # Initially all pulls by w4 take 1 s, but only a third of the others. The policy equalises the iteration rates.
     assert max(steps(0.0, 20.0)) > 1.5 * min(steps(0.0, 20.0))
-    assert max(steps(100.0, 400.0)) < 1.35 * min(steps(100.0, 400.0))  # mean times may be a quarter apart, and chance
-    assert max(notes(left, "weight")) <= 0.5 + 1e-6
+    assert max(steps(100.0, 400.0)) < 1.35 * min(steps(100.0, 400.0))  # 25% tolerance plus sampling noise
+    assert max(notes(result, "weight")) <= 0.5 + 1e-6
     rows: dict[tuple[str, float], list[float]] = {}
-    for noted in left.notes:
-        if noted["name"] == "chance":
-            rows.setdefault((noted["node"], noted["time"]), []).append(noted["value"])
+    for note in result.notes:
+        if note["name"] == "chance":
+            rows.setdefault((note["node"], note["time"]), []).append(note["value"])
     assert {node for node, _ in rows} == {"w1", "w2", "w3", "w4"}
-    assert all(len(row) == 4 and sum(row) == pytest.approx(1) for row in rows.values())  # of the paper's matrix P
+    assert all(len(row) == 4 and sum(row) == pytest.approx(1) for row in rows.values())  # rows of P
 
 
-def test_a_pull_that_takes_long_holds_up_no_plan() -> None:
+def test_slow_pull_does_not_block_monitor() -> None:
     """Over the link between w2 and w3 a model takes 21 s (2,648 bytes at 1 kbit/s), four times the period."""
-    whole = mesh(4, UNSHAPED, (Channel(None, 0.005), Channel(None, 0.005)))
+    full = mesh(4, UNSHAPED, (Channel(None, 0.005), Channel(None, 0.005)))
     slow = Channel(1e3, 0.005)
     links = [replace(link, forward=slow, backward=slow) if (link.a, link.b) == ("site2", "site3") else link
-             for link in whole.links]  # fmt: skip
+             for link in full.links]  # fmt: skip
     hyper = Hyper(period=5.0, grid=6, probe=0)
-    left, _ = solve(NetMax, hyper, network=replace(whole, links=tuple(links)), step=0.1, horizon=62.0)
-    assert len(notes(left, "planned")) == 12
-    last = {row["peer"]: row["value"] for row in left.notes if row["name"] == "chance" and row["node"] == "w2"}
-    assert last["w3"] < 0.01  # 21 s are 200 iterations without that pull
+    result, _ = solve(NetMax, hyper, network=replace(full, links=tuple(links)), step=0.1, horizon=62.0)
+    assert len(notes(result, "planned")) == 12
+    last = {row["peer"]: row["value"] for row in result.notes if row["name"] == "chance" and row["node"] == "w2"}
+    assert last["w3"] < 0.01  # one such pull costs 200 iterations
 
 
-def test_without_a_monitor_or_its_choice_of_peers_all_are_pulled_from_as_often() -> None:
-    left, _ = solve(NetMax, Hyper(period=0), network=star(slow_link()), horizon=50.0)
-    assert not notes(left, "planned") and set(notes(left, "weight")) == {0.5}
-    left, _ = solve(NetMax, Hyper(period=5.0, grid=6, peers="uniform"), network=star(slow_link()), horizon=50.0)
-    assert set(np.round(notes(left, "chance"), 9)) == {0.0, round(1 / 3, 9)}
-    assert min(notes(left, "weight")) < 0.4 and max(notes(left, "weight")) == 0.5
+def test_uniform_peer_selection() -> None:
+    result, _ = solve(NetMax, Hyper(period=0), network=star(build_links()), horizon=50.0)
+    assert not notes(result, "planned") and set(notes(result, "weight")) == {0.5}
+    result, _ = solve(NetMax, Hyper(period=5.0, grid=6, peers="uniform"), network=star(build_links()), horizon=50.0)
+    assert set(np.round(notes(result, "chance"), 9)) == {0.0, round(1 / 3, 9)}
+    assert min(notes(result, "weight")) < 0.4 and max(notes(result, "weight")) == 0.5
 
 
-def test_links_that_are_idle_are_measured() -> None:
-    """A plan that leaves out the slow link between w1 and w4 would else never hear that it is fast again."""
+def test_idle_links_are_probed() -> None:
+    """Without probes, a recovery of the pruned link between w1 and w4 would go undetected."""
     fast, slow = Channel(None, 0.005), Channel(None, 2.0)
-    whole = mesh(4, UNSHAPED, (fast, fast))
+    full = mesh(4, UNSHAPED, (fast, fast))
     links = [replace(link, forward=slow, backward=slow) if link.b == "site4" and link.a == "site1" else link
-             for link in whole.links]  # fmt: skip
-    longest = {}
+             for link in full.links]  # fmt: skip
+    max_gap = {}
     for probe in (1, 0):
         hyper = Hyper(period=20.0, grid=6, probe=probe, prune=True)
-        left, _ = solve(NetMax, hyper, network=replace(whole, links=tuple(links)), step=0.1, horizon=150.0)
+        result, _ = solve(NetMax, hyper, network=replace(full, links=tuple(links)), step=0.1, horizon=150.0)
         pulled = [
-            row for row in left.messages if row["bytes"] > 2600 and (row["source"], row["target"]) == ("w4", "w1")
+            row for row in result.messages if row["bytes"] > 2600 and (row["source"], row["target"]) == ("w4", "w1")
         ]
-        longest[probe] = max(np.diff([0.0, *sorted(row["arrived"] for row in pulled), 150.0]))
-    assert longest[1] < 3 * 20.0 < 100.0 < longest[0]
+        max_gap[probe] = max(np.diff([0.0, *sorted(row["arrived"] for row in pulled), 150.0]))
+    assert max_gap[1] < 3 * 20.0 < 100.0 < max_gap[0]
 
 
-def test_a_pull_leaves_the_peer_as_it_is() -> None:
-    """And without gradients all meet, though not at the mean: that is kept in expectation only."""
+def test_reaches_consensus_without_gradients() -> None:
+    """The consensus need not be the initial mean, which is preserved only in expectation."""
     problem = Pushed(4, strength=0.0)
-    left, _ = solve(apart(NetMax, 10**9), workers=4, problem=problem, horizon=30.0)
-    last = [shown[max(shown)] for rank in range(4) if (shown := models(left, f"w{rank + 1}"))]
-    spread = max(float(np.abs(one - last[0]).max()) for one in last)
-    begun = max(float(np.abs(start(problem.initial, rank) - start(problem.initial, 0)).max()) for rank in range(4))
-    assert spread < 1e-4 * begun
+    result, _ = solve(apart(NetMax, 10**9), workers=4, problem=problem, horizon=30.0)
+    last = [history[max(history)] for rank in range(4) if (history := models(result, f"w{rank + 1}"))]
+    spread = max(float(np.abs(model - last[0]).max()) for model in last)
+    initial_spread = max(
+        float(np.abs(start(problem.initial, rank) - start(problem.initial, 0)).max()) for rank in range(4)
+    )
+    assert spread < 1e-4 * initial_spread
 
 
-def test_a_step_is_two_updates_by_the_rule() -> None:
-    """Two workers: w1 pulls w2's first model, which is published before anything else, with a weight of one half."""
-    left, problem = solve(NetMax, workers=2, speeds=(1.0, 50.0), horizon=1.0)
-    begun = problem.initial.astype(np.float64)
-    half = begun - LR * problem.slope(begun, 0)
-    np.testing.assert_allclose(models(left, "w1")[1], half - 0.5 * (half - begun), rtol=0, atol=1e-6)
+def test_update_matches_reference() -> None:
+    """w1 takes a gradient step, then mixes in the initial model of w2 with weight 1/2."""
+    result, problem = solve(NetMax, workers=2, speeds=(1.0, 50.0), horizon=1.0)
+    initial = problem.initial.astype(np.float64)
+    half = initial - LR * problem.slope(initial, 0)
+    np.testing.assert_allclose(models(result, "w1")[1], half - 0.5 * (half - initial), rtol=0, atol=1e-6)
 
 
-def test_a_new_learning_rate_is_planned_for_long_before_the_period_is_over() -> None:
-    """Four workers of 16 samples and some 20 ms a step have processed 6,400 after a few seconds."""
+def test_learning_rate_change_triggers_policy_update() -> None:
+    """Four workers with a batch size of 16 and 20 ms steps reach 6,400 samples within seconds."""
     problem = Quadratic(4, dataclasses.replace(WORKLOAD, lr_drops=((6_400, 0.1),)))
-    left, _ = solve(NetMax, Hyper(period=60.0, grid=6), problem=problem, horizon=30.0)
-    planned = [row["time"] for row in left.notes if row["name"] == "planned"]
-    assert len(planned) == 1 and planned[0] < 13.0  # a tenth of the period after it, twice at the most
+    result, _ = solve(NetMax, Hyper(period=60.0, grid=6), problem=problem, horizon=30.0)
+    planned = [row["time"] for row in result.notes if row["name"] == "planned"]
+    assert len(planned) == 1 and planned[0] < 13.0  # within two polling intervals of 6 s

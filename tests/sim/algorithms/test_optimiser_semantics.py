@@ -27,8 +27,8 @@ def build_flat_objective(optimiser: str) -> Objective:
 
 
 def train(name: str, objective: Objective, **hyper: Any) -> dict[int, Vector]:
-    kind = find_algorithm(AlgorithmChoice(name, name))
-    result = trial(kind, kind.Hyper(**hyper), horizon=3.0, objective=objective, workload=objective.workload)
+    cls = find_algorithm(AlgorithmChoice(name, name))
+    result = trial(cls, cls.Hyper(**hyper), horizon=3.0, objective=objective, workload=objective.workload)
     return {snapshot.version: snapshot.model for snapshot in result.snapshots}
 
 
@@ -64,13 +64,13 @@ def test_decoupled_weight_decay_bypasses_momentum(name: str, optimiser: str, hyp
 
 
 @pytest.mark.parametrize(("name", "hyper"), [("acco", {}), ("allreduce", {"bits": 4})])
-def test_the_mean_gradient_is_clipped(name: str, hyper: dict[str, Any]) -> None:
+def test_mean_gradient_is_clipped(name: str, hyper: dict[str, Any]) -> None:
     """A mean of separately clipped gradients would be shorter than the limit."""
     models = train(name, build_objective(clip=0.01), **hyper)
     assert np.linalg.norm(models[2] - models[1]) == pytest.approx(0.1 * 0.01, rel=1e-3)
 
 
-def test_dgc_clips_locally_at_the_limit_over_the_root_of_the_workers() -> None:
+def test_dgc_scales_local_clipping_threshold() -> None:
     unclipped = build_objective()
     gradients = [unclipped.gradient(unclipped.initial, rank, 0)[0].copy() for rank in range(4)]
     mean = np.mean([0.05 * gradient / np.linalg.norm(gradient) for gradient in gradients], axis=0)
@@ -79,10 +79,10 @@ def test_dgc_clips_locally_at_the_limit_over_the_root_of_the_workers() -> None:
 
 
 @pytest.mark.parametrize("first_batch", [None, 250])
-def test_the_large_batches_of_dse_mvr_contain_no_sample_twice(first_batch: int | None) -> None:
+def test_dse_mvr_large_batches_have_no_duplicates(first_batch: int | None) -> None:
     objective, batches = build_objective(), []
     gradient_of = objective.gradient_of
-    objective.gradient_of = lambda model, chosen: batches.append(chosen) or gradient_of(model, chosen)
+    objective.gradient_of = lambda model, selected: batches.append(selected) or gradient_of(model, selected)
     train("dse_sgd", objective, local_steps=3, variance_reduction=True, first_batch=first_batch)
     large = [batch for batch in batches if len(batch) > 16]
     assert len(large) >= 12

@@ -1,4 +1,4 @@
-"""PowerSGD: exact where the rank is full, and nothing is lost where it is not."""
+"""Tests for PowerSGD."""
 
 from __future__ import annotations
 
@@ -11,39 +11,39 @@ from tests.support.quadratic import models, solve
 
 
 @pytest.mark.parametrize("rank", [1, 2, 5])
-def test_a_step_on_weights_has_the_rank_and_biases_are_exact(rank: int) -> None:
-    left, problem = solve(PowerSGD, Hyper(rank=rank))
+def test_weight_update_is_low_rank_and_bias_update_is_exact(rank: int) -> None:
+    result, problem = solve(PowerSGD, Hyper(rank=rank))
     weights, biases = problem.tensors
-    first = (problem.initial - models(left, "w1")[1]) / 0.1
+    first = (problem.initial - models(result, "w1")[1]) / 0.1
     mean = problem.mean_slope(problem.initial.astype(np.float64))
     assert np.linalg.matrix_rank(first[weights.start : weights.stop].reshape(weights.shape), tol=1e-3) == rank
     np.testing.assert_allclose(first[biases.start : biases.stop], mean[biases.start : biases.stop], atol=1e-4)
 
 
-def test_steps_follow_the_equations_with_errors_of_ones_own() -> None:
-    left, problem = solve(PowerSGD, Hyper(rank=2))
-    shown, model = models(left, "w1"), problem.initial.astype(np.float64)
-    right = np.random.default_rng(0).normal(size=(64, 2))  # Q, as every worker begins
+def test_matches_reference() -> None:
+    result, problem = solve(PowerSGD, Hyper(rank=2))
+    history, model = models(result, "w1"), problem.initial.astype(np.float64)
+    q = np.random.default_rng(0).normal(size=(64, 2))  # initial Q
     errors = np.zeros((4, 10, 64))
     for version in range(1, 7):
-        slopes = np.array([problem.slope(model, rank) for rank in range(4)])
-        wanted = slopes[:, :640].reshape(4, 10, 64) + errors
-        basis = np.linalg.qr(np.mean([one @ right for one in wanted], axis=0))[0]
-        own = [one.T @ basis for one in wanted]
-        errors = np.array([one - basis @ part.T for one, part in zip(wanted, own, strict=True)])
-        right = np.mean(own, axis=0)
-        model = model - 0.1 * np.concatenate([(basis @ right.T).ravel(), slopes[:, 640:].mean(axis=0)])
-        np.testing.assert_allclose(shown[version], model, rtol=1e-3, atol=1e-4)
+        grads = np.array([problem.slope(model, rank) for rank in range(4)])
+        ms = grads[:, :640].reshape(4, 10, 64) + errors
+        basis = np.linalg.qr(np.mean([m @ q for m in ms], axis=0))[0]
+        rs = [m.T @ basis for m in ms]
+        errors = np.array([m - basis @ r.T for m, r in zip(ms, rs, strict=True)])
+        q = np.mean(rs, axis=0)
+        model = model - 0.1 * np.concatenate([(basis @ q.T).ravel(), grads[:, 640:].mean(axis=0)])
+        np.testing.assert_allclose(history[version], model, rtol=1e-3, atol=1e-4)
 
 
-def test_what_was_not_sent_comes_later() -> None:
-    # Gradients that never change: after many steps the model has moved along all of them but a bounded rest.
+def test_error_feedback_bounds_residual() -> None:
+    # With constant gradients, the total update must stay within a bounded residual of the exact sum.
     problem = Pushed(4)
-    left, _ = solve(PowerSGD, Hyper(rank=2), problem=problem, horizon=60.0)
-    shown, mean = models(left, "w1"), problem.direction.mean(axis=0)
-    missing = [
-        np.linalg.norm((problem.initial - shown[version]) / 0.1 - version * mean) / np.linalg.norm(mean)
+    result, _ = solve(PowerSGD, Hyper(rank=2), problem=problem, horizon=60.0)
+    history, mean = models(result, "w1"), problem.direction.mean(axis=0)
+    residual = [
+        np.linalg.norm((problem.initial - history[version]) / 0.1 - version * mean) / np.linalg.norm(mean)
         for version in (1, 40, 80, 160)
     ]
-    assert missing[0] > 0.5  # without what is left over, 160 steps would miss 160 times that
-    assert max(missing[1:]) < 10
+    assert residual[0] > 0.5  # would grow linearly without error feedback
+    assert max(residual[1:]) < 10

@@ -1,4 +1,4 @@
-"""Algorithms see `testbed.api` and numbers, nothing of a machine: read from their source."""
+"""Static check that algorithms import only `testbed.api` and libraries that do no I/O."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-FOLDER = Path(__file__).resolve().parents[3] / "algorithms"
+ALGORITHMS_DIR = Path(__file__).resolve().parents[3] / "algorithms"
 ALLOWED = {"testbed.api", "numpy", "scipy", "annotated_types", "dataclasses", "typing", "itertools", "collections",
            "collections.abc", "math", "functools", "__future__", "enum"}  # fmt: skip
 
 
-@pytest.mark.parametrize("path", sorted(FOLDER.glob("*.py")), ids=lambda path: path.name)
-def test_an_algorithm_imports_only_what_it_may(path: Path) -> None:
+@pytest.mark.parametrize("path", sorted(ALGORITHMS_DIR.glob("*.py")), ids=lambda path: path.name)
+def test_imports_are_allowed(path: Path) -> None:
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.Import):
             names = [alias.name for alias in node.names]
