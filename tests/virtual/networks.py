@@ -1,4 +1,4 @@
-"""Small networks that the guest tests build."""
+"""Small networks for emulation tests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ def both(a: str, b: str, channel: Channel) -> Link:
 
 
 def star() -> Network:
-    """A server's site and eight workers' sites behind unequal links, the first one slow and lopsided."""
+    """Build a star of eight workers on heterogeneous links, the first of which is slow and asymmetric."""
     sites = tuple(Site(f"site{i}", (f"h{i}",)) for i in range(9))
     links = [Link("site0", "site1", Channel(2e6, 0.001), Channel(8e6, 0.004))]
     links += [both("site0", f"site{i}", Channel(10e6 * i, 0.004 * i)) for i in range(2, 9)]
@@ -18,7 +18,7 @@ def star() -> Network:
 
 
 def queues() -> Network:
-    """Three sites behind one, each with another kind of queue of 100 kB."""
+    """Build a star of three links with 100 kB queues, each with a different queueing discipline."""
     sites = tuple(Site(f"site{i}", (f"h{i}",)) for i in range(4))
     kinds = enumerate(("fifo", "fq_codel", "red"), 1)
     links = tuple(both("site0", f"site{i}", Channel(5e6, 0.020, 100_000, discipline=kind)) for i, kind in kinds)
@@ -26,7 +26,7 @@ def queues() -> Network:
 
 
 def short_queues() -> Network:
-    """Links whose queues hold a few per cent of what is under way: TCP by itself would not fill them."""
+    """Build a star whose queues hold a few percent of the bandwidth-delay product, too little for unpaced TCP."""
     kinds = [(100e6, 0.010, 30_000), (100e6, 0.050, 30_000), (60e6, 0.030, 64_000), (1e9, 0.005, 30_000),
              (10e6, 0.1, 30_000)]  # fmt: skip
     sites = (Site("hub", ("h0",)), *(Site(f"s{i}", (f"h{i}",)) for i in range(1, 6)))
@@ -35,13 +35,13 @@ def short_queues() -> Network:
 
 
 def long_and_fat() -> Network:
-    """Two hosts with a gigabit and 200 ms between them."""
+    """Build a two-host network with 1 Gbit/s and a 200 ms RTT."""
     sites = (Site("a", ("h1",)), Site("b", ("h2",)))
     return Network("long", sites, (both("a", "b", Channel(1e9, 0.1)),), ("h1", "h2"))
 
 
 def line() -> Network:
-    """Three routers in a row; the middle has two hosts on a shaped local network."""
+    """Build a chain of three sites, with two hosts on a shaped LAN in the middle."""
     sites = (
         Site("west", ("west-1",)),
         Site("middle", ("m1", "m2"), Channel(200e6, 0.0005)),
@@ -55,7 +55,7 @@ def line() -> Network:
 
 
 def rough() -> Network:
-    """One link that loses packets one way and one that jitters."""
+    """Build a chain with one-way packet loss on one link and jitter on the other."""
     sites = (Site("a", ("h1",)), Site("b", ("h2",)), Site("c", ("h3",)))
     links = (
         Link("a", "b", Channel(100e6, 0.020, loss=0.1), Channel(100e6, 0.020)),
@@ -65,7 +65,7 @@ def rough() -> Network:
 
 
 def loop() -> Network:
-    """Three switches joined in a triangle of which one side is longer than the two others together."""
+    """Build a triangle of switches in which one link has a higher latency than the two-hop path."""
     sites = (Site("a", ("h1", "h2")), Site("b", ("h3",)), Site("c", ("h4",)))
     links = (
         both("a", "b", Channel(50e6, 0.010)),

@@ -1,4 +1,4 @@
-"""A small experiment for the virtual ring: three workers, digits, a few virtual seconds."""
+"""Factories for short test runs with three workers on the digits dataset."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
 
 
 def star(*channels: Channel) -> Network:
-    """One worker a channel around a server."""
+    """Build a star with a server at the hub and one worker per channel."""
     names = [f"w{rank + 1}" for rank in range(len(channels))]
     sites = (Site("hub", ("server",)), *(Site(f"site{name}", (name,)) for name in names))
     links = tuple(Link("hub", f"site{name}", channel, channel) for name, channel in zip(names, channels, strict=True))
@@ -32,30 +32,32 @@ ROUGH = star(
 )
 
 
-def small(algorithm: str = "ssgd", seed: int = 1, hyper: dict[str, Any] | None = None, **changes: Any) -> RunSpec:
-    """The run; `changes` replace fields of the spec."""
+def small(algorithm: str = "ssgd", seed: int = 1, hyper: dict[str, Any] | None = None, **overrides: Any) -> RunSpec:
+    """Build a short run; `overrides` replace fields of the `RunSpec`."""
     run = RunSpec(
         "small", AlgorithmChoice(algorithm, algorithm, hyper or {}), seed, CLEAN, Tcp(),
         Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02, (1.0, 1.0, 2.0), Jitter("lognormal", 0.1)),
         Horizon(time=6, evaluate_every=1, target=0.8),
     )  # fmt: skip
-    return dataclasses.replace(run, **changes)
+    return dataclasses.replace(run, **overrides)
 
 
-def scenes(file: str, seconds: float, hyper: dict[str, Any] | None = None, **changes: Any) -> RunSpec:
-    """A run of the scenes in a file of this folder."""
-    choice = AlgorithmChoice(file, file, hyper or {}, str(Path(__file__).parent / f"{file}.py"))
-    changes.setdefault("compute", Compute(0.02, (1.0, 1.0, 2.0)))
-    changes.setdefault("workload", Workload("digits", "mlp", batch=16, lr=0.1, momentum=0.9))
-    return dataclasses.replace(small(horizon=Horizon(seconds, seconds, 0.8), **changes), algorithm=choice)
+def scenes(file: str, seconds: float, hyper: dict[str, Any] | None = None, **overrides: Any) -> RunSpec:
+    """Build a run of an algorithm in tests/virtual/scenarios."""
+    choice = AlgorithmChoice(
+        file, file, hyper or {}, str(Path(__file__).parents[1] / "virtual" / "scenarios" / f"{file}.py")
+    )
+    overrides.setdefault("compute", Compute(0.02, (1.0, 1.0, 2.0)))
+    overrides.setdefault("workload", Workload("digits", "mlp", batch=16, lr=0.1, momentum=0.9))
+    return dataclasses.replace(small(horizon=Horizon(seconds, seconds, 0.8), **overrides), algorithm=choice)
 
 
 def carry_out(
     kernel: Path, results: Path, runs: Sequence[RunSpec], **settings: Any
 ) -> tuple[list[RunFolder], list[Progress]]:
-    """Run on the virtual engine; the folders, and all that was shown."""
-    shown: list[Progress] = []
+    """Execute runs on the virtual engine and return their directories and all progress updates."""
+    updates: list[Progress] = []
     folders = [RunFolder.of(results, run) for run in runs]
     settings.setdefault("limits", Limits(whole=240, silence=120))
-    VirtualEngine(kernel, shown.append, **settings).run(list(zip(runs, folders, strict=True)))
-    return folders, shown
+    VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, folders, strict=True)))
+    return folders, updates

@@ -1,4 +1,4 @@
-"""A port that changes while packets wait in it: when each one arrives, by arithmetic, and that none is dropped."""
+"""Tests for arrival times and drops when a port with queued packets is reconfigured."""
 
 from __future__ import annotations
 
@@ -13,133 +13,138 @@ import pytest
 from testbed.network.model import Channel, Network, Site, Tcp
 from testbed.network.planner import plan
 from testbed.spec.serialisation import to_plain
-
-from .conftest import boot
-from .networks import both
+from tests.support.guest import SCRIPTS, boot
+from tests.virtual.networks import both
 
 FRAME = 1514
-BUNDLE = 10 * FRAME
-"""bytes; what hosts hand on at once."""
+GSO_SIZE = 10 * FRAME
+"""Size of a GSO packet in bytes."""
 DELAY = 0.010
 FAST = Channel(10e6, DELAY, 120_000)
 SLOWEST = replace(FAST, rate=12e3)
-NONE = replace(FAST, rate=None, queue=None)
-LATE = 1e-4
-"""seconds that the guest's own steps take."""
+UNLIMITED = replace(FAST, rate=None, queue=None)
+TOLERANCE = 1e-4
+"""Allowance for processing time in the guest, in seconds."""
 
-Scene = tuple[list[tuple[float, Channel]], list[tuple[float, int]]]
-"""From when on the port is what, and when how many packets are sent at once."""
+Case = tuple[list[tuple[float, Channel]], list[tuple[float, int]]]
+"""Schedules of (time, port settings) and (time, packet count)."""
 
 
-def burst(*channels: tuple[float, Channel], bundles: int = 3) -> Scene:
-    return list(channels), [(0.0, 10)] * bundles
+def make_burst(*channels: tuple[float, Channel], count: int = 3) -> Case:
+    return list(channels), [(0.0, 10)] * count
 
 
 RATES = {
-    "a hundredth of a phone line, restored": burst((0, SLOWEST), (2.0, FAST)),
-    "a hundredth of the rate, restored": burst((0, replace(FAST, rate=1e5)), (0.5, FAST)),
-    "a link that slows down": burst((0, FAST), (0.015, replace(FAST, rate=1e5))),
-    "a rate that changes every 10 ms": burst(
-        *((step / 100, replace(FAST, rate=10e6 if step % 2 else 2e6)) for step in range(40)), bundles=8
+    "12 kbit/s, restored": make_burst((0, SLOWEST), (2.0, FAST)),
+    "100 kbit/s, restored": make_burst((0, replace(FAST, rate=1e5)), (0.5, FAST)),
+    "a link that slows down": make_burst((0, FAST), (0.015, replace(FAST, rate=1e5))),
+    "a rate that changes every 10 ms": make_burst(
+        *((step / 100, replace(FAST, rate=10e6 if step % 2 else 2e6)) for step in range(40)), count=8
     ),
 }
-KINDS = ("fifo", "red", "fq_codel")
+QDISCS = ("fifo", "red", "fq_codel")
 SMALLER = replace(FAST, rate=1e6, queue=30_000)
 QUEUES = {
-    f"{kind}: {what}": burst(
-        (0, replace(FAST, discipline=kind)), (DELAY + 0.005, replace(after, discipline=kind)), bundles=6
+    f"{kind}: {label}": make_burst(
+        (0, replace(FAST, discipline=kind)), (DELAY + 0.005, replace(after, discipline=kind)), count=6
     )
-    for kind in KINDS
-    for what, after in (("another delay", replace(FAST, delay=0.020)), ("a smaller queue", SMALLER))
+    for kind in QDISCS
+    for label, after in (("another delay", replace(FAST, delay=0.020)), ("a smaller queue", SMALLER))
 }
-NO_RATE = {"no rate": burst((0, SLOWEST), (1.0, NONE)), "a rate again": burst((0, NONE), (0.005, FAST))}
+NO_RATE = {
+    "no rate": make_burst((0, SLOWEST), (1.0, UNLIMITED)),
+    "a rate again": make_burst((0, UNLIMITED), (0.005, FAST)),
+}
 SHRINKING = {
     "a delay that shrinks": (
         [(0.0, replace(FAST, rate=1e9, delay=1.0)), (0.95, replace(FAST, rate=1e9, delay=0.1))],
-        [(number / 10, 1) for number in range(20)],
+        [(index / 10, 1) for index in range(20)],
     )
 }
-ROOM = 60_000
-CRAMPED = replace(SLOWEST, queue=ROOM)
+QUEUE_LIMIT = 60_000
+SMALL_QUEUE = replace(SLOWEST, queue=QUEUE_LIMIT)
 FULL = {
     f"{kind}, {packets} at once": (
-        [(when, replace(CRAMPED, discipline=kind)) for when in (0.0, 0.5)],
+        [(time, replace(SMALL_QUEUE, discipline=kind)) for time in (0.0, 0.5)],
         [(0.0, packets)] * (90 // packets),
     )
     for kind in ("fifo", "fq_codel")
     for packets in (1, 10)
 }
-SCENES: dict[str, Scene] = RATES | QUEUES | NO_RATE | SHRINKING | FULL
+CASES: dict[str, Case] = RATES | QUEUES | NO_RATE | SHRINKING | FULL
 
 
 @pytest.fixture(scope="module")
-def played(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """What became of each scene, all in one guest."""
+def results(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    """Results of all cases, run in a single guest."""
     folder = tmp_path_factory.mktemp("changes")
-    sites = (Site("h0", ("h0",)), *(Site(kind, (kind,)) for kind in KINDS))
-    links = tuple(both("h0", kind, replace(FAST, discipline=kind)) for kind in KINDS)
-    network = Network("kinds", sites, links, KINDS, "h0")
-    scenes = [([(when, asdict(one)) for when, one in channels], sends) for channels, sends in SCENES.values()]
-    files = {"plan": to_plain(plan(network, Tcp())), "scenes": scenes}
+    sites = (Site("h0", ("h0",)), *(Site(kind, (kind,)) for kind in QDISCS))
+    links = tuple(both("h0", kind, replace(FAST, discipline=kind)) for kind in QDISCS)
+    network = Network("kinds", sites, links, QDISCS, "h0")
+    cases = [([(time, asdict(channel)) for time, channel in channels], sends) for channels, sends in CASES.values()]
+    files = {"plan": to_plain(plan(network, Tcp())), "cases": cases}
     for name, content in files.items():
         (folder / name).write_text(json.dumps(content))
-    script = Path(__file__).with_name("guest_changes.py")
-    found = boot(kernel, folder, script, str(folder / "plan"), str(folder / "scenes"))
-    return dict(zip(SCENES, found, strict=True))
+    script = SCRIPTS / "reconfigure_port.py"
+    outputs = boot(kernel, folder, script, str(folder / "plan"), str(folder / "cases"))
+    return dict(zip(CASES, outputs, strict=True))
 
 
-def moment(channels: Sequence[tuple[float, Channel]], size: float) -> float:
-    """When a link that always has something to send has sent so many bytes, from `DELAY` on."""
-    ends = [when for when, _ in channels[1:]] + [float("inf")]
+def compute_send_time(channels: Sequence[tuple[float, Channel]], size: float) -> float:
+    """Return the time at which a backlogged link that starts at `DELAY` has sent `size` bytes."""
+    ends = [time for time, _ in channels[1:]] + [float("inf")]
     for (begin, channel), end in zip(channels, ends, strict=True):
         assert channel.rate is not None
         begin = max(begin, DELAY)
-        possible = (end - begin) * channel.rate / 8
-        if end > begin and size <= possible:
+        capacity = (end - begin) * channel.rate / 8
+        if end > begin and size <= capacity:
             return begin + 8 * size / channel.rate
-        size -= max(0.0, possible)
+        size -= max(0.0, capacity)
     raise AssertionError
 
 
 @pytest.mark.parametrize("name", RATES)
-def test_bytes_flow_at_the_new_rate_from_the_moment_of_the_change(played: dict[str, Any], name: str) -> None:
-    """A bundle leaves when those before it are through, and an idle link is one frame ahead."""
-    channels, sends = SCENES[name]
-    firsts = dict(reversed(played[name]["arrivals"]))
-    assert len(played[name]["arrivals"]) == 10 * len(sends)
-    for number in range(1, len(sends)):
-        earliest, latest = moment(channels, number * BUNDLE - FRAME), moment(channels, number * BUNDLE)
-        assert earliest - LATE <= firsts[number] <= latest + LATE
+def test_rate_change_applies_immediately(results: dict[str, Any], name: str) -> None:
+    """A GSO packet departs once its predecessors are serialised. An idle link has one frame of credit."""
+    channels, sends = CASES[name]
+    first_arrivals = dict(reversed(results[name]["arrivals"]))
+    assert len(results[name]["arrivals"]) == 10 * len(sends)
+    for index in range(1, len(sends)):
+        earliest, latest = (
+            compute_send_time(channels, index * GSO_SIZE - FRAME),
+            compute_send_time(channels, index * GSO_SIZE),
+        )
+        assert earliest - TOLERANCE <= first_arrivals[index] <= latest + TOLERANCE
 
 
 @pytest.mark.parametrize("name", QUEUES)
-def test_a_change_drops_nothing_of_any_queue(played: dict[str, Any], name: str) -> None:
-    *_, before, after = played[name]["seen"]
+def test_reconfiguration_drops_no_packets(results: dict[str, Any], name: str) -> None:
+    *_, before, after = results[name]["counters"]
     assert before == after
-    assert before[2] >= 4 * BUNDLE
+    assert before[2] >= 4 * GSO_SIZE
 
 
 @pytest.mark.parametrize("name", FULL)
-def test_a_full_queue_holds_the_bytes_of_the_file(played: dict[str, Any], name: str) -> None:
-    """Frames, and not the memory that the kernel needs for them."""
-    size = FRAME * SCENES[name][1][0][1]
-    *_, (drops, _, backlog) = played[name]["seen"]
+def test_queue_limit_matches_configuration(results: dict[str, Any], name: str) -> None:
+    """The limit counts frame bytes, not kernel buffer memory."""
+    size = FRAME * CASES[name][1][0][1]
+    *_, (drops, _, backlog) = results[name]["counters"]
     assert drops > 0
-    assert backlog == ROOM // size * size
+    assert backlog == QUEUE_LIMIT // size * size
 
 
 @pytest.mark.parametrize("name", NO_RATE)
-def test_a_port_that_loses_or_gains_a_rate_drops_nothing_either(played: dict[str, Any], name: str) -> None:
-    assert len(played[name]["arrivals"]) == 30
+def test_toggling_rate_limit_drops_no_packets(results: dict[str, Any], name: str) -> None:
+    assert len(results[name]["arrivals"]) == 30
 
 
-def test_what_waits_leaves_at_once_when_there_is_no_rate_any_more(played: dict[str, Any]) -> None:
-    assert [at for _, at in played["no rate"]["arrivals"][10:]] == pytest.approx([1.0] * 20, abs=1e-3)
+def test_removing_rate_limit_flushes_queue(results: dict[str, Any]) -> None:
+    assert [time for _, time in results["no rate"]["arrivals"][10:]] == pytest.approx([1.0] * 20, abs=1e-3)
 
 
-def test_packets_do_not_overtake_those_before_them_when_a_delay_shrinks(played: dict[str, Any]) -> None:
-    """The last one before the change arrives at 1.9 s, and so does all that is sent up to 1.8 s."""
-    arrivals = played["a delay that shrinks"]["arrivals"]
-    assert [number for number, _ in arrivals] == list(range(20))
-    expected = [1 + number / 10 for number in range(10)] + [1.9] * 9 + [2.0]
-    assert [at for _, at in arrivals] == pytest.approx(expected, abs=2e-3)
+def test_reducing_delay_does_not_reorder_packets(results: dict[str, Any]) -> None:
+    """The last packet before the change arrives at 1.9 s, as do all packets sent up to 1.8 s."""
+    arrivals = results["a delay that shrinks"]["arrivals"]
+    assert [index for index, _ in arrivals] == list(range(20))
+    expected = [1 + index / 10 for index in range(10)] + [1.9] * 9 + [2.0]
+    assert [time for _, time in arrivals] == pytest.approx(expected, abs=2e-3)

@@ -1,4 +1,4 @@
-"""Payload sizes, throughputs and raw gradients over real sockets, and what the report states about them."""
+"""Tests for payload sizes and compression costs over real sockets, and for the related warnings."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ WORKLOAD = Workload("digits", "softmax", 16, 0.1, clip=0.5, payload=4_000_000, p
 def run_powersgd(kernel: Path, folder: Path, workload: Workload, compute: Compute) -> Results:
     network = star(*[Channel(40e6, 0.002)] * 2)
     run = small("powersgd", workload=workload, compute=compute, network=network, horizon=Horizon(2, 1, 0.8))
-    (done,), _ = carry_out(kernel, folder, [run])
-    assert done.failure is None, done.failure
+    (run_dir,), _ = carry_out(kernel, folder, [run])
+    assert run_dir.failure is None, run_dir.failure
     return load(folder / run.experiment)
 
 
-def test_sizes_and_times_are_those_of_the_payload_model(kernel: Path, tmp_path: Path) -> None:
+def test_sizes_and_times_follow_payload_model(kernel: Path, tmp_path: Path) -> None:
     compute = Compute(0.02, compression=Compression(low_rank=8 * 80e6), aggregation=8 * 1e6)
     results = run_powersgd(kernel, tmp_path, WORKLOAD, compute)
     assert set(results.messages["bytes"]) == {8000 / 2 + 64}
@@ -40,13 +40,13 @@ def test_sizes_and_times_are_those_of_the_payload_model(kernel: Path, tmp_path: 
     assert warnings(results) == []
 
 
-def test_messages_that_do_not_fit_the_scaled_size_are_reported(kernel: Path, tmp_path: Path) -> None:
+def test_warns_about_messages_above_scaled_size(kernel: Path, tmp_path: Path) -> None:
     results = run_powersgd(kernel, tmp_path, replace(WORKLOAD, scale=0.02), Compute(0.02))
     assert any(f"(powersgd {(160 + 552) / 320:.1f}x)" in line for line in warnings(results))
     assert describe_zero_costs(results)[0].startswith("zero time is charged for compression and aggregation")
 
 
-def test_a_payload_without_shapes_is_reported(kernel: Path, tmp_path: Path) -> None:
+def test_warns_about_payload_without_shapes(kernel: Path, tmp_path: Path) -> None:
     results = run_powersgd(kernel, tmp_path, replace(WORKLOAD, payload=26_000, payload_shapes=()), Compute(0.02))
     assert set(results.messages["bytes"]) == {10 * 80 / 2 + 64, 10 * 552 / 2 + 64}
     assert any("not the payload's (powersgd)" in line for line in warnings(results))

@@ -1,4 +1,4 @@
-"""Programs and workers in the file system of a container image: each host has its own, and the image stays as it is."""
+"""Tests for programs and workers in container images."""
 
 from __future__ import annotations
 
@@ -42,74 +42,74 @@ def folder(tmp_path: Path, kernel: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
     return tmp_path
 
 
-def test_each_host_has_the_image_to_itself(folder: Path) -> None:
-    # Its processes may use 300 MB, which a shell gives in units of 1,024 bytes.
-    for _ in range(2):  # the second run finds nothing of the first one's in the image
-        done = command(folder, "exec", "net.yaml", "--", "sh", "script.sh")
-        assert (done.returncode, done.stdout.splitlines()) == (
+def test_hosts_have_private_file_systems(folder: Path) -> None:
+    # ulimit reports the 300 MB limit in KiB.
+    for _ in range(2):  # the first run must not modify the image
+        result = command(folder, "exec", "net.yaml", "--", "sh", "script.sh")
+        assert (result.returncode, result.stdout.splitlines()) == (
             0, ["w1 | w1 hello 292968 upper /upper", "w2 | w2 hello 292968 upper /upper", "w1 | w2", "w2 | w2"],
-        ), done.stderr  # fmt: skip
+        ), result.stderr  # fmt: skip
         assert (folder / "w1.txt").read_text() == "w1\n"
     (root,) = (path for path in (folder / "cache/wan-testbed/images").iterdir() if path.is_dir())
     assert {path.name for path in root.iterdir()} == {"bin", "both", "lib", "lib64", "upper"}
 
 
 @pytest.mark.parametrize(
-    ("image", "words", "fault"),
+    ("image", "args", "message"),
     [
         ("images/test.tar", ("grep",), "the image FOLDER/images/test.tar has no program grep; "),
         ("./images/test.tar", ("./script.sh",), "./script.sh is not executable; "),
         ("./other", ("ls",), "there is no image FOLDER/other; write one with: docker save NAME -o image.tar"),
     ],
 )
-def test_what_is_missing_is_named(folder: Path, image: str, words: tuple[str, ...], fault: str) -> None:
+def test_reports_missing_image_or_program(folder: Path, image: str, args: tuple[str, ...], message: str) -> None:
     (folder / "net.yaml").write_text(EXPERIMENT.replace("images/test.tar", image))
-    done = command(folder, "exec", "net.yaml", "--", *words)
-    assert (done.returncode, done.stdout) == (2, "")
-    assert done.stderr.replace(str(folder), "FOLDER").startswith(fault)
+    result = command(folder, "exec", "net.yaml", "--", *args)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert result.stderr.replace(str(folder), "FOLDER").startswith(message)
 
 
-def image_with_python(place: Path, *modules: str) -> Container:
-    """An image that has this machine's Python with these modules, and nothing else."""
+def build_python_image(archive: Path, *modules: str) -> Container:
+    """Build a minimal image with the host's Python and the given modules."""
     python, library = Path(sys.executable).resolve(), Path(get_path("stdlib"))
     packages = Path(np.__file__).parents[1]
-    needed = libraries(python, *library.glob("lib-dynload/*.so"), *packages.glob("numpy/**/*.so"))
+    dependencies = libraries(python, *library.glob("lib-dynload/*.so"), *packages.glob("numpy/**/*.so"))
     layers = [
-        layer({**needed, "bin/python": str(python)}),
+        layer({**dependencies, "bin/python": str(python)}),
         folders({str(python): python, str(library): library}),
         folders({f"packages/{path.name}": path for module in modules for path in packages.glob(f"{module}*")}),
     ]
-    return Container(str(write_archive(place, layers, ["PATH=/bin", "PYTHONPATH=/packages"])), memory=300_000_000)
+    return Container(str(write_archive(archive, layers, ["PATH=/bin", "PYTHONPATH=/packages"])), memory=300_000_000)
 
 
-def test_workers_learn_in_an_image_what_they_learn_without(folder: Path, kernel: Path) -> None:
-    image = image_with_python(folder / "python.tar", "numpy", "annotated_types")
+def test_image_does_not_change_training(folder: Path, kernel: Path) -> None:
+    image = build_python_image(folder / "python.tar", "numpy", "annotated_types")
     plain, contained = (
         carry_out(kernel, folder / name, [small("fedavg", container=container)])[0][0]
         for name, container in (("plain", None), ("contained", image))
     )
     assert (plain.failure, contained.failure) == (None, None)
-    expected, found = (read_rows(folder.table("metrics")) for folder in (plain, contained))
+    expected, actual = (read_rows(folder.table("metrics")) for folder in (plain, contained))
     assert len(expected) > 3
-    for name, off in (("accuracy", 0), ("loss", 0), ("version", 0), ("time", 1e-3)):
-        assert [row[name] for row in found] == pytest.approx([row[name] for row in expected], rel=0, abs=off)
+    for name, tolerance in (("accuracy", 0), ("loss", 0), ("version", 0), ("time", 1e-3)):
+        assert [row[name] for row in actual] == pytest.approx([row[name] for row in expected], rel=0, abs=tolerance)
     environment = json.loads((contained.path / "env.json").read_text())
     assert environment["image"]["numpy"] == environment["packages"]["numpy"]
 
 
-def test_an_image_without_a_library_is_named(folder: Path, kernel: Path) -> None:
-    image = image_with_python(folder / "python.tar", "numpy")
+def test_reports_missing_library(folder: Path, kernel: Path) -> None:
+    image = build_python_image(folder / "python.tar", "numpy")
     (run,), _ = carry_out(kernel, folder / "results", [small(container=image)])
-    fault = f"RunFailed: workers cannot run in {image.image}: its Python has no annotated_types; "
-    assert (run.failure or "").startswith(fault)
+    message = f"RunFailed: workers cannot run in {image.image}: its Python has no annotated_types; "
+    assert (run.failure or "").startswith(message)
 
 
-def test_an_image_that_workers_cannot_run_in_is_refused(folder: Path) -> None:
+def test_rejects_image_without_python(folder: Path) -> None:
     experiment = {
         "workload": "{data: digits, model: softmax, batch: 32, lr: 0.1}", "compute": "{step: 20 ms}",
         "algorithms": "[fedavg]", "horizon": "{time: 4 s, evaluate_every: 1 s, target: 50 %}",
     }  # fmt: skip
     (folder / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))
-    done = command(folder, "run", "net.yaml")
-    assert done.returncode == 2 and f"the image {folder}/images/test.tar has no program python" in done.stderr
+    result = command(folder, "run", "net.yaml")
+    assert result.returncode == 2 and f"the image {folder}/images/test.tar has no program python" in result.stderr
     assert not (folder / "results").exists()

@@ -1,4 +1,4 @@
-"""`testbed doctor` with a guest: it boots, and carries traffic for as long as it takes to tell how fast."""
+"""Tests for the guest boot check and throughput benchmark of `testbed doctor`."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ import pytest
 from testbed.engines.virtual import benchmark
 
 
-def test_the_default_engine_works_and_its_speed_is_told(kernel: Path) -> None:
+def test_reports_working_engine_and_throughput(kernel: Path) -> None:
     command = [sys.executable, "-m", "testbed", "doctor", "virtual", "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    told = json.loads(done.stdout)
-    assert told["engines"]["virtual"]["works"]
-    # A gigabyte costs about a second; ten times slower would be news.
-    assert told["machine"]["traffic"] > 1e8
-    assert told["machine"]["most_workers"] > 0
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    report = json.loads(result.stdout)
+    assert report["engines"]["virtual"]["works"]
+    # Typical throughput is 1 GB/s; allow a factor of ten.
+    assert report["machine"]["traffic"] > 1e8
+    assert report["machine"]["most_workers"] > 0
 
 
 @pytest.mark.parametrize(
-    ("end", "why"),
+    ("last_command", "message"),
     [
         ("exec sleep 60", "timed out without a report; last console line: no kernel at all"),
         ("exit 1", "no kernel at all"),
     ],
 )
-def test_a_guest_that_does_not_boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str, why: str) -> None:
+def test_reports_boot_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_command: str, message: str) -> None:
     monkeypatch.setattr(benchmark, "TIMEOUT", 0.5)
     program = tmp_path / "linux"
-    program.write_text(f"#!/bin/sh\necho no kernel at all\n{end}\n")
+    program.write_text(f"#!/bin/sh\necho no kernel at all\n{last_command}\n")
     program.chmod(0o755)
-    with pytest.raises(benchmark.NoGuest) as told:
+    with pytest.raises(benchmark.NoGuest) as error:
         benchmark.speed(program)
-    assert str(told.value) == why
+    assert str(error.value) == message

@@ -1,4 +1,4 @@
-"""The final model is evaluated, and runs stop at a sustained target, on both engines."""
+"""Tests for final evaluation and early stopping, on both engines."""
 
 import pandas as pd
 import pytest
@@ -26,13 +26,13 @@ def run_metrics(request, kernel, tmp_path):
 
 
 @pytest.mark.parametrize(("algorithm", "steps"), [("fedavg", 30), ("allreduce", 3)])
-def test_the_model_of_the_last_round_is_evaluated(run_metrics, algorithm, steps):
+def test_final_round_is_evaluated(run_metrics, algorithm, steps):
     initial, final = run_metrics(algorithm, Horizon(120, 60, 0.8, rounds=3)).itertuples()
     assert (initial.version, final.version, final.samples) == (0, 3, steps * 3 * 16)
     assert final.loss < initial.loss
 
 
-def test_replicas_are_evaluated_at_a_horizon_between_two_evaluations(run_metrics):
+def test_replicas_are_evaluated_at_horizon(run_metrics):
     metrics = run_metrics("local", Horizon(1.55, 1, 0.8))
     final = metrics[metrics["time"] > 1]
     assert list(final["node"]) == ["(mean)", "w1", "w2", "w3"]
@@ -41,7 +41,7 @@ def test_replicas_are_evaluated_at_a_horizon_between_two_evaluations(run_metrics
 
 
 @pytest.mark.parametrize("score", ["consensus", "workers"])
-def test_a_run_stops_once_the_deciding_score_is_sustained(run_metrics, score):
+def test_stops_when_target_is_sustained(run_metrics, score):
     metrics = run_metrics("local", Horizon(200, 2, 0.85, until_target=True, score=score, sustain=3))
     assert not metrics.duplicated(["time", "node"]).any()
     assert (metrics["time"] == metrics["time"].max()).sum() == 4  # both final scores are known

@@ -1,4 +1,4 @@
-"""What goes wrong becomes FAILED with its reason, in time, and leaves nothing behind."""
+"""Tests that failed runs are detected promptly, record their cause and leak no resources."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ LONG = Horizon(time=100_000, evaluate_every=1000, target=0.8)
 
 
 @pytest.fixture(autouse=True)
-def nothing_stays_behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Guests of a test have a temporary folder to themselves, which has to be empty afterwards."""
+def leak_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Private temporary directory, checked for leaked files and processes after the test."""
     folder = tmp_path / "temporary"
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
@@ -49,104 +49,104 @@ def nothing_stays_behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ite
 
 
 @pytest.fixture
-def replaced_task(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Callable[[str], None]:
-    """Makes guests run a script of the test in the place of their run."""
+def guest_script(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Callable[[str], None]:
+    """Function that makes guests execute a script instead of their run."""
 
     def replace(script: str) -> None:
         path = tmp_path / "script.py"
         path.write_text(script)
         boot = Guest.boot
 
-        def boot_script(self: Guest, task: str, order: dict[str, Any], *rest: Any) -> None:
-            boot(self, "script", {**order, "script": str(path), "arguments": [json.dumps(order)]}, *rest)
+        def boot_script(self: Guest, task: str, config: dict[str, Any], *args: Any) -> None:
+            boot(self, "script", {**config, "script": str(path), "arguments": [json.dumps(config)]}, *args)
 
         monkeypatch.setattr(Guest, "boot", boot_script)
 
     return replace
 
 
-def failure(kernel: Path, tmp_path: Path, **settings: Any) -> tuple[str, float]:
-    """The reason of a run that fails, and the seconds it took to fail."""
-    began = time.monotonic()
+def run_until_failure(kernel: Path, tmp_path: Path, **settings: Any) -> tuple[str, float]:
+    """Return the failure message and wall-clock duration of a run that must fail."""
+    start = time.monotonic()
     run = settings.pop("run", small(horizon=LONG))
-    folders, shown = carry_out(kernel, tmp_path / "results", [run], **settings)
+    folders, updates = carry_out(kernel, tmp_path / "results", [run], **settings)
     assert not folders[0].done
-    assert shown[-1].state == "failed"
+    assert updates[-1].state == "failed"
     assert folders[0].failure is not None
-    return folders[0].failure, time.monotonic() - began
+    return folders[0].failure, time.monotonic() - start
 
 
-def test_a_panic_is_named(kernel: Path, tmp_path: Path, replaced_task: Callable[[str], None]) -> None:
-    replaced_task("open('/proc/sysrq-trigger', 'w').write('c')")
-    reason, _ = failure(kernel, tmp_path)
+def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
+    guest_script("open('/proc/sysrq-trigger', 'w').write('c')")
+    reason, _ = run_until_failure(kernel, tmp_path)
     assert reason.startswith("the guest's kernel stopped: Kernel panic")
     assert "sysrq triggered crash" in reason
 
 
 @pytest.mark.parametrize("script", ["while True: pass", "import os\nos.read(os.pipe()[0], 1)"])
-def test_a_guest_that_hangs_is_ended(
-    kernel: Path, tmp_path: Path, replaced_task: Callable[[str], None], script: str
-) -> None:
-    replaced_task("from testbed.engines.emulated.status import say\nsay('booted')\n" + script)
-    reason, seconds = failure(kernel, tmp_path, limits=Limits(whole=60, silence=4))
+def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None], script: str) -> None:
+    guest_script("from testbed.engines.emulated.status import say\nsay('booted')\n" + script)
+    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(whole=60, silence=4))
     assert reason.startswith("no output from the guest for 4 s; killed as hung")
     assert seconds < 30
 
 
-def test_the_wall_clock_limit_holds(kernel: Path, tmp_path: Path) -> None:
-    reason, seconds = failure(kernel, tmp_path, limits=Limits(whole=8, silence=60))
+def test_enforces_wall_clock_timeout(kernel: Path, tmp_path: Path) -> None:
+    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(whole=8, silence=60))
     assert reason.startswith("stopped after 8 s, the wall-clock limit of a run")
     assert seconds < 30
-    (metrics,) = tmp_path.rglob("metrics.parquet")  # what it had shown by then stays
+    (metrics,) = tmp_path.rglob("metrics.parquet")  # partial results are kept
     assert len(pd.read_parquet(metrics))
 
 
-def test_a_stopped_and_continued_command_goes_on(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """For the command, a pause is a clock that jumps between two turns of its loop."""
-    shown: list[Progress] = []
+def test_suspension_does_not_count_towards_timeout(
+    kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A suspension appears as a clock jump between two iterations of the scheduler loop."""
+    updates: list[Progress] = []
     clock = time.monotonic
 
     def show(progress: Progress) -> None:
-        shown.append(progress)
+        updates.append(progress)
         if progress.state == "training":
             monkeypatch.setattr(time, "monotonic", lambda: clock() + 100_000)
 
     run = small()
     limits = Limits(whole=1000, silence=500)
     assert VirtualEngine(kernel, show, limits=limits).run([(run, RunFolder.of(tmp_path / "results", run))]) == 0
-    assert shown[-1].state == "done"
-    assert shown[-1].machine_seconds < 1000
+    assert updates[-1].state == "done"
+    assert updates[-1].machine_seconds < 1000
 
 
-def kill_while_training(monkeypatch: pytest.MonkeyPatch, whom: Callable[[], int]) -> None:
-    """Send SIGKILL to whoever `whom` finds, a moment after training has begun."""
-    tell = supervisor.SupervisedRun._show_progress
+def kill_while_training(monkeypatch: pytest.MonkeyPatch, find_pid: Callable[[], int]) -> None:
+    """Send SIGKILL to the process returned by `find_pid` once training has started."""
+    report = supervisor.SupervisedRun._show_progress
     killed = threading.Event()
 
-    def tell_and_kill(self: supervisor.SupervisedRun, detail: str = "") -> None:
-        tell(self, detail)
+    def report_and_kill(self: supervisor.SupervisedRun, detail: str = "") -> None:
+        report(self, detail)
         if self._state == "training" and not killed.is_set():
             killed.set()
-            os.kill(whom(), signal.SIGKILL)
+            os.kill(find_pid(), signal.SIGKILL)
 
-    monkeypatch.setattr(supervisor.SupervisedRun, "_show_progress", tell_and_kill)
-
-
-def children(name: str) -> list[int]:
-    """Our own child processes whose command line holds `name`."""
-    mine = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").read_text().split()
-    return [int(pid) for pid in mine if name.encode() in Path(f"/proc/{pid}/cmdline").read_bytes()]
+    monkeypatch.setattr(supervisor.SupervisedRun, "_show_progress", report_and_kill)
 
 
-def test_a_killed_guest_is_noticed(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    kill_while_training(monkeypatch, lambda: children("uml_dir=")[0])
-    reason, _ = failure(kernel, tmp_path)
+def find_children(name: str) -> list[int]:
+    """Return the child processes whose command line contains `name`."""
+    pids = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").read_text().split()
+    return [int(pid) for pid in pids if name.encode() in Path(f"/proc/{pid}/cmdline").read_bytes()]
+
+
+def test_detects_killed_guest(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    kill_while_training(monkeypatch, lambda: find_children("uml_dir=")[0])
+    reason, _ = run_until_failure(kernel, tmp_path)
     assert reason.startswith("the guest exited without reporting a result")
     assert "console:" in reason
 
 
-def test_a_dead_compute_process_ends_every_run(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    kill_while_training(monkeypatch, lambda: children("testbed.compute.process")[0])
+def test_compute_process_crash_fails_all_runs(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    kill_while_training(monkeypatch, lambda: find_children("testbed.compute.process")[0])
     runs = [small(seed=seed, horizon=LONG) for seed in (1, 2, 3)]
     folders, _ = carry_out(kernel, tmp_path, runs, at_once=2)
     reasons = [folder.failure or "" for folder in folders]
@@ -155,22 +155,22 @@ def test_a_dead_compute_process_ends_every_run(kernel: Path, tmp_path: Path, mon
     assert reasons[2].startswith("not started")
 
 
-def test_a_job_that_raises_ends_the_run_with_the_reason(kernel: Path, tmp_path: Path) -> None:
+def test_reports_compute_error(kernel: Path, tmp_path: Path) -> None:
     run = small()
-    hot = dataclasses.replace(run, workload=dataclasses.replace(run.workload, lr=1e30))
-    reason, _ = failure(kernel, tmp_path, run=hot)
+    diverging = dataclasses.replace(run, workload=dataclasses.replace(run.workload, lr=1e30))
+    reason, _ = run_until_failure(kernel, tmp_path, run=diverging)
     assert "ComputeFailed" in reason
     assert "a smaller lr than 1e+30 may help" in reason or "not finite" in reason
 
 
-def test_a_killed_command_takes_its_guests_along(kernel: Path, tmp_path: Path) -> None:
+def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None:
     experiment = tmp_path / "killed.yaml"
     experiment.write_text(EXPERIMENT)
     command = Command(experiment, temporary_root())
     command.until("training")
     guest = [pid for pid in command.descendants() if f"uml_dir={temporary_root()}" in " ".join(command_line(pid))]
     assert len(guest) > 1  # the kernel and its processes
-    assert clean(temporary_root()) == (0, [])  # as the run goes on
+    assert clean(temporary_root()) == (0, [])  # active runs are not cleaned up
     command.kill()
     (folder,) = temporary_root().iterdir()
     assert wait_until(lambda: not processes_of(temporary_root()), seconds=5)
@@ -178,15 +178,10 @@ def test_a_killed_command_takes_its_guests_along(kernel: Path, tmp_path: Path) -
     assert clean(temporary_root()) == (0, [])
 
 
-def test_an_interrupted_command_gives_its_runs_a_last_word(
-    kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt(progress: Progress) -> None:
         if progress.state == "training":
             raise KeyboardInterrupt("signal 15")
-
-    from testbed.engines.virtual.engine import VirtualEngine
-    from testbed.record.run_dir import RunFolder
 
     run = small(horizon=LONG)
     folder = RunFolder.of(tmp_path, run)
@@ -195,18 +190,16 @@ def test_an_interrupted_command_gives_its_runs_a_last_word(
     assert (folder.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
 
 
-def test_a_network_that_is_not_what_the_file_says_is_refused(
-    kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from testbed.network.planner import plan
 
-    def lying_plan(*arguments: Any) -> Any:
-        honest = plan(*arguments)
-        wrong = tuple(dataclasses.replace(e, round_trip=e.round_trip + 0.001) for e in honest.expectations)
-        return dataclasses.replace(honest, expectations=wrong)
+    def make_wrong_plan(*arguments: Any) -> Any:
+        original = plan(*arguments)
+        wrong = tuple(dataclasses.replace(e, round_trip=e.round_trip + 0.001) for e in original.expectations)
+        return dataclasses.replace(original, expectations=wrong)
 
-    monkeypatch.setattr(run_process, "plan", lying_plan)
-    reason, _ = failure(kernel, tmp_path)
+    monkeypatch.setattr(run_process, "plan", make_wrong_plan)
+    reason, _ = run_until_failure(kernel, tmp_path)
     assert "the network does not match the file (12 faults)" in reason
     run = small()
     folders, _ = carry_out(kernel, tmp_path / "marked", [run], keep_going=True)
@@ -214,16 +207,16 @@ def test_a_network_that_is_not_what_the_file_says_is_refused(
     assert len(json.loads((folders[0].path / "fidelity.json").read_text())["degraded"]) == 12
 
 
-def test_a_failed_run_does_not_touch_the_next_one(kernel: Path, tmp_path: Path) -> None:
+def test_failed_run_does_not_affect_next_run(kernel: Path, tmp_path: Path) -> None:
     good = small(seed=2)
-    hot = small(workload=dataclasses.replace(good.workload, lr=1e30))
-    folders, _ = carry_out(kernel, tmp_path / "results", [hot, good], at_once=1)
+    diverging = small(workload=dataclasses.replace(good.workload, lr=1e30))
+    folders, _ = carry_out(kernel, tmp_path / "results", [diverging, good], at_once=1)
     assert "ComputeFailed" in (folders[0].failure or "")
     assert folders[1].done, folders[1].failure
 
 
-def test_a_participant_that_dies_is_named(kernel: Path, tmp_path: Path, replaced_task: Callable[[str], None]) -> None:
-    replaced_task(
+def test_reports_crashed_node(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
+    guest_script(
         "import os, signal, sys\n"
         "import json, testbed.engines.emulated.platform as ground, testbed.engines.emulated.session as session\n"
         "from pathlib import Path\n"
@@ -237,19 +230,19 @@ def test_a_participant_that_dies_is_named(kernel: Path, tmp_path: Path, replaced
         "ground.live = dying\n"
         "session.carry_out(json.loads(sys.argv[1]), RESULTS, GuestPlatform({}))\n"
     )
-    reason, seconds = failure(kernel, tmp_path, run=small())
+    reason, seconds = run_until_failure(kernel, tmp_path, run=small())
     assert reason.startswith("RunFailed: w2 exited unexpectedly (SIGSEGV)")
     assert seconds < 40
 
 
-def test_no_process_of_a_guest_outlives_its_kernel(kernel: Path, tmp_path: Path) -> None:
+def test_guest_processes_exit_with_kernel(kernel: Path, tmp_path: Path) -> None:
     script = tmp_path / "spin.py"
     script.write_text("from testbed.engines.emulated.status import say\nsay('booted')\nwhile True: pass")
     guest = Guest("test", kernel)
     try:
         guest.boot("script", {"results": str(tmp_path), "script": str(script), "arguments": []}, seed=1)
-        limit = time.monotonic() + 30
-        while not guest.lines() and time.monotonic() < limit:
+        deadline = time.monotonic() + 30
+        while not guest.lines() and time.monotonic() < deadline:
             time.sleep(0.1)
         os.kill(guest.pid, signal.SIGKILL)  # the kernel alone, not its group
         assert guest._process is not None

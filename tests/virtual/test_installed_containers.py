@@ -1,4 +1,4 @@
-"""Worker containers that are assembled from the installed environment."""
+"""Tests for worker containers assembled from the installed environment."""
 
 import json
 
@@ -57,9 +57,9 @@ def test_falls_back_to_processes_with_a_warning(kernel, tmp_path):
         "algorithms: [./idea.py]\nhorizon: {time: 2 s, evaluate_every: 1 s, target: 50 %}\n"
         "workers: {container: installed}\n"
     )
-    done = command(study, "run", "e.yaml")
-    assert done.returncode == 0, done.stderr
-    assert "workers ran as plain processes" in " ".join(done.stdout.split())
+    result = command(study, "run", "e.yaml")
+    assert result.returncode == 0, result.stderr
+    assert "workers ran as plain processes" in " ".join(result.stdout.split())
     assert "workers ran as plain processes" in (study / "results/e/report.html").read_text()
 
 

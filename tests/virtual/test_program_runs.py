@@ -1,4 +1,4 @@
-"""Programs of one's own as runs of an experiment: what they leave, and how they compare."""
+"""Tests for custom programs as runs of an experiment."""
 
 from __future__ import annotations
 
@@ -40,28 +40,28 @@ def folder(tmp_path: Path, kernel: Path) -> Path:
     return tmp_path
 
 
-def test_what_programs_report_is_compared(folder: Path) -> None:
-    done = command(folder, "run", "x.yaml")
-    assert done.returncode == 0, done.stderr
-    # 90 % is the third report: after 3 x 2 s and 3 x 5 s.
-    assert "early reaches 80 % first: 6.0 s, 2.50x faster than late" in done.stdout.replace("\n", " ")
-    found = load(folder / "results" / "x")
-    early = found.of_run("early", 1)
+def test_reported_metrics_are_recorded_and_compared(folder: Path) -> None:
+    result = command(folder, "run", "x.yaml")
+    assert result.returncode == 0, result.stderr
+    # The third report is 90%, after 3 x 2 s and 3 x 5 s.
+    assert "early reaches 80 % first: 6.0 s, 2.50x faster than late" in result.stdout.replace("\n", " ")
+    results = load(folder / "results" / "x")
+    early = results.of_run("early", 1)
     assert early.metrics["time"].tolist() == [pytest.approx(time, abs=0.02) for time in (2, 4, 6)]
     assert early.metrics["samples"].tolist() == [100, 200, 300]
     assert set(early.notes[early.notes["name"] == "heat"]["value"]) == {36.6}
-    ended = early.notes[early.notes["name"] == "exit code"]
-    assert ended["value"].tolist() == [0, 0] and ended["node"].tolist() == ["w2", "w1"]
-    # 691 packets of 1,514 bytes, on the way in and out; connecting and answering adds a few per cent.
+    exits = early.notes[early.notes["name"] == "exit code"]
+    assert exits["value"].tolist() == [0, 0] and exits["node"].tolist() == ["w2", "w1"]
+    # 691 packets of 1,514 bytes on each link, plus the handshake and ACKs.
     last = early.links[early.links["time"] == early.links["time"].max()].set_index("port")["bytes"]
     assert last[["site2>hub", "hub>site1"]].tolist() == [pytest.approx(1.046e6, rel=0.01)] * 2
-    written = (folder / "results/x/early/seed=1/output.txt").read_text().splitlines()
-    assert written[0].startswith("2.0") and written[0].endswith(
+    output = (folder / "results/x/early/seed=1/output.txt").read_text().splitlines()
+    assert output[0].startswith("2.0") and output[0].endswith(
         'w1 | metric: {"accuracy": 0.3, "samples": 100, "heat": 36.6}'
     )
     assert (folder / "results/x/early/seed=1/program-report.py").read_text() == REPORT
 
-    # A second time nothing runs, unless it is asked for, and then to the same numbers; or the program has changed.
+    # Runs are cached until a rerun is requested, which reproduces them, or the program changes.
     assert "done already" in command(folder, "run", "x.yaml").stdout
     before = (folder / "results/x/early/seed=1/links.parquet").read_bytes()
     assert command(folder, "run", "x.yaml", "--again").returncode == 0
@@ -70,7 +70,7 @@ def test_what_programs_report_is_compared(folder: Path) -> None:
     assert "done already" not in command(folder, "run", "x.yaml").stdout
 
 
-def test_algorithms_and_programs_stand_in_one_comparison(folder: Path) -> None:
+def test_mixes_algorithms_and_programs(folder: Path) -> None:
     algorithms = """
 workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
 compute: {step: 20 ms}
@@ -78,14 +78,14 @@ algorithms: [allreduce]
 """
     text = EXPERIMENT.replace("target", "evaluate_every: 1 s, target").replace("  late:", "  # late:")
     (folder / "x.yaml").write_text(text + algorithms)
-    done = command(folder, "run", "x.yaml")
-    assert done.returncode == 0, done.stderr
+    result = command(folder, "run", "x.yaml")
+    assert result.returncode == 0, result.stderr
     assert load(folder / "results" / "x").done["algorithm"].tolist() == ["allreduce", "early"]
-    assert "other code" not in done.stdout + done.stderr
+    assert "other code" not in result.stdout + result.stderr
 
 
 @pytest.mark.parametrize(
-    ("script", "fault"),
+    ("script", "message"),
     [
         ("sys.exit('no more memory')", "w1 ended with 1; w2 ended with 1"),
         ("""print('metric: {"accuracy": 81}')""", '"accuracy" is a share from 0 to 1'),
@@ -94,16 +94,16 @@ algorithms: [allreduce]
         ("print('metric: {')", "Expecting property name"),
     ],
 )
-def test_a_run_fails_with_what_its_program_says(folder: Path, script: str, fault: str) -> None:
+def test_reports_program_errors(folder: Path, script: str, message: str) -> None:
     (folder / "report.py").write_text(f"import sys\n{script}\n")
-    done = command(folder, "run", "x.yaml")
-    assert done.returncode == 1
-    told = (folder / "results/x/early/seed=1/FAILED").read_text()
-    assert fault in told.splitlines()[0]
-    assert ("no more memory" in told) == ("no more memory" in script)
+    result = command(folder, "run", "x.yaml")
+    assert result.returncode == 1
+    failure = (folder / "results/x/early/seed=1/FAILED").read_text()
+    assert message in failure.splitlines()[0]
+    assert ("no more memory" in failure) == ("no more memory" in script)
 
 
-def test_who_still_runs_at_the_horizon_has_a_result(folder: Path) -> None:
+def test_program_stopped_at_horizon_has_results(folder: Path) -> None:
     (folder / "x.yaml").write_text(EXPERIMENT.replace("20 s", "9 s"))
     assert command(folder, "run", "x.yaml").returncode == 0
     late = load(folder / "results" / "x").of_run("late", 1)
@@ -112,16 +112,16 @@ def test_who_still_runs_at_the_horizon_has_a_result(folder: Path) -> None:
     )
 
 
-def test_programs_that_report_nothing_are_compared_by_their_ends(folder: Path) -> None:
+def test_programs_without_metrics_are_ranked_by_runtime(folder: Path) -> None:
     (folder / "report.py").write_text("import sys, time\ntime.sleep(int(sys.argv[1]))\n")
-    done = command(folder, "run", "x.yaml")
-    assert done.returncode == 0, done.stderr
-    assert "They ended in this order: early after 2.0 s, late after 5.0 s." in done.stdout.replace("\n", " ")
+    result = command(folder, "run", "x.yaml")
+    assert result.returncode == 0, result.stderr
+    assert "They ended in this order: early after 2.0 s, late after 5.0 s." in result.stdout.replace("\n", " ")
     assert (folder / "results/x/report.html").is_file()
 
 
 @pytest.mark.parametrize(
-    ("changed", "message"),
+    ("replacement", "message"),
     [
         (("python3 report.py 5", "pyhton3 report.py 5"), "late: programs[0]: there is no program pyhton3; "),
         (("late:", "l/te:"), 'x.yaml:5: programs["l/te"]: "l/te" cannot name a folder; '),
@@ -133,28 +133,26 @@ def test_programs_that_report_nothing_are_compared_by_their_ends(folder: Path) -
         ),
     ],
 )
-def test_what_cannot_run_is_refused_before_anything_starts(
-    folder: Path, changed: tuple[str, str], message: str
-) -> None:
-    (folder / "x.yaml").write_text(EXPERIMENT.replace(*changed))
-    for words in (["run"], ["check"]):
-        done = command(folder, *words, "x.yaml", PATH=ACTIVATED)
-        assert done.returncode == 2 and done.stderr.startswith(message), done.stderr
+def test_rejects_invalid_programs_before_running(folder: Path, replacement: tuple[str, str], message: str) -> None:
+    (folder / "x.yaml").write_text(EXPERIMENT.replace(*replacement))
+    for args in (["run"], ["check"]):
+        result = command(folder, *args, "x.yaml", PATH=ACTIVATED)
+        assert result.returncode == 2 and result.stderr.startswith(message), result.stderr
     assert not (folder / "results").exists()
 
 
-def test_a_simulated_network_has_no_place_for_programs(folder: Path) -> None:
-    done = command(folder, "run", "x.yaml", "--engine", "sim")
-    assert done.returncode == 2 and done.stderr.startswith("x.yaml: programs need an emulated network; ")
+def test_sim_engine_rejects_programs(folder: Path) -> None:
+    result = command(folder, "run", "x.yaml", "--engine", "sim")
+    assert result.returncode == 2 and result.stderr.startswith("x.yaml: programs need an emulated network; ")
 
 
-def test_a_cluster_gets_no_programs(folder: Path) -> None:
-    done = command(folder, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
-    assert done.returncode == 2 and done.stderr == "programs of your own run on this machine; leave out --cluster\n"
+def test_cluster_rejects_programs(folder: Path) -> None:
+    result = command(folder, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
+    assert result.returncode == 2 and result.stderr == "programs of your own run on this machine; leave out --cluster\n"
 
 
-def test_a_trial_of_one_of_several_names_it(folder: Path) -> None:
-    done = command(folder, "exec", "x.yaml")
-    assert done.returncode == 2 and "early, late" in done.stderr and "--only early" in done.stderr
-    done = command(folder, "exec", "x.yaml", "--only", "early")
-    assert done.returncode == 0 and done.stdout.count("metric:") == 3
+def test_exec_requires_selecting_one_program(folder: Path) -> None:
+    result = command(folder, "exec", "x.yaml")
+    assert result.returncode == 2 and "early, late" in result.stderr and "--only early" in result.stderr
+    result = command(folder, "exec", "x.yaml", "--only", "early")
+    assert result.returncode == 0 and result.stdout.count("metric:") == 3

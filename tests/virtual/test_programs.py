@@ -1,4 +1,4 @@
-"""Programs that know nothing of the testbed, on the hosts of a network: what they find, and how they end."""
+"""Tests for running unmodified programs with `testbed exec`."""
 
 from __future__ import annotations
 
@@ -31,32 +31,32 @@ else:
 """
 POLL = """
 import select, socket, sys, time
-mine = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-mine.bind(("", 7000))
+sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+sock.bind(("", 7000))
 if sys.argv[1] == "0":
     start = time.monotonic()
     poller = select.poll()
-    poller.register(mine, select.POLLIN)
+    poller.register(sock, select.POLLIN)
     while not poller.poll(0):
         pass
-    print(mine.recv(100).decode(), round(time.monotonic() - start, 3))
+    print(sock.recv(100).decode(), round(time.monotonic() - start, 3))
 else:
     time.sleep(5)
-    mine.sendto(b"at last", ("w1", 7000))
+    sock.sendto(b"at last", ("w1", 7000))
 """
 
 
 @pytest.fixture
 def run(tmp_path: Path, kernel: Path) -> Run:
     (tmp_path / "net.yaml").write_text(NETWORK)
-    return lambda *words, **variables: command(tmp_path, "exec", "net.yaml", *words, **variables)
+    return lambda *args, **variables: command(tmp_path, "exec", "net.yaml", *args, **variables)
 
 
-def test_each_process_knows_who_and_where_it_is(run: Run, tmp_path: Path) -> None:
+def test_environment_and_placeholders(run: Run, tmp_path: Path) -> None:
     script = "hostname; getent hosts w3; echo $RANK/$WORLD_SIZE $MASTER_ADDR {rank}/{world} {host} {first} {server} {x}"
-    done = run("--on", "w2,w3", "--", "sh", "-c", f"sleep {{rank}}; {script}; pwd; echo $MINE")
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.splitlines() == [
+    result = run("--on", "w2,w3", "--", "sh", "-c", f"sleep {{rank}}; {script}; pwd; echo $MINE")
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.splitlines() == [
         f"{host} | {line}"
         for rank, host in enumerate(("w2", "w3"))
         for line in (
@@ -66,28 +66,28 @@ def test_each_process_knows_who_and_where_it_is(run: Run, tmp_path: Path) -> Non
     assert run("--on", "server", "--env", "MINE=yes", "--", "sh", "-c", "echo $MINE").stdout == "yes\n"
 
 
-def test_what_they_send_takes_as_long_as_on_that_link(run: Run, tmp_path: Path) -> None:
+def test_transfer_time_matches_link(run: Run, tmp_path: Path) -> None:
     # 5 MB in packets with 1,448 bytes of 1,514 at 10 Mbit/s: 4.18 s, and slow start on a round trip of 80 ms.
     (tmp_path / "send.py").write_text(SEND)
-    done = run("--on", "w1,w2", "--", "python3", "send.py", "{rank}")
-    (found,) = re.findall(r"^w1 \| 5000000 (\S+)$", done.stdout, re.MULTILINE)
-    assert float(found) == pytest.approx(4.3, abs=0.1)
-    assert done.stdout == run("--on", "w1,w2", "--", "python3", "send.py", "{rank}").stdout
+    result = run("--on", "w1,w2", "--", "python3", "send.py", "{rank}")
+    (seconds,) = re.findall(r"^w1 \| 5000000 (\S+)$", result.stdout, re.MULTILINE)
+    assert float(seconds) == pytest.approx(4.3, abs=0.1)
+    assert result.stdout == run("--on", "w1,w2", "--", "python3", "send.py", "{rank}").stdout
 
 
-def test_who_polls_without_waiting_sees_time_pass(run: Run, tmp_path: Path) -> None:
-    # A datagram after 5 s, and 40 ms on the way: half a round trip on each of two links.
+def test_polling_advances_virtual_time(run: Run, tmp_path: Path) -> None:
+    # The datagram is sent at 5 s and crosses two links with 20 ms latency each.
     (tmp_path / "poll.py").write_text(POLL)
-    done = run("--on", "w1,w2", "--limit", "60", "--", "python3", "poll.py", "{rank}")
-    assert re.fullmatch(r"w1 \| at last 5\.04\d?\n", done.stdout), done.stdout + done.stderr
+    result = run("--on", "w1,w2", "--limit", "60", "--", "python3", "poll.py", "{rank}")
+    assert re.fullmatch(r"w1 \| at last 5\.04\d?\n", result.stdout), result.stdout + result.stderr
 
 
-def test_how_they_end(run: Run) -> None:
+def test_exit_status_and_timeouts(run: Run) -> None:
     failed = run("--on", "w1,w2", "--", "sh", "-c", "[ $RANK = 0 ] || kill -SEGV $$; exit 3")
     assert (failed.returncode, failed.stdout) == (1, "")
     assert failed.stderr.startswith("failed: w1 (exit code 3), w2 (SIGSEGV); ")
-    late = run("--on", "w1,w2", "--time", "30 s", "--", "sh", "-c", "[ $RANK = 0 ] || sleep 1000")
-    assert late.returncode == 1 and late.stderr.startswith("still running: w2; the virtual time is over; ")
+    timed_out = run("--on", "w1,w2", "--time", "30 s", "--", "sh", "-c", "[ $RANK = 0 ] || sleep 1000")
+    assert timed_out.returncode == 1 and timed_out.stderr.startswith("still running: w2; the virtual time is over; ")
     spinning = run("--on", "w1", "--limit", "10", "--", "sh", "-c", "echo go; while :; do :; done")
     assert (spinning.returncode, spinning.stdout) == (1, "go\n") and spinning.stderr.startswith(
         "still running: w1; 10 s of this machine are over"
@@ -96,23 +96,23 @@ def test_how_they_end(run: Run) -> None:
     assert (daemon.returncode, daemon.stdout) == (0, "started\n")
 
 
-def test_what_is_not_there_is_missed_at_once(run: Run) -> None:
-    look = (
+def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
+    template = (
         "import socket, time; t = time.monotonic()\ntry: {}\nexcept OSError as e: print(e, time.monotonic() - t < 0.1)"
     )
-    name = run("--on", "w1", "--", "python3", "-c", look.format("socket.getaddrinfo('nowhere.example', 80)"))
+    name = run("--on", "w1", "--", "python3", "-c", template.format("socket.getaddrinfo('nowhere.example', 80)"))
     assert name.stdout.endswith("Name or service not known True\n")
-    address = run("--on", "w1", "--", "python3", "-c", look.format("socket.socket(socket.AF_INET6)"))
+    address = run("--on", "w1", "--", "python3", "-c", template.format("socket.socket(socket.AF_INET6)"))
     assert address.stdout.endswith("Address family not supported by protocol True\n")
 
 
-def test_output_without_end_is_cut(run: Run) -> None:
-    done = run("--on", "w1", "--", "sh", "-c", "yes | head -c 100000000; echo end >&2")
-    assert done.returncode == 0 and done.stderr.startswith("end\n")
-    assert len(done.stdout) < 11_000_000 and done.stdout.endswith("let the program write to a file)\n")
+def test_truncates_excessive_output(run: Run) -> None:
+    result = run("--on", "w1", "--", "sh", "-c", "yes | head -c 100000000; echo end >&2")
+    assert result.returncode == 0 and result.stderr.startswith("end\n")
+    assert len(result.stdout) < 11_000_000 and result.stdout.endswith("let the program write to a file)\n")
 
 
-def test_programs_of_a_file_start_in_their_order_and_services_end_with_the_others(run: Run, tmp_path: Path) -> None:
+def test_start_order_and_service_shutdown(run: Run, tmp_path: Path) -> None:
     programs = """
 programs:
   - {run: "sh -c 'echo up; sleep 1000'", on: server, service: true}
@@ -120,22 +120,22 @@ programs:
   - {run: hostname, on: w1, after: 2 s}
 """
     (tmp_path / "net.yaml").write_text(NETWORK + programs)
-    done = run()
-    assert done.stdout.splitlines() == [
+    result = run()
+    assert result.stdout.splitlines() == [
         "server sh   | up",
         "w1 hostname | w1",
         "w1 sh       | done",
         "w2 sh       | done",
     ]
-    assert done.returncode == 0 and done.stderr.startswith("3 programs ended after 15.0")
-    late = run("--time", "11 s")
-    assert late.returncode == 1 and late.stderr.startswith("still running: w1 sh, w2 sh, w1 hostname; ")
+    assert result.returncode == 0 and result.stderr.startswith("3 programs ended after 15.0")
+    timed_out = run("--time", "11 s")
+    assert timed_out.returncode == 1 and timed_out.stderr.startswith("still running: w1 sh, w2 sh, w1 hostname; ")
     (tmp_path / "net.yaml").write_text(NETWORK + "programs: [ls, {run: ls, on: w7}]\n")
     assert run().stderr.startswith('net.yaml:3: programs: "w7" is not a host of this network. ')
 
 
 @pytest.mark.parametrize(
-    ("words", "fault"),
+    ("args", "message"),
     [
         (("--", "./none"), "there is no program ./none; "),
         (("--", "./net.yaml"), "./net.yaml is not executable; make it so: chmod +x ./net.yaml"),
@@ -147,6 +147,6 @@ programs:
         (("--env", "NO_SUCH", "--", "ls"), "--env NO_SUCH: this shell has no such variable"),
     ],
 )
-def test_wrong_input_is_one_message(run: Run, words: tuple[str, ...], fault: str) -> None:
-    done = run(*words)
-    assert (done.returncode, done.stdout) == (2, "") and done.stderr.startswith(fault)
+def test_rejects_invalid_input(run: Run, args: tuple[str, ...], message: str) -> None:
+    result = run(*args)
+    assert (result.returncode, result.stdout) == (2, "") and result.stderr.startswith(message)

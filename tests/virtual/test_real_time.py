@@ -1,4 +1,4 @@
-"""The live engine against the virtual one: the same run in guests whose clock jumps and does not."""
+"""Comparison of the live and virtual engines, using guests with real and virtual time."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from testbed.runner.loading import read_single
 from tests.virtual.small import carry_out
 
 MARGIN = 0.05
-"""share by which a round may take longer or shorter in real time."""
-LIMIT = 200
-"""seconds of the machine; a quiet one needs fewer than 60."""
+"""Relative tolerance of the real-time round duration."""
+TIMEOUT = 200
+"""Wall-clock timeout in seconds; an idle host needs less than 60."""
 EXPERIMENT = """
 network:
   preset: star
@@ -32,27 +32,27 @@ fidelity: {flows: 1}
 """
 
 
-def round_time(folder: RunFolder) -> float:
-    """Mean seconds from one model of the server to the next, once TCP has found its window."""
+def measure_round_time(folder: RunFolder) -> float:
+    """Return the mean round duration in seconds, excluding TCP warm-up."""
     assert folder.failure is None, folder.failure
     messages = pd.read_parquet(folder.table("messages"))
     sent = messages[(messages["tag"] == "model") & (messages["target"] == "w1")].set_index("version")["sent"]
     return float((sent.iloc[-1] - sent[3]) / (sent.index[-1] - 3))
 
 
-def test_a_round_takes_as_long_in_real_time_as_in_virtual_time(kernel: Path, tmp_path: Path) -> None:
+def test_round_time_matches_virtual_engine(kernel: Path, tmp_path: Path) -> None:
     file = tmp_path / "both.yaml"
     file.write_text(EXPERIMENT)
     (virtual,), _ = carry_out(kernel, tmp_path, read_single(file, "virtual")[1])
-    run_live(kernel, file, tmp_path, LIMIT)
+    run_live(kernel, file, tmp_path, TIMEOUT)
     live = RunFolder.of(tmp_path, read_single(file, "live")[1][0])
 
-    # A step, and both ways 30 ms and 42 segments at 8 Mbit/s, of which the last bundles may come early.
-    assert round_time(virtual) == pytest.approx(0.2 + 2 * (0.030 + 42 * 1514 * 8 / 8e6), rel=0.03)
-    assert round_time(live) == pytest.approx(round_time(virtual), rel=MARGIN)
+    # One step, plus 30 ms and 42 segments at 8 Mbit/s in each direction. The last GSO packets may arrive early.
+    assert measure_round_time(virtual) == pytest.approx(0.2 + 2 * (0.030 + 42 * 1514 * 8 / 8e6), rel=0.03)
+    assert measure_round_time(live) == pytest.approx(measure_round_time(virtual), rel=MARGIN)
 
-    found = json.loads((live.path / "fidelity.json").read_text())
-    trips = {(trip["source"], trip["target"]): trip["measured"] for trip in found["round_trips"]}
-    assert trips["server", "w1"] == pytest.approx(0.060, abs=0.002)  # which only netem can have made
+    fidelity = json.loads((live.path / "fidelity.json").read_text())
+    trips = {(trip["source"], trip["target"]): trip["measured"] for trip in fidelity["round_trips"]}
+    assert trips["server", "w1"] == pytest.approx(0.060, abs=0.002)  # confirms that netem is active
     assert trips["w1", "w2"] == pytest.approx(0.120, abs=0.002)
-    assert found["punctuality"]["steps"] >= 2 * 20
+    assert fidelity["punctuality"]["steps"] >= 2 * 20

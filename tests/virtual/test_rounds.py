@@ -1,15 +1,15 @@
-"""An emulated run that ends after a number of rounds, or of samples."""
+"""Tests for round and sample limits on the virtual engine."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from tests.sim.engine.test_rounds import ROUNDS, SAMPLES, ends_after_a_thousand_samples, ends_after_three_rounds
+from tests.support.run_checks import ROUNDS, SAMPLES, ends_after_a_thousand_samples, ends_after_three_rounds
 from tests.virtual.small import carry_out
 
 
-def test_an_emulated_run_ends_early(kernel: Path, tmp_path: Path) -> None:
-    (rounds, samples), shown = carry_out(kernel, tmp_path, [ROUNDS, SAMPLES])
+def test_stops_at_round_or_sample_limit(kernel: Path, tmp_path: Path) -> None:
+    (rounds, samples), updates = carry_out(kernel, tmp_path, [ROUNDS, SAMPLES])
     ends_after_three_rounds(rounds)
     ends_after_a_thousand_samples(samples)
-    assert shown[-1].time < 100
+    assert updates[-1].time < 100

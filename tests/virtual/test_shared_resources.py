@@ -1,4 +1,4 @@
-"""The emulator is never a hidden bottleneck: guests fit their runs, and exhausted resources are reported."""
+"""Tests for guest sizing and the reporting of exhausted resources."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from testbed.runner.executor import ThisMachine
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, OwnProgram, RunSpec, Workload
-from tests.virtual.conftest import RunInGuest
+from tests.support.guest import SCRIPTS, RunInGuest
 from tests.virtual.small import carry_out, small, star
 
 WIRE_BITS = 8 * 1514 / 1448
@@ -46,7 +46,7 @@ def make_broadcast(memory: int | None) -> RunSpec:
 
 
 def test_each_limit_raises_its_counter(run_in_guest: RunInGuest) -> None:
-    counters = run_in_guest(Path(__file__).with_name("guest_exhaustion.py"))
+    counters = run_in_guest(SCRIPTS / "exhaust_resources.py")
     assert counters["within limits"] == {}
     assert counters["tcp_mem"]["tcp_memory_pressure"] >= 1  # 4 MB do not fit in 100 pages
     assert counters["backlog"] == {"backlog_drops": 19}  # a backlog of 0 admits one packet

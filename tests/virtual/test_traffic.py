@@ -1,4 +1,4 @@
-"""Other traffic takes its share of a link, on both engines."""
+"""Tests for cross traffic on both engines."""
 
 from __future__ import annotations
 
@@ -11,28 +11,28 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Channel
 from testbed.network.traffic import Traffic
 from testbed.record.run_dir import RunFolder
-from tests.virtual.bulk_and_word import SIZE
+from tests.virtual.scenarios.periodic_bulk import SIZE
 from tests.virtual.small import carry_out, scenes, star
 
 CHANNEL = Channel(8e6, 0.010)
 
 
 @pytest.mark.parametrize("engine", ["sim", "virtual"])
-def test_steady_traffic_leaves_the_rest_of_a_link(request: pytest.FixtureRequest, tmp_path: Path, engine: str) -> None:
-    """2 of 8 Mbit/s are somebody else's: a bulk transfer gets 6, and the port has carried both."""
+def test_cross_traffic_reduces_available_bandwidth(request: pytest.FixtureRequest, tmp_path: Path, engine: str) -> None:
+    """Cross traffic uses 2 of the 8 Mbit/s, leaving 6 for the bulk transfer. The port counts both."""
     run = scenes(
-        "bulk_and_word", 16, network=star(CHANNEL, Channel(100e6, 0.001), Channel(100e6, 0.001)), engine=engine,
+        "periodic_bulk", 16, network=star(CHANNEL, Channel(100e6, 0.001), Channel(100e6, 0.001)), engine=engine,
         traffic=(Traffic("w1", "w3", 2e6 * 1448 / 1514),),
     )  # fmt: skip
     if engine == "virtual":
-        (found,), _ = carry_out(request.getfixturevalue("kernel"), tmp_path, [run])
+        (folder,), _ = carry_out(request.getfixturevalue("kernel"), tmp_path, [run])
     else:
-        found = RunFolder.of(tmp_path, run)
-        SimEngine(lambda progress: None).run([(run, found)])
-    assert found.failure is None, found.failure
-    links = pd.read_parquet(found.table("links"))
+        folder = RunFolder.of(tmp_path, run)
+        SimEngine(lambda progress: None).run([(run, folder)])
+    assert folder.failure is None, folder.failure
+    links = pd.read_parquet(folder.table("links"))
     port = links[links["port"] == "sitew1>hub"].set_index("time")["bytes"]
     assert port[8.0] - port[2.0] == pytest.approx(2e6 * 6 / 8, rel=0.05)
-    messages = pd.read_parquet(found.table("messages"))
+    messages = pd.read_parquet(folder.table("messages"))
     bulk = messages[messages["tag"] == "bulk"].iloc[0]
     assert bulk["arrived"] - bulk["sent"] == pytest.approx(8 * 4 * SIZE * 1514 / 1448 / 6e6, rel=0.15)

@@ -1,4 +1,4 @@
-"""In the guest: many datagrams one way over a lossy and over a jittering link; how many and how late."""
+"""Guest script that measures packet loss and jitter with one-way UDP probes."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ from testbed.spec.serialisation import from_plain
 COUNT = 4000
 
 
-def delays(net: Any, source: str, target: str) -> list[float]:
-    """One-way delay of those of COUNT datagrams that arrive, in seconds. Both ends share the clock."""
+def measure_delays(net: Any, source: str, target: str) -> list[float]:
+    """Send COUNT datagrams and return the one-way delays of those received, in seconds. Hosts share a clock."""
     with inside(namespace_fd(net.get(target))):
-        inlet = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    inlet.bind((address(net.get(target)), 5000))
-    inlet.settimeout(0.5)
+        rx = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    rx.bind((address(net.get(target)), 5000))
+    rx.settimeout(0.5)
     with inside(namespace_fd(net.get(source))):
-        outlet = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    found = []
+        tx = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    samples = []
     for _ in range(COUNT):
         sent = time.monotonic()
-        outlet.sendto(b"x", (address(net.get(target)), 5000))
+        tx.sendto(b"x", (address(net.get(target)), 5000))
         try:
-            inlet.recv(16)
+            rx.recv(16)
         except TimeoutError:
             continue
-        found.append(time.monotonic() - sent)
-    return found
+        samples.append(time.monotonic() - sent)
+    return samples
 
 
 def main(path: str) -> None:
     plan = from_plain(Plan, json.loads(Path(path).read_text()))
     net = build(plan)
     shape(net, plan)
-    lossy, jittery = delays(net, "h1", "h2"), delays(net, "h2", "h3")
+    lossy, jittery = measure_delays(net, "h1", "h2"), measure_delays(net, "h2", "h3")
     result = {
         "arrived": len(lossy) / COUNT,
         "lost": port_counters(net, plan)["a>b"].lost,

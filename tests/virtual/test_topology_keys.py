@@ -1,4 +1,4 @@
-"""Every key that a network's file may have, in runs on real packets that go on to their page and all figures."""
+"""End-to-end coverage of every topology key, from emulation to the report and figures."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ ZOO = """graph [
 ]
 """
 NETWORKS = {"sites": SITES, "star": STAR, "ring": RING, "matrix": MATRIX, "hub": HUB, "graph": GRAPH}
-BESIDE = {
+DATA_FILES = {
     "rates.csv": "time_s,mbit_per_s\n0,8\n1,4\n2,8\n3,8\n",
     "regions.csv": "a,b,rtt_ms\nrome,oslo,30\n",
     "zoo.gml": ZOO,
@@ -111,58 +111,58 @@ SECTIONS = (
 
 
 def write_networks(folder: Path) -> None:
-    for name, text in {**BESIDE, **{f"{name}.yaml": text for name, text in NETWORKS.items()}}.items():
+    for name, text in {**DATA_FILES, **{f"{name}.yaml": text for name, text in NETWORKS.items()}}.items():
         (folder / name).write_text(text)
 
 
 @pytest.fixture(scope="module")
 def folder(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One sweep over all networks, run to its end."""
-    place = tmp_path_factory.mktemp("keys")
-    write_networks(place)
-    (place / "keys.yaml").write_text(EXPERIMENT)
-    done = command(place, "run", "keys.yaml")
-    assert done.returncode == 0, done.stdout + done.stderr
-    return place
+    """Directory of a completed sweep over all networks."""
+    directory = tmp_path_factory.mktemp("keys")
+    write_networks(directory)
+    (directory / "keys.yaml").write_text(EXPERIMENT)
+    result = command(directory, "run", "keys.yaml")
+    assert result.returncode == 0, result.stdout + result.stderr
+    return directory
 
 
-def written(section: Section) -> Iterator[tuple[str, str]]:
-    """Every key that a file gave, with the section that it belongs to."""
+def iter_set_keys(section: Section) -> Iterator[tuple[str, str]]:
+    """Yield (section name, key) for every explicitly set key, recursively."""
     for key in section.model_fields_set:
-        yield owner(type(section), key), key
+        yield find_section(type(section), key), key
         value = getattr(section, key)
-        inner = value.values() if isinstance(value, dict) else value if isinstance(value, tuple) else [value]
-        for one in inner:
-            if isinstance(one, Section):
-                yield from written(one)
+        children = value.values() if isinstance(value, dict) else value if isinstance(value, tuple) else [value]
+        for child in children:
+            if isinstance(child, Section):
+                yield from iter_set_keys(child)
 
 
-def owner(kind: type[Section], key: str) -> str:
-    """What the key is about: it means the same in all networks, in all links, and `site` in all events."""
-    alike = next((base for base in (Described, ChannelSection) if issubclass(kind, base)), kind)
-    return (Event if issubclass(kind, Event) and key in Event.model_fields else alike).__name__
+def find_section(cls: type[Section], key: str) -> str:
+    """Return the section that defines a key. Keys shared by all networks, links or events map to the base class."""
+    section = next((base for base in (Described, ChannelSection) if issubclass(cls, base)), cls)
+    return (Event if issubclass(cls, Event) and key in Event.model_fields else section).__name__
 
 
-def test_no_key_is_left_out(tmp_path: Path) -> None:
+def test_all_keys_are_covered(tmp_path: Path) -> None:
     write_networks(tmp_path)
-    tried = set[tuple[str, str]]()
+    covered = set[tuple[str, str]]()
     for name in NETWORKS:
         value = read(tmp_path / f"{name}.yaml").value
         form = PRESETS[value["preset"]] if "preset" in value else next(FORMS[key] for key in FORMS if key in value)
-        tried |= set(written(form.model_validate(value, context=tmp_path)))
-    assert {(owner(kind, key), key) for kind in SECTIONS for key in kind.model_fields} - tried == set()
+        covered |= set(iter_set_keys(form.model_validate(value, context=tmp_path)))
+    assert {(find_section(cls, key), key) for cls in SECTIONS for key in cls.model_fields} - covered == set()
 
 
 @pytest.mark.parametrize("network", NETWORKS)
-def test_a_run_goes_on_to_its_page_and_figures(folder: Path, network: str) -> None:
+def test_report_is_generated(folder: Path, network: str) -> None:
     results = folder / "results" / "keys" / f"network={network}"
-    done = command(folder, "report", str(results), *(["--paper"] if network == "sites" else []))
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = command(folder, "report", str(results), *(["--paper"] if network == "sites" else []))
+    assert result.returncode == 0, result.stdout + result.stderr
     assert (results / "report.html").exists() and (results / "time_to_accuracy.png").exists()
     assert (results / "paper" / "timeline-ssgd.pdf").exists() == (network == "sites")
 
 
-def test_transfers_that_nobody_can_foretell_are_told_as_such(folder: Path) -> None:
-    """The ring loses packets on every link, so none of its transfers has a rate that it should reach."""
-    found = json.loads((folder / "results/keys/network=ring/ssgd/seed=1/fidelity.json").read_text())
-    assert {flow["expected"] for flow in found["goodputs"]} <= {None}
+def test_lossy_paths_have_no_expected_goodput(folder: Path) -> None:
+    """Every link of the ring has packet loss."""
+    fidelity = json.loads((folder / "results/keys/network=ring/ssgd/seed=1/fidelity.json").read_text())
+    assert {flow["expected"] for flow in fidelity["goodputs"]} <= {None}

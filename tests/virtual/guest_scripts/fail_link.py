@@ -1,4 +1,4 @@
-"""In the guest: send from the first host to the last, cut the first link on the way, print what became of it."""
+"""Guest script that takes a link down during a transfer and reports RTTs, goodput and port counters."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ def main(path: str, a: str, b: str) -> None:
     net = build(plan)
     shape(net, plan)
 
-    def trip() -> float | None:
-        found = probe.round_trips(net, plan, 1)
-        return next(one.measured for one in found if (one.source, one.target) == (source, target))
+    def measure_rtt() -> float | None:
+        rtts = probe.round_trips(net, plan, 1)
+        return next(rtt.measured for rtt in rtts if (rtt.source, rtt.target) == (source, target))
 
-    result = {"before": trip()}
+    result = {"before": measure_rtt()}
     cut = threading.Timer(2.0, net.configLinkStatus, (a, b, "down"))
     cut.start()
-    begin = time.monotonic()
+    start = time.monotonic()
     flow = probe.goodput(net, plan, source, target, 40_000_000)
-    result |= {"seconds": time.monotonic() - begin, "goodput": flow.measured, "cut": trip()}
-    result["bytes"] = {name: found.bytes for name, found in port_counters(net, plan).items()}
+    result |= {"seconds": time.monotonic() - start, "goodput": flow.measured, "cut": measure_rtt()}
+    result["bytes"] = {name: counters.bytes for name, counters in port_counters(net, plan).items()}
     net.configLinkStatus(a, b, "up")
     time.sleep(2)
-    result["healed"] = trip()
+    result["healed"] = measure_rtt()
     net.stop()
     print(json.dumps(result))
 

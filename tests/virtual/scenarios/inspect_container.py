@@ -1,4 +1,4 @@
-"""An algorithm whose workers record what they can see and modify."""
+"""Scenario that records the namespaces and files accessible to each worker."""
 
 import os
 import socket
@@ -24,7 +24,7 @@ class InspectContainer(Algorithm):
         node.note("processes", sum(name.isdigit() for name in os.listdir("/proc")))
         node.note("hostname", 1, socket.gethostname())
         node.note("writable", sum(os.access(path, os.W_OK) for path in (__file__, np.__file__, os.__file__, "/usr")))
-        node.note("sees checkout", (Path(__file__).parents[2] / "README.md").exists())
+        node.note("sees checkout", (Path(__file__).parents[3] / "README.md").exists())
         from scipy.special import factorial  # extension modules that were not loaded before the fork
 
         node.note("factorial", factorial(4))

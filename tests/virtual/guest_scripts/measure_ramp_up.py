@@ -1,4 +1,4 @@
-"""In the guest: how long one flow takes until it fills a long fat link, for each congestion control."""
+"""Guest script that measures TCP ramp-up on a long fat network for each congestion control algorithm."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ CHUNK = 1 << 20
 
 
 def transfer(net: Any, congestion: str, seconds: float, port: int) -> list[float]:
-    """Mbit/s that arrive in each second."""
-    where = (address(net["h2"]), port)
+    """Return the goodput in Mbit/s for each second of a transfer."""
+    endpoint = (address(net["h2"]), port)
     with inside(namespace_fd(net["h2"])):
-        listener = socket.create_server(where)
+        listener = socket.create_server(endpoint)
     with inside(namespace_fd(net["h1"])):
         sender = socket.socket()
     sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, congestion.encode())
-    sender.connect(where)
+    sender.connect(endpoint)
     receiver, _ = listener.accept()
     receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, CHUNK)
     sender.setblocking(False)
@@ -35,24 +35,24 @@ def transfer(net: Any, congestion: str, seconds: float, port: int) -> list[float
     poll, content, buffer = select.poll(), bytes(CHUNK), bytearray(2 * CHUNK)
     poll.register(sender, select.POLLOUT)
     poll.register(receiver, select.POLLIN)
-    start, found = time.monotonic(), [0.0]
+    start, goodput = time.monotonic(), [0.0]
     while (now := time.monotonic() - start) < seconds:
-        while len(found) <= now:
-            found.append(0.0)
+        while len(goodput) <= now:
+            goodput.append(0.0)
         for descriptor, _ in poll.poll(1000):
             if descriptor == receiver.fileno():
-                found[-1] += 8e-6 * receiver.recv_into(buffer)
+                goodput[-1] += 8e-6 * receiver.recv_into(buffer)
             else:
                 sender.send(content)
-    return found
+    return goodput
 
 
-def main(path: str, seconds: str, *kinds: str) -> None:
+def main(path: str, seconds: str, *algorithms: str) -> None:
     plan = from_plain(Plan, json.loads(Path(path).read_text()))
     widen_tcp_memory()
     net = build(plan)
     shape(net, plan)
-    print(json.dumps({kind: transfer(net, kind, float(seconds), 7000 + i) for i, kind in enumerate(kinds)}))
+    print(json.dumps({name: transfer(net, name, float(seconds), 7000 + i) for i, name in enumerate(algorithms)}))
 
 
 main(*sys.argv[1:])

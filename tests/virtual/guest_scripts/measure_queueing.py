@@ -1,4 +1,4 @@
-"""In the guest: how long an echo stands behind a bulk transfer, for each kind of queue."""
+"""Guest script that measures the RTT under load for each queueing discipline."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ def main(path: str) -> None:
     plan = from_plain(Plan, json.loads(Path(path).read_text()))
     net = build(plan)
     shape(net, plan)
-    found = {}
+    rtts = {}
     for host in ("h1", "h2", "h3"):
-        there = net.get(host)
-        sink = there.popen([sys.executable, "-c", SINK])
-        there.cmd("sleep 1")
-        bulk = net.get("h0").popen([sys.executable, "-c", BULK, there.IP()])
-        there.cmd("sleep 3")
-        echoes = net.get("h0").cmd(f"ping -c 40 -i 0.1 -q {there.IP()}")
+        target = net.get(host)
+        sink = target.popen([sys.executable, "-c", SINK])
+        target.cmd("sleep 1")
+        bulk = net.get("h0").popen([sys.executable, "-c", BULK, target.IP()])
+        target.cmd("sleep 3")
+        output = net.get("h0").cmd(f"ping -c 40 -i 0.1 -q {target.IP()}")
         bulk.kill()
         sink.kill()
-        found[host] = float(re.findall(r"= [\d.]+/([\d.]+)/", echoes)[0])
+        rtts[host] = float(re.findall(r"= [\d.]+/([\d.]+)/", output)[0])
     drops = {name: count.drops for name, count in port_counters(net, plan).items()}
-    print(json.dumps({"means": found, "drops": drops}))
+    print(json.dumps({"means": rtts, "drops": drops}))
 
 
 main(*sys.argv[1:])

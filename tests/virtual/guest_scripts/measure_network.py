@@ -1,4 +1,4 @@
-"""In the guest: build a plan from a file, shape it, measure it, print what was found."""
+"""Guest script that builds a network and reports its RTTs, goodputs and port counters."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ def main(path: str, samples: str = "30", size: str = "0") -> None:
     result = {
         "trips": to_plain(trips),
         "flows": to_plain(flows),
-        "disagreements": [str(one) for one in probe.disagreements(trips, flows)],
-        "counters": {name: to_plain(found) for name, found in port_counters(net, plan).items()},
+        "disagreements": [str(mismatch) for mismatch in probe.disagreements(trips, flows)],
+        "counters": {name: to_plain(counters) for name, counters in port_counters(net, plan).items()},
         "until": time.monotonic(),
     }
     net.stop()

@@ -1,4 +1,4 @@
-"""In a guest: exhaust one shared resource after another, and print the monitor's non-zero counters for each."""
+"""Guest script that exhausts each shared resource in turn and reports the monitor's non-zero counters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands that are told to end, and what a command inside a guest takes for left behind."""
+"""Tests for cleanup after signals and for orphan detection inside a guest."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.emulated.workdirs import PrivateFolder
+from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.orphans import Command, nothing_left
-from tests.virtual.conftest import RunInGuest
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -22,12 +22,12 @@ horizon: {time: 10 h, evaluate_every: 1 min, target: 99 %}
 
 
 @pytest.mark.parametrize(
-    ("number", "times", "reason"),
+    ("signum", "times", "reason"),
     [(signal.SIGINT, 5, "KeyboardInterrupt"), (signal.SIGHUP, 1, "KeyboardInterrupt signal 1")],
-    ids=["impatience", "a terminal that is closed"],
+    ids=["repeated SIGINT", "SIGHUP"],
 )
-def test_all_runs_get_their_last_word(
-    kernel: Path, tmp_path: Path, number: signal.Signals, times: int, reason: str
+def test_signal_marks_all_runs_as_failed(
+    kernel: Path, tmp_path: Path, signum: signal.Signals, times: int, reason: str
 ) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     (tmp_path / "temporary").mkdir()
@@ -35,20 +35,18 @@ def test_all_runs_get_their_last_word(
         command = Command(tmp_path / "x.yaml", tmp_path / "temporary", "--at-once", "2")
         for _ in range(2):
             command.until("training")
-        command.disturb(number, times)
+        command.disturb(signum, times)
         assert command.end() == 130
     for seed in (1, 2):
-        last_word = (tmp_path / "results" / "x" / "ssgd" / f"seed={seed}" / "FAILED").read_text()
-        assert last_word.splitlines()[0].strip() == f"interrupted: {reason}"
+        failure = (tmp_path / "results" / "x" / "ssgd" / f"seed={seed}" / "FAILED").read_text()
+        assert failure.splitlines()[0].strip() == f"interrupted: {reason}"
 
 
-def test_in_a_guest_nothing_of_its_host_is_left_behind(
-    run_in_guest: RunInGuest, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Whose files it sees, but neither the locks nor the processes."""
-    monkeypatch.setenv("TMPDIR", "/tmp")  # where a command in the guest looks, too
-    held = PrivateFolder()
+def test_host_resources_are_not_orphans_in_guest(run_in_guest: RunInGuest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A guest can see the host's files, but not its locks or processes."""
+    monkeypatch.setenv("TMPDIR", "/tmp")  # the directory that the guest scans
+    workdir = PrivateFolder()
     try:
-        assert run_in_guest(Path(__file__).with_name("guest_leftovers.py")) == []
+        assert run_in_guest(SCRIPTS / "list_orphans.py") == []
     finally:
-        held.remove()
+        workdir.remove()

@@ -1,5 +1,5 @@
 /*
- * Whether floating-point registers survive whatever a process may do. Prints the name of each trial that loses one.
+ * Check that FP registers survive context switches, signals, fork and page faults. Prints each failing case.
  */
 #include <pthread.h>
 #include <signal.h>
@@ -9,7 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Make a system call with a number in a register; whether it is still there afterwards. */
+/* Return whether a value in xmm9 is preserved across a system call. */
 static int survives(double mark, long call, long first, long second, long *result)
 {
 	double after;
@@ -39,7 +39,7 @@ static void overwrite(int signal)
 	asm volatile("movsd %0, %%xmm9" : : "m"(other) : "xmm9");
 }
 
-static void *take_turns(void *mark)
+static void *yield_loop(void *mark)
 {
 	long result, lost = 0;
 
@@ -53,13 +53,13 @@ int main(void)
 	double marks[] = {1e3, 2e6, 3e9};
 	pthread_t threads[3];
 	long child, lost = 0;
-	void *lost_there;
+	void *thread_lost;
 	int status;
 
 	for (int i = 0; i < 3; i++)
-		pthread_create(&threads[i], NULL, take_turns, &marks[i]);
-	for (int i = 0; i < 3; i++, lost += (long)lost_there)
-		pthread_join(threads[i], &lost_there);
+		pthread_create(&threads[i], NULL, yield_loop, &marks[i]);
+	for (int i = 0; i < 3; i++, lost += (long)thread_lost)
+		pthread_join(threads[i], &thread_lost);
 	if (lost)
 		puts("threads");
 

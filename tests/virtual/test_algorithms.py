@@ -1,4 +1,4 @@
-"""Every algorithm over real TCP with eight workers: it learns, and it sends what the table says."""
+"""Convergence and traffic of every algorithm with eight workers over real TCP."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LINKS = [Channel(20e6, 0.005), Channel(20e6, 0.010), Channel(10e6, 0.010), Chann
 def folders(
     kernel: Path, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
 ) -> dict[str, RunFolder]:
-    """A run of each algorithm that is to be tested."""
+    """Result directory of each selected algorithm."""
     names = [item.callspec.params["name"] for item in request.session.items if item.parent is request.node]
     run = small(
         network=star(*LINKS),
@@ -38,20 +38,20 @@ def folders(
     for name in names:
         choice = dataclasses.replace(run.algorithm, name=name, label=name, hyper=SETTINGS.get(name, {}))
         runs.append(dataclasses.replace(run, algorithm=choice))
-    done, _ = carry_out(kernel, tmp_path_factory.mktemp("results"), runs)
-    return dict(zip(names, done, strict=True))
+    run_dirs, _ = carry_out(kernel, tmp_path_factory.mktemp("results"), runs)
+    return dict(zip(names, run_dirs, strict=True))
 
 
-@pytest.mark.timeout(1200)  # the first one waits for all runs
+@pytest.mark.timeout(1200)  # the first test includes the fixture's runs
 @pytest.mark.parametrize("name", NAMES)
-def test_it_learns_and_sends_what_the_table_says(folders: dict[str, RunFolder], name: str) -> None:
+def test_converges_with_expected_traffic(folders: dict[str, RunFolder], name: str) -> None:
     folder = folders[name]
     assert folder.failure is None, folder.failure
     metrics = pd.read_parquet(folder.table("metrics"))
     trained = metrics[metrics["version"] > 0].sort_values("time")
     last = trained.groupby("node")["accuracy"].last()
     assert len(trained) >= 5
-    # Ten digits, of which guessing gets one; a softmax reaches 0.9 in some hundred steps of one process.
+    # Chance accuracy is 0.1; single-process training reaches 0.9 in a few hundred steps.
     assert last.min() > 0.5
     messages, notes = (pd.read_parquet(folder.table(table)).to_dict("records") for table in ("messages", "notes"))
     refuse_other_payload(name, messages, notes, 4 * dimension("softmax", "digits"), 8)

@@ -1,4 +1,4 @@
-"""Ways in which a run ends, or nearly ends; `how` says which."""
+"""Scenarios for uncaught exceptions and deadlocks, selected by the `case` hyperparameter."""
 
 from __future__ import annotations
 
@@ -11,56 +11,56 @@ from testbed.api import Algorithm, Message, Node, PeerLost
 
 @dataclass(frozen=True)
 class Hyper:
-    how: str = ""
+    case: str = ""
 
 
-class Endings(Algorithm[Hyper]):
+class Termination(Algorithm[Hyper]):
     Hyper = Hyper
 
     async def worker(self, node: Node) -> None:
-        await getattr(self, self.hyper.how)(node)
+        await getattr(self, self.hyper.case)(node)
 
-    async def dropped(self, node: Node) -> None:
-        """An error that is never awaited."""
+    async def drop_task(self, node: Node) -> None:
+        """Fail in a task whose handle is discarded."""
         if node.rank == 1:
             node.spawn(node.recv("never", deadline=1))
         await node.sleep(1000)
 
-    async def held(self, node: Node) -> None:
-        """An error that could be awaited to the end."""
+    async def keep_task(self, node: Node) -> None:
+        """Fail in a task whose handle is kept but never awaited."""
         if node.rank == 1:
-            self.kept = node.spawn(self.fail(node))
+            self.task = node.spawn(self.fail(node))
         await node.sleep(1000)
 
     async def fail(self, node: Node) -> None:
         await node.sleep(1)
-        raise KeyError("mine")
+        raise KeyError("injected")
 
-    async def left_behind(self, node: Node) -> None:
-        """Its node has nothing more to do when it fails."""
+    async def orphan_task(self, node: Node) -> None:
+        """Fail in a task after the worker's coroutine has returned."""
         if node.rank == 1:
             node.spawn(self.fail(node))
 
-    async def taking(self, node: Node) -> None:
-        """What a node does in an exchange that another began."""
+    async def fail_callback(self, node: Node) -> None:
+        """Fail in the responder's exchange callback."""
 
         def take(message: Message) -> None:
-            raise ValueError(f"{node.name} cannot take this")
+            raise ValueError(f"{node.name} failed in its callback")
 
         node.on_exchange(lambda: np.zeros(3, np.float32), take if node.rank == 1 else lambda message: None)
         if node.rank == 0:
             await node.exchange("w2")
         await node.sleep(1000)
 
-    async def cancelled(self, node: Node) -> None:
+    async def await_cancelled(self, node: Node) -> None:
         if node.rank == 1:
             activity = node.spawn(node.sleep(1000))
             activity.cancel()
             await activity
         await node.sleep(1000)
 
-    async def freed(self, node: Node) -> None:
-        """All wait in a circle, and nothing but the end of w3 can free them."""
+    async def break_deadlock(self, node: Node) -> None:
+        """Enter a circular wait that is resolved by the failure of w3."""
         if node.rank == 0:
             await node.send("w3", "hello")
             try:
@@ -74,8 +74,8 @@ class Endings(Algorithm[Hyper]):
         else:
             await node.recv("never", "w2")
 
-    async def standstill(self, node: Node) -> None:
-        """All wait in a circle, and nothing can free them."""
-        node.note("begun", 1)
+    async def deadlock(self, node: Node) -> None:
+        """Enter a permanent circular wait."""
+        node.note("started", 1)
         await node.recv("never", node.workers[node.rank - 1])
-        node.note("got a message that nobody sent", 0)
+        node.note("unexpected message", 0)

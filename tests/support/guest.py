@@ -1,0 +1,58 @@
+"""Helpers for running scripts in a guest and comparing emulated runs."""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+import pytest
+
+from testbed.engines.virtual.guest import Guest
+from testbed.network.model import Network, Tcp
+from testbed.network.planner import plan
+from testbed.record.run_dir import RunFolder
+from testbed.record.tables import TABLES
+from testbed.spec.serialisation import to_plain
+
+SCRIPTS = Path(__file__).parents[1] / "virtual" / "guest_scripts"
+RunInGuest = Callable[..., Any]
+
+
+def boot(kernel: Path, folder: Path, script: Path, *arguments: str, timeout: float = 120) -> Any:
+    """Run a script in a guest and return its last line of JSON output; `timeout` is in wall-clock seconds."""
+    guest = Guest("test", kernel)
+    try:
+        config = {"results": str(folder), "script": str(script), "arguments": list(arguments)}
+        guest.boot("script", config, seed=1)
+        pidfd = guest.pidfd()
+        try:
+            exited = bool(select.select([pidfd], [], [], timeout)[0])
+        finally:
+            os.close(pidfd)
+        lines = [line for line in guest.console.read_text().splitlines() if line[:1] in ("{", "[")]
+        if not exited or not lines or any(status["state"] == "failed" for status in guest.lines()):
+            pytest.fail(f"the guest {'failed' if exited else 'hung'}\n{guest.tail(40)}", pytrace=False)
+        return json.loads(lines[-1])
+    finally:
+        guest.close()
+
+
+def write_plan(folder: Path, network: Network) -> str:
+    file = folder / "plan.json"
+    file.write_text(json.dumps(to_plain(plan(network, Tcp()))))
+    return str(file)
+
+
+def assert_equal_records(actual: RunFolder, expected: RunFolder) -> None:
+    for folder in (actual, expected):
+        assert folder.failure is None, folder.failure
+    for name in TABLES:
+        first, second = pd.read_parquet(actual.table(name)), pd.read_parquet(expected.table(name))
+        assert len(first) > 5 or name in ("notes", "changes")  # empty in these runs
+        pd.testing.assert_frame_equal(first, second, check_exact=True, obj=name)
+        assert actual.table(name).read_bytes() == expected.table(name).read_bytes()

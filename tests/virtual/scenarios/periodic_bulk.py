@@ -1,0 +1,23 @@
+"""Scenario in which w1 sends 2 MB to w2 every 10 s, each followed 5 s later by a control message."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from testbed.api import Algorithm, Node, NoHyper
+
+SIZE = 500_000
+"""Number of float32 values per transfer."""
+
+
+class PeriodicBulk(Algorithm[NoHyper]):
+    async def worker(self, node: Node) -> None:
+        for index in range(1, 6):
+            if node.rank == 0:
+                await node.sleep(10.0 * index - node.now())
+                await node.send("w2", "bulk", np.zeros(SIZE, np.float32), version=index)
+                await node.sleep(10.0 * index + 5 - node.now())
+                await node.send("w2", "ctrl", version=index)
+            elif node.rank == 1:
+                await node.recv("bulk")
+                await node.recv("ctrl")

@@ -1,0 +1,174 @@
+"""Edge cases of the node API, run on both the sim and the virtual engine."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from testbed.engines.emulated.engine import Limits
+from testbed.engines.sim.engine import SimEngine
+from testbed.engines.virtual.engine import VirtualEngine
+from testbed.network.dynamics import Event
+from testbed.network.model import Channel, Placement, Tcp
+from testbed.record.run_dir import RunFolder
+from testbed.spec.run import Compute, Failure, RunSpec
+from testbed.workload.objective import Objective
+from testbed.workload.optimiser import Optimiser
+from tests.virtual.scenarios.exchanges import CASES
+from tests.virtual.scenarios.link_outage import OUTAGE_END, OUTAGE_START
+from tests.virtual.scenarios.messaging import CASES as MESSAGE_CASES
+from tests.virtual.small import CLEAN, scenes, small, star
+
+
+def build_runs() -> dict[str, RunSpec]:
+    slow = Channel(5e6, 0.040)
+    network = star(Channel(20e6, 0.010), Channel(10e6, 0.020), slow, slow)
+    colocated = dataclasses.replace(CLEAN, server="w2")
+    monitored = dataclasses.replace(CLEAN, roles=(Placement("monitor", ("w1",)),))
+    failures = (Failure("w3", 3), Failure("w4", 6))
+    outage = (
+        Event("moment", (("hub", "sitew1"),), {"at": OUTAGE_START, "lasts": OUTAGE_END - OUTAGE_START, "loss": 1.0}),
+    )
+    runs = {
+        "messages": scenes("messaging", 170, network=monitored),
+        "sharing": scenes("exchanges", 330),
+        "messages, 2 streams": scenes("messaging", 170, network=monitored, tcp=Tcp(streams=2)),
+        "sharing, 2 streams": scenes("exchanges", 330, tcp=Tcp(streams=2)),
+        "host failures": scenes("host_failures", 20, network=network, compute=Compute(0.02), failures=failures),
+        "cut": scenes("link_outage", OUTAGE_END + 400, network=network, compute=Compute(0.02), events=outage),
+        "colocated": small("ssgd", network=colocated),
+        "server_dies": small("ssgd", network=colocated, failures=(Failure("w2", 3),)),
+        "freed": scenes("termination", 5, {"case": "break_deadlock"}, failures=(Failure("w3", 2),)),
+        "deadlock": scenes("termination", 5, {"case": "deadlock"}),
+    }
+    return runs | {case: scenes("termination", 5, {"case": case}) for case in UNCAUGHT}
+
+
+UNCAUGHT = {
+    "drop_task": "DeadlinePassed: w2 waited 1 s for 'never' from anyone",
+    "keep_task": "KeyError: 'injected'",
+    "orphan_task": "KeyError: 'injected'",
+    "fail_callback": "ValueError: w2 failed in its callback",
+    "await_cancelled": "CancelledError: an activity that was awaited had been cancelled",
+}
+"""Expected failure message of each termination case."""
+
+
+@pytest.fixture(scope="module", params=["sim", "virtual"])
+def folders(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
+    """Result directories of all runs on one engine."""
+    engine, results = request.param, tmp_path_factory.mktemp("results")
+    work = []
+    for name, run in build_runs().items():
+        run = dataclasses.replace(run, engine=engine, algorithm=dataclasses.replace(run.algorithm, label=name))
+        work.append((run, RunFolder.of(results, run)))
+    if engine == "sim":
+        SimEngine(lambda progress: None).run(work)
+    else:
+        kernel = request.getfixturevalue("kernel")
+        VirtualEngine(kernel, lambda progress: None, limits=Limits(whole=240, silence=120)).run(work)
+    return {name: folder for name, (_, folder) in zip(build_runs(), work, strict=True)}
+
+
+def read_notes(folder: RunFolder) -> pd.DataFrame:
+    assert folder.failure is None, folder.failure
+    return pd.read_parquet(folder.table("notes"))
+
+
+def assert_passed(folder: RunFolder, names: dict[str, str], ignore: str = " ") -> None:
+    """Assert that exactly the given nodes passed each case, ignoring notes that start with `ignore`."""
+    rows = read_notes(folder)
+    rows = rows[~rows["name"].str.startswith(ignore)]
+    errors = rows[rows["value"] == 0]
+    assert (errors["node"] + ": " + errors["name"]).tolist() == []
+    for case, nodes in names.items():
+        assert sorted(rows[rows["name"] == case]["node"]) == nodes.split(), case
+
+
+@pytest.mark.parametrize("run", ["messages", "messages, 2 streams"])
+def test_messages(folders: dict[str, RunFolder], run: str) -> None:
+    assert_passed(folders[run], {**dict.fromkeys(MESSAGE_CASES, "w1 w2 w3"), "all done": "monitor@w1"})
+
+
+def test_compute_matches_single_process(folders: dict[str, RunFolder]) -> None:
+    rows = read_notes(folders["messages"])
+    objective = Objective(build_runs()["messages"].workload, 3, seed=1)
+    initial = objective.initial.copy()
+    for rank, worker in enumerate(("w1", "w2", "w3")):
+        expected: dict[str, np.ndarray] = {"half": objective.gradient(initial, rank, 0, 8)[0].copy()}
+        expected["same"] = objective.gradient(initial / 2, rank, 0, 8)[0].copy()  # reuses the mini-batch
+        expected["first"] = objective.train(initial, rank, 8, 2, 4)[0].copy()
+        # After 8 + 2 * 4 + 4 * 4 samples: five steps that share the momentum, then one after a reset.
+        expected["resumed"] = objective.train(initial, rank, 32, 5)[0].copy()
+        expected["restarted"] = objective.train(expected["resumed"], rank, 32 + 5 * 16, 1)[0].copy()
+        for name, vector in expected.items():
+            norm = float(np.linalg.norm(vector.astype(np.float64) - initial))
+            actual = rows[(rows["name"] == f"norm of {name}") & (rows["node"] == worker)]["value"]
+            assert actual.item() == pytest.approx(norm, rel=1e-9), (worker, name)
+
+
+def test_exchanges(folders: dict[str, RunFolder]) -> None:
+    assert_passed(folders["sharing"], dict.fromkeys(CASES, "w1 w2 w3"))
+
+
+def test_exchanges_over_two_streams(folders: dict[str, RunFolder]) -> None:
+    """Skips a case whose timing assumes one connection; two connections lose more packets in a full queue."""
+    timed = "check_full_duplex"
+    names = {case: "w1 w2 w3" for case in CASES if case != timed}
+    assert_passed(folders["sharing, 2 streams"], names, ignore=timed)
+
+
+def test_host_failures(folders: dict[str, RunFolder]) -> None:
+    assert_passed(folders["host failures"], dict.fromkeys(("w3 died", "w4 died", "survivors"), "w1 w2"))
+
+
+def test_connections_survive_one_hour_outage(folders: dict[str, RunFolder]) -> None:
+    assert_passed(folders["cut"], {"resumed training": "w1 w2 w3 w4"})
+
+
+@pytest.mark.parametrize("case", UNCAUGHT)
+def test_uncaught_exception_fails_run(folders: dict[str, RunFolder], case: str) -> None:
+    assert UNCAUGHT[case] in (folders[case].failure or "no failure")
+
+
+def test_host_failure_breaks_circular_wait(folders: dict[str, RunFolder]) -> None:
+    rows = read_notes(folders["freed"])
+    assert rows["node"].tolist() == ["w1", "w2"] and (rows["name"] == "freed").all()
+    # w1 detects the failure after 50 ms. Its message to w2 needs a 60 ms handshake plus 30 ms.
+    assert rows["time"].tolist() == pytest.approx([2.05, 2.14], abs=2e-3)
+
+
+def test_deadlock_ends_run(folders: dict[str, RunFolder], request: pytest.FixtureRequest) -> None:
+    if "sim" in request.node.callspec.id:  # only the simulator detects deadlock
+        reason = folders["deadlock"].failure or ""
+        assert "Deadlock: deadlock at 0 s: w1 waits for 'never' from w3; w2 waits for 'never' from w1" in reason
+        return
+    rows = read_notes(folders["deadlock"])
+    assert sorted(rows["node"]) == ["w1", "w2", "w3"] and (rows["name"] == "started").all()
+
+
+def test_server_colocated_with_worker(folders: dict[str, RunFolder]) -> None:
+    folder = folders["colocated"]
+    assert folder.failure is None, folder.failure
+    metrics, sent = pd.read_parquet(folder.table("metrics")), pd.read_parquet(folder.table("messages"))
+    objective = Objective(build_runs()["colocated"].workload, 3, seed=1)
+    model, optimiser, losses = objective.initial.copy(), Optimiser(objective.workload), []
+    for version in range(int(metrics["version"].max()) + 1):
+        losses.append(objective.evaluate(model, 0, 359).losses.sum() / 359)
+        batch = np.concatenate([objective._batches[rank][version] for rank in range(3)])
+        optimiser.step(model, objective.gradient_of(model, batch)[0], objective.workload.lr)
+    assert len(metrics) >= 5 and metrics["version"].max() > 3
+    for row in metrics.itertuples():
+        assert row.loss == pytest.approx(losses[row.version], abs=1e-4)
+    # Loopback is nearly instantaneous, whereas the latency to w3 is 60 ms.
+    durations = sent["arrived"] - sent["sent"]
+    loopback = (sent["source"] == "server@w2") & (sent["target"] == "w2")
+    assert loopback.sum() > 3 and durations[loopback].max() < 0.002
+    assert durations[(sent["source"] == "server@w2") & (sent["target"] == "w3")].min() > 0.060
+
+
+def test_host_failure_stops_all_its_nodes(folders: dict[str, RunFolder]) -> None:
+    assert "PeerLost: server@w2 is lost" in (folders["server_dies"].failure or "no failure")

@@ -1,0 +1,46 @@
+"""Tests for the node API on the virtual and sim engines."""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+
+import pandas as pd
+
+from testbed.engines.sim.engine import SimEngine
+from testbed.network.model import Tcp
+from testbed.record.run_dir import RunFolder
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import AlgorithmChoice, Failure, RunSpec
+from tests.virtual.small import carry_out, small
+
+SCENARIOS = Path(__file__).parent / "scenarios"
+
+
+def build_runs(engine: str) -> list[RunSpec]:
+    run = small(engine=engine, horizon=Horizon(20, 5, 0.8))
+    runs = run, dataclasses.replace(run, failures=(Failure("w3", 12.0),))
+    choices = [
+        AlgorithmChoice(name, f"{name}-{engine}", {}, str(SCENARIOS / f"{name}.py"))
+        for name in ("compressed_messages", "node_api")
+    ]
+    specs = [dataclasses.replace(spec, algorithm=choice) for spec, choice in zip(runs, choices, strict=True)]
+    striped = dataclasses.replace(choices[1], label=f"{choices[1].label}-4-streams")
+    return [*specs, dataclasses.replace(specs[1], algorithm=striped, tcp=Tcp(streams=4))]
+
+
+def list_passed_workers(folder: RunFolder) -> list[str]:
+    assert folder.failure is None, folder.failure
+    notes = pd.read_parquet(folder.table("notes"))
+    return sorted(notes[notes["name"] == "done"]["node"])
+
+
+def test_virtual_engine(kernel: Path, tmp_path: Path) -> None:
+    folders, _ = carry_out(kernel, tmp_path, build_runs("virtual"))
+    assert [list_passed_workers(folder) for folder in folders] == [["w1", "w2", "w3"]] * 3
+
+
+def test_sim_engine(tmp_path: Path) -> None:
+    runs = [(run, RunFolder.of(tmp_path, run)) for run in build_runs("sim")]
+    SimEngine(lambda progress: None).run(runs)
+    assert [list_passed_workers(folder) for _, folder in runs] == [["w1", "w2", "w3"]] * 3

@@ -1,0 +1,61 @@
+"""Tests for emulating a large payload with a small model, by padding and by scaling payload and bandwidth."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+from testbed.network.model import Channel
+from testbed.network.scaling import scaled_network
+from testbed.record.run_dir import RunFolder
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import Compute, Workload
+from tests.virtual.small import carry_out, small, star
+
+PAYLOAD = 20_000_000
+RATE, DELAY = 40e6, 0.010
+SCALES = (1.0, 0.1, 0.025)
+
+
+@pytest.fixture(scope="module")
+def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[float, RunFolder]:
+    """FedAvg runs on three identical links, by scale factor."""
+    runs = []
+    for scale in SCALES:
+        workload = Workload("digits", "softmax", 16, 0.1, payload=PAYLOAD, scale=scale)
+        network = scaled_network(star(*[Channel(RATE, DELAY)] * 3), scale)
+        run = small("fedavg", workload=workload, network=network, compute=Compute(0.02), horizon=Horizon(80, 20, 0.8))
+        runs.append(replace(run, algorithm=replace(run.algorithm, label=f"at-{scale:g}")))
+    run_dirs, _ = carry_out(kernel, tmp_path_factory.mktemp("results"), runs)
+    for folder in run_dirs:
+        assert folder.failure is None, folder.failure
+    return dict(zip(SCALES, run_dirs, strict=True))
+
+
+def measure_round_time(folder: RunFolder) -> float:
+    """Return the mean round duration of w1 in seconds."""
+    spans = pd.read_parquet(folder.table("spans"))
+    starts = spans[(spans["node"] == "w1") & (spans["phase"] == "compute")]["start"].to_numpy()
+    assert len(starts) >= 8
+    return float(starts[-1] - starts[0]) / (len(starts) - 1)
+
+
+def test_round_time_matches_payload_size(folders: dict[float, RunFolder]) -> None:
+    """A 1514-byte frame carries 1448 bytes, and 10 steps take 0.2 s. The tolerance covers the RTT and slow start."""
+    expected = 2 * 8 * PAYLOAD * 1514 / 1448 / RATE + 0.2
+    assert measure_round_time(folders[1.0]) == pytest.approx(expected, rel=0.03)
+
+
+@pytest.mark.parametrize("scale", SCALES[1:])
+def test_scaling_preserves_round_time(folders: dict[float, RunFolder], scale: float) -> None:
+    assert measure_round_time(folders[scale]) == pytest.approx(measure_round_time(folders[1.0]), rel=0.02)
+
+
+@pytest.mark.parametrize("scale", SCALES)
+def test_records_scaled_message_sizes(folders: dict[float, RunFolder], scale: float) -> None:
+    messages = pd.read_parquet(folders[scale].table("messages"))
+    vectors = messages[messages["bytes"] > 1000]["bytes"]
+    assert set(vectors - round(PAYLOAD * scale)) <= set(range(40, 100))  # header, tag and meta

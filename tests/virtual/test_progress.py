@@ -1,0 +1,23 @@
+"""Tests that a guest's progress updates agree with its final records."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+from testbed.spec.run import Failure
+from tests.support.run_checks import agrees_with_its_records
+from tests.virtual.small import carry_out, small
+
+
+def test_progress_matches_records(kernel: Path, tmp_path: Path) -> None:
+    run = small("asgd", failures=(Failure("w3", 4.0),))
+    (folder,), updates = carry_out(kernel, tmp_path, [run])
+    agrees_with_its_records(run, folder, updates[-1])
+    dead = {update.time: update.dead for update in updates}
+    assert (dead[3.0], dead[4.5]) == ([], ["w3"])
+    links = pd.read_parquet(folder.table("links"))
+    newest = links[links["time"] == links["time"].max()].set_index("port")["utilisation"]
+    assert updates[-1].fullest == pytest.approx(newest.nlargest(3).to_dict(), abs=1e-3)
