@@ -22,7 +22,7 @@ tune: {lr: [0.1, 0.3]}
 def test_recommends_communication_efficient_algorithm(kernel: Path, tmp_path: Path) -> None:
     """A step takes 20 ms and its communication 100 ms, so FedAvg beats SSGD."""
     (tmp_path / "mine.yaml").write_text(EXPERIMENT)
-    result = command(tmp_path, "advise", "mine.yaml", "--among", "ssgd, fedavg")
+    result = command(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg")
     assert (result.returncode, result.stderr) == (0, "")
     assert "Fastest of 2 algorithms: fedavg" in result.stdout
     steps = re.search(r"algorithms: \[\{fedavg: \{(?:local_steps: (\d+), )?lr: [\d.]+\}\}\]", result.stdout)
@@ -40,15 +40,18 @@ def test_horizon_allows_for_slowest_link() -> None:
 @pytest.mark.parametrize(
     ("args", "message"),
     [
-        (["nowhere"], '"nowhere" is not a network'),
-        (["homes", "--payload", "apples"], '"apples" is not a size'),
-        (["homes", "--among", "ssgd,fedavgg"], 'did you mean "fedavg"?'),
-        (["homes", "--among", "ssgd"], "a race needs two algorithms or more"),
-        (["homes", "--among", "./none.py,ssgd"], "--among: there is no file"),
-        (["homes", "--among", ","], "--among names no algorithm"),
-        (["there/mine.yaml", "--among", "./broken.py,ssgd"], "broken.py:1: importing the file fails"),  # cwd-relative
-        (["mine.yaml", "--step", "1 s"], "says itself what is trained"),
-        (["bare.yaml"], "bare.yaml:1: horizon: is missing"),
+        (["nowhere"], '"nowhere" is not a built-in network'),
+        (["homes", "--payload", "apples"], 'expected a size such as "64 kB", got "apples"'),
+        (["homes", "--algorithms", "ssgd,fedavgg"], 'did you mean "fedavg"?'),
+        (["homes", "--algorithms", "ssgd"], "at least two algorithms are required"),
+        (["homes", "--algorithms", "./none.py,ssgd"], "--algorithms: no such file"),
+        (["homes", "--algorithms", ","], "--algorithms is empty"),
+        (
+            ["there/mine.yaml", "--algorithms", "./broken.py,ssgd"],
+            "broken.py:1: importing the file fails",
+        ),  # cwd-relative
+        (["mine.yaml", "--step", "1 s"], "already defines the workload"),
+        (["bare.yaml"], "bare.yaml:1: horizon: missing required key"),
     ],
 )
 def test_rejects_invalid_input(tmp_path: Path, args: list[str], message: str) -> None:

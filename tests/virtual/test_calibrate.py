@@ -95,9 +95,7 @@ def test_reports_errors(process: CompletedProcess[str], calibration: Calibration
     output = " ".join(process.stdout.split())
     target = calibration.worst("target")
     assert target is not None and target.error is not None
-    expected = (
-        f"Against emulation (seed 3): time to 60 % off by up to {100 * target.error:+.1f} %, workers' times off by"
-    )
+    expected = f"Compared with emulation (seed 3): time to 60 % off by up to {target.error:+.1%}, worker times off by"
     assert expected in output
     for row in calibration.rows:
         assert f"{row.sim:.2f} s" in output and f"{row.virtual:.2f} s" in output
@@ -115,6 +113,6 @@ def test_later_sim_run_reports_calibration(process: CompletedProcess[str], folde
     mtime = (folder / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns
     result = command(folder, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
     assert (result.returncode, result.stderr) == (0, "")
-    assert "Against emulation (seed 3)" in " ".join(result.stdout.split())
+    assert "Compared with emulation (seed 3)" in " ".join(result.stdout.split())
     assert (folder / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns == mtime
     assert (folder / "results" / "x-sim" / "ssgd" / "seed=4" / "DONE").exists()

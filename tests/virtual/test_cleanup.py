@@ -32,7 +32,7 @@ def test_signal_marks_all_runs_as_failed(
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     (tmp_path / "temporary").mkdir()
     with nothing_left(tmp_path / "temporary"):
-        command = Command(tmp_path / "x.yaml", tmp_path / "temporary", "--at-once", "2")
+        command = Command(tmp_path / "x.yaml", tmp_path / "temporary", "--jobs", "2")
         for _ in range(2):
             command.until("training")
         command.disturb(signum, times)

@@ -57,9 +57,9 @@ def test_hosts_have_private_file_systems(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("image", "args", "message"),
     [
-        ("images/test.tar", ("grep",), "the image FOLDER/images/test.tar has no program grep; "),
+        ("images/test.tar", ("grep",), "image FOLDER/images/test.tar: grep not found; "),
         ("./images/test.tar", ("./script.sh",), "./script.sh is not executable; "),
-        ("./other", ("ls",), "there is no image FOLDER/other; write one with: docker save NAME -o image.tar"),
+        ("./other", ("ls",), "image FOLDER/other not found; create one with: docker save NAME -o image.tar"),
     ],
 )
 def test_reports_missing_image_or_program(folder: Path, image: str, args: tuple[str, ...], message: str) -> None:
@@ -100,7 +100,7 @@ def test_image_does_not_change_training(folder: Path, kernel: Path) -> None:
 def test_reports_missing_library(folder: Path, kernel: Path) -> None:
     image = build_python_image(folder / "python.tar", "numpy")
     (run,), _ = carry_out(kernel, folder / "results", [small(container=image)])
-    message = f"RunFailed: workers cannot run in {image.image}: its Python has no annotated_types; "
+    message = f"RunError: workers cannot run in {image.image}: annotated_types is not installed; "
     assert (run.failure or "").startswith(message)
 
 
@@ -111,5 +111,5 @@ def test_rejects_image_without_python(folder: Path) -> None:
     }  # fmt: skip
     (folder / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))
     result = command(folder, "run", "net.yaml")
-    assert result.returncode == 2 and f"the image {folder}/images/test.tar has no program python" in result.stderr
+    assert result.returncode == 2 and f"image {folder}/images/test.tar: python not found" in result.stderr
     assert not (folder / "results").exists()

@@ -48,11 +48,11 @@ def build_runs() -> dict[str, RunSpec]:
 
 
 UNCAUGHT = {
-    "drop_task": "DeadlinePassed: w2 waited 1 s for 'never' from anyone",
+    "drop_task": "DeadlinePassed: w2 waited 1 s for 'never' from any node",
     "keep_task": "KeyError: 'injected'",
     "orphan_task": "KeyError: 'injected'",
     "fail_callback": "ValueError: w2 failed in its callback",
-    "await_cancelled": "CancelledError: an activity that was awaited had been cancelled",
+    "await_cancelled": "CancelledError: awaited a cancelled activity",
 }
 """Expected failure message of each termination case."""
 
@@ -144,7 +144,7 @@ def test_host_failure_breaks_circular_wait(folders: dict[str, RunFolder]) -> Non
 def test_deadlock_ends_run(folders: dict[str, RunFolder], request: pytest.FixtureRequest) -> None:
     if "sim" in request.node.callspec.id:  # only the simulator detects deadlock
         reason = folders["deadlock"].failure or ""
-        assert "Deadlock: deadlock at 0 s: w1 waits for 'never' from w3; w2 waits for 'never' from w1" in reason
+        assert "DeadlockError: deadlock at 0 s: w1 waits for 'never' from w3; w2 waits for 'never' from w1" in reason
         return
     rows = read_notes(folders["deadlock"])
     assert sorted(rows["node"]) == ["w1", "w2", "w3"] and (rows["name"] == "started").all()

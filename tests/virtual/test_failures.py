@@ -17,12 +17,14 @@ import pytest
 
 from testbed.engines.emulated import run_process, supervisor
 from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.status import say
 from testbed.engines.emulated.workdirs import temporary_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
+from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, command_line, processes_of, wait_until
 from tests.virtual.small import carry_out, small
 
@@ -33,6 +35,7 @@ compute: {step: 20 ms}
 algorithms: [ssgd]
 horizon: {time: 10 h, evaluate_every: 1 min, target: 99 %}
 """
+REPORT_BOOT = f"from {say.__module__} import {say.__name__} as report\nreport('booted')\n"
 LONG = Horizon(time=100_000, evaluate_every=1000, target=0.8)
 
 
@@ -79,13 +82,13 @@ def run_until_failure(kernel: Path, tmp_path: Path, **settings: Any) -> tuple[st
 def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
     guest_script("open('/proc/sysrq-trigger', 'w').write('c')")
     reason, _ = run_until_failure(kernel, tmp_path)
-    assert reason.startswith("the guest's kernel stopped: Kernel panic")
+    assert reason.startswith("the guest kernel stopped: Kernel panic")
     assert "sysrq triggered crash" in reason
 
 
 @pytest.mark.parametrize("script", ["while True: pass", "import os\nos.read(os.pipe()[0], 1)"])
 def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None], script: str) -> None:
-    guest_script("from testbed.engines.emulated.status import say\nsay('booted')\n" + script)
+    guest_script(REPORT_BOOT + script)
     reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(whole=60, silence=4))
     assert reason.startswith("no output from the guest for 4 s; killed as hung")
     assert seconds < 30
@@ -93,7 +96,7 @@ def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[
 
 def test_enforces_wall_clock_timeout(kernel: Path, tmp_path: Path) -> None:
     reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(whole=8, silence=60))
-    assert reason.startswith("stopped after 8 s, the wall-clock limit of a run")
+    assert reason.startswith("timed out after 8 s of wall-clock time")
     assert seconds < 30
     (metrics,) = tmp_path.rglob("metrics.parquet")  # partial results are kept
     assert len(pd.read_parquet(metrics))
@@ -174,7 +177,7 @@ def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None
     command.kill()
     (folder,) = temporary_root().iterdir()
     assert wait_until(lambda: not processes_of(temporary_root()), seconds=5)
-    assert clean(temporary_root()) == (0, [f"removed the folder {folder}"])
+    assert clean(temporary_root()) == (0, [f"removed directory {folder}"])
     assert clean(temporary_root()) == (0, [])
 
 
@@ -200,7 +203,7 @@ def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pyt
 
     monkeypatch.setattr(run_process, "plan", make_wrong_plan)
     reason, _ = run_until_failure(kernel, tmp_path)
-    assert "the network does not match the file (12 faults)" in reason
+    assert "the network is out of tolerance (12 deviations)" in reason
     run = small()
     folders, _ = carry_out(kernel, tmp_path / "marked", [run], keep_going=True)
     assert folders[0].done
@@ -216,28 +219,15 @@ def test_failed_run_does_not_affect_next_run(kernel: Path, tmp_path: Path) -> No
 
 
 def test_reports_crashed_node(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
-    guest_script(
-        "import os, signal, sys\n"
-        "import json, testbed.engines.emulated.platform as ground, testbed.engines.emulated.session as session\n"
-        "from pathlib import Path\n"
-        "from testbed.engines.virtual.platform import GuestPlatform\n"
-        "from testbed.engines.virtual.init import RESULTS\n"
-        "live = ground.live\n"
-        "def dying(context, place, pipes, enter):\n"
-        "    if place.name == 'w2':\n"
-        "        os.kill(os.getpid(), signal.SIGSEGV)\n"
-        "    live(context, place, pipes, enter)\n"
-        "ground.live = dying\n"
-        "session.carry_out(json.loads(sys.argv[1]), RESULTS, GuestPlatform({}))\n"
-    )
+    guest_script((SCRIPTS / "crash_worker.py").read_text())
     reason, seconds = run_until_failure(kernel, tmp_path, run=small())
-    assert reason.startswith("RunFailed: w2 exited unexpectedly (SIGSEGV)")
+    assert reason.startswith("RunError: w2 exited unexpectedly (SIGSEGV)")
     assert seconds < 40
 
 
 def test_guest_processes_exit_with_kernel(kernel: Path, tmp_path: Path) -> None:
     script = tmp_path / "spin.py"
-    script.write_text("from testbed.engines.emulated.status import say\nsay('booted')\nwhile True: pass")
+    script.write_text(REPORT_BOOT + "while True: pass")
     guest = Guest("test", kernel)
     try:
         guest.boot("script", {"results": str(tmp_path), "script": str(script), "arguments": []}, seed=1)

@@ -94,7 +94,7 @@ def test_mininet_compatibility(observed: dict[str, Any]) -> None:
     assert observed["delay"] == [*port, "netem delay", 10_000_000, 7_000_000]
     assert observed["rate"][:4] == [*port, "htb rate", 12_500_000]
     assert observed["queue"] == [*port, "bfifo limit", 250_000, 1000]
-    assert observed["gone"][:4] == [*port, "queue 1:", "netem"]
+    assert observed["gone"][:4] == [*port, "qdisc 1:", "netem"]
     assert observed["tc delay"] == observed["tc rate"] == observed["tc queue"] == observed["tc gone"] == ""
 
     assert observed["changed trip"] == pytest.approx(0.151, abs=RTT_TOLERANCE)

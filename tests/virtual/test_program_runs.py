@@ -62,12 +62,12 @@ def test_reported_metrics_are_recorded_and_compared(folder: Path) -> None:
     assert (folder / "results/x/early/seed=1/program-report.py").read_text() == REPORT
 
     # Runs are cached until a rerun is requested, which reproduces them, or the program changes.
-    assert "done already" in command(folder, "run", "x.yaml").stdout
+    assert "already done" in command(folder, "run", "x.yaml").stdout
     before = (folder / "results/x/early/seed=1/links.parquet").read_bytes()
     assert command(folder, "run", "x.yaml", "--again").returncode == 0
     assert (folder / "results/x/early/seed=1/links.parquet").read_bytes() == before
     (folder / "report.py").write_text(REPORT + "print('more')\n")
-    assert "done already" not in command(folder, "run", "x.yaml").stdout
+    assert "already done" not in command(folder, "run", "x.yaml").stdout
 
 
 def test_mixes_algorithms_and_programs(folder: Path) -> None:
@@ -81,16 +81,18 @@ algorithms: [allreduce]
     result = command(folder, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     assert load(folder / "results" / "x").done["algorithm"].tolist() == ["allreduce", "early"]
-    assert "other code" not in result.stdout + result.stderr
+    assert not any(
+        text in result.stdout + result.stderr for text in ("code differs", "different code", "different version")
+    )
 
 
 @pytest.mark.parametrize(
     ("script", "message"),
     [
-        ("sys.exit('no more memory')", "w1 ended with 1; w2 ended with 1"),
-        ("""print('metric: {"accuracy": 81}')""", '"accuracy" is a share from 0 to 1'),
-        ("""print('metric: {"round": Infinity}')""", '"round" counts, so it is a whole number'),
-        ("print('metric: 0.8')", 'write an object, like metric: {"accuracy": 0.81}'),
+        ("sys.exit('no more memory')", "w1 exited with code 1; w2 exited with code 1"),
+        ("""print('metric: {"accuracy": 81}')""", '"accuracy" must be between 0 and 1'),
+        ("""print('metric: {"round": Infinity}')""", '"round" must be a non-negative integer'),
+        ("print('metric: 0.8')", 'expected a JSON object, such as metric: {"accuracy": 0.81}'),
         ("print('metric: {')", "Expecting property name"),
     ],
 )
@@ -116,20 +118,20 @@ def test_programs_without_metrics_are_ranked_by_runtime(folder: Path) -> None:
     (folder / "report.py").write_text("import sys, time\ntime.sleep(int(sys.argv[1]))\n")
     result = command(folder, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
-    assert "They ended in this order: early after 2.0 s, late after 5.0 s." in result.stdout.replace("\n", " ")
+    assert "Order of completion: early after 2.0 s, late after 5.0 s." in result.stdout.replace("\n", " ")
     assert (folder / "results/x/report.html").is_file()
 
 
 @pytest.mark.parametrize(
     ("replacement", "message"),
     [
-        (("python3 report.py 5", "pyhton3 report.py 5"), "late: programs[0]: there is no program pyhton3; "),
-        (("late:", "l/te:"), 'x.yaml:5: programs["l/te"]: "l/te" cannot name a folder; '),
+        (("python3 report.py 5", "pyhton3 report.py 5"), "late: programs[0]: pyhton3: command not found; "),
+        (("late:", "l/te:"), 'x.yaml:5: programs["l/te"]: invalid label "l/te"; '),
         (("on: [w1, w2]", "on: [w1, w9]"), 'x.yaml:3: programs: "w9" is not a host of this network. '),
-        (("python3 report.py 5", '""'), "x.yaml:5: programs.late.run: an empty command runs nothing; "),
+        (("python3 report.py 5", '""'), "x.yaml:5: programs.late.run: empty command; "),
         (
             ("{run: python3 report.py 5, on: [w1, w2]}", "[]"),
-            "x.yaml:5: programs.late: an empty list is not a list of programs; ",
+            "x.yaml:5: programs.late: expected a list of programs such as ",
         ),
     ],
 )
@@ -148,7 +150,7 @@ def test_sim_engine_rejects_programs(folder: Path) -> None:
 
 def test_cluster_rejects_programs(folder: Path) -> None:
     result = command(folder, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
-    assert result.returncode == 2 and result.stderr == "programs of your own run on this machine; leave out --cluster\n"
+    assert result.returncode == 2 and result.stderr == "programs can only run locally; omit --cluster\n"
 
 
 def test_exec_requires_selecting_one_program(folder: Path) -> None:

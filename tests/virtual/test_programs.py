@@ -78,7 +78,7 @@ def test_transfer_time_matches_link(run: Run, tmp_path: Path) -> None:
 def test_polling_advances_virtual_time(run: Run, tmp_path: Path) -> None:
     # The datagram is sent at 5 s and crosses two links with 20 ms latency each.
     (tmp_path / "poll.py").write_text(POLL)
-    result = run("--on", "w1,w2", "--limit", "60", "--", "python3", "poll.py", "{rank}")
+    result = run("--on", "w1,w2", "--timeout", "60", "--", "python3", "poll.py", "{rank}")
     assert re.fullmatch(r"w1 \| at last 5\.04\d?\n", result.stdout), result.stdout + result.stderr
 
 
@@ -87,10 +87,12 @@ def test_exit_status_and_timeouts(run: Run) -> None:
     assert (failed.returncode, failed.stdout) == (1, "")
     assert failed.stderr.startswith("failed: w1 (exit code 3), w2 (SIGSEGV); ")
     timed_out = run("--on", "w1,w2", "--time", "30 s", "--", "sh", "-c", "[ $RANK = 0 ] || sleep 1000")
-    assert timed_out.returncode == 1 and timed_out.stderr.startswith("still running: w2; the virtual time is over; ")
-    spinning = run("--on", "w1", "--limit", "10", "--", "sh", "-c", "echo go; while :; do :; done")
+    assert timed_out.returncode == 1 and timed_out.stderr.startswith(
+        "still running: w2; reached the virtual time limit; "
+    )
+    spinning = run("--on", "w1", "--timeout", "10", "--", "sh", "-c", "echo go; while :; do :; done")
     assert (spinning.returncode, spinning.stdout) == (1, "go\n") and spinning.stderr.startswith(
-        "still running: w1; 10 s of this machine are over"
+        "still running: w1; timed out after 10 s of wall-clock time"
     )
     daemon = run("--on", "w1", "--", "sh", "-c", "sleep 1000 & echo started")
     assert (daemon.returncode, daemon.stdout) == (0, "started\n")
@@ -109,7 +111,7 @@ def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
 def test_truncates_excessive_output(run: Run) -> None:
     result = run("--on", "w1", "--", "sh", "-c", "yes | head -c 100000000; echo end >&2")
     assert result.returncode == 0 and result.stderr.startswith("end\n")
-    assert len(result.stdout) < 11_000_000 and result.stdout.endswith("let the program write to a file)\n")
+    assert len(result.stdout) < 11_000_000 and result.stdout.endswith("write to a file instead)\n")
 
 
 def test_start_order_and_service_shutdown(run: Run, tmp_path: Path) -> None:
@@ -137,14 +139,14 @@ programs:
 @pytest.mark.parametrize(
     ("args", "message"),
     [
-        (("--", "./none"), "there is no program ./none; "),
-        (("--", "./net.yaml"), "./net.yaml is not executable; make it so: chmod +x ./net.yaml"),
+        (("--", "./none"), "./none: command not found; "),
+        (("--", "./net.yaml"), "./net.yaml is not executable; run: chmod +x ./net.yaml"),
         (("--on", "w9", "--", "ls"), '"w9" is not a host of this network. '),
-        (("--on", "w1,w1", "--", "ls"), "w1, w1: a host is named twice"),
-        ((), "net.yaml has no programs; write one after --, like: testbed exec net.yaml -- python train.py"),
+        (("--on", "w1,w1", "--", "ls"), "w1, w1: duplicate host"),
+        ((), "net.yaml has no programs; add one after --, for example: testbed exec net.yaml -- python train.py"),
         (("--on", ",", "--", "ls"), '"" is not a host of this network. '),
-        (("--", ""), "there is no program with an empty name; "),
-        (("--env", "NO_SUCH", "--", "ls"), "--env NO_SUCH: this shell has no such variable"),
+        (("--", ""), "(empty name): command not found; "),
+        (("--env", "NO_SUCH", "--", "ls"), "--env NO_SUCH: variable is not set"),
     ],
 )
 def test_rejects_invalid_input(run: Run, args: tuple[str, ...], message: str) -> None:

@@ -1,0 +1,22 @@
+"""Guest script that executes a run in which w2 crashes with SIGSEGV at startup."""
+
+import json
+import os
+import signal
+import sys
+
+from testbed.engines.emulated import platform
+from testbed.engines.emulated.session import carry_out
+from testbed.engines.emulated.status import RESULTS
+from testbed.engines.virtual.platform import GuestPlatform
+from testbed.node.participant import live
+
+
+def run_or_crash(context, placement, pipes, enter):
+    if placement.name == "w2":
+        os.kill(os.getpid(), signal.SIGSEGV)
+    live(context, placement, pipes, enter)
+
+
+setattr(platform, live.__name__, run_or_crash)
+carry_out(json.loads(sys.argv[1]), RESULTS, GuestPlatform({}))
