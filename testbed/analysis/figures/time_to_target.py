@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 from matplotlib.axes import Axes
+from matplotlib.ticker import LogLocator
 
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
@@ -43,6 +44,7 @@ def time_to_target(results: Results, width: float = PAGE) -> Sheet | None:
     if min(times) > 0 and end > LOG_FROM * min(times):
         axes.set_xscale("log")
         axes.set_xlim(min(times) / 1.25, 1.25 * end)
+        axes.xaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
         axes.xaxis.set_major_formatter("{x:g}")
         axes.xaxis.set_minor_formatter("")
     else:

@@ -181,12 +181,12 @@ class Summary:
 
     @property
     def goal(self) -> str:
-        """The formatted target, such as "80%" or "loss 0.5"."""
+        """The formatted target, such as "80 %" or "loss 0.5"."""
         return self.metric.goal(self.target)
 
     @property
     def short_goal(self) -> str:
-        """The formatted target without the metric name, such as "80%" or "0.5"."""
+        """The formatted target without the metric name, such as "80 %" or "0.5"."""
         return self.metric.shown(self.target)
 
 

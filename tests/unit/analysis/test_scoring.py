@@ -69,7 +69,7 @@ def test_fastest_control_is_unranked_and_warns(tmp_path):
     assert results.answer.startswith("fedavg reaches 80 % first")
     for text in (str(results), (results.folder / "report.html").read_text()):
         assert "this task cannot rank communication methods" in text
-        assert "(decides)" in text
+        assert "(ranked)" in text
     final = results.metrics.query("algorithm == 'alone' and time == 12").set_index("node")["accuracy"]
     assert summary["final_consensus"]["alone"] == final["(mean)"]
     assert summary["final_workers"]["alone"] == pytest.approx(final[["w1", "w2", "w3"]].mean())
@@ -81,7 +81,7 @@ def test_fastest_control_is_unranked_and_warns(tmp_path):
 
 
 def test_sweep_counts_combinations_solved_by_control(tmp_path):
-    """A worker that holds four of ten classes cannot reach 80 % alone."""
+    """A worker that holds four of ten classes cannot reach 80% alone."""
     matrix = {"workload.partition": {"iid": "iid", "non-iid": {"classes": 4}}}
     results = run(tmp_path, matrix=matrix, horizon=EASY["horizon"] | {"score": "workers"})
     assert "without communicating in 1 of 2 combinations" in results.answer
@@ -109,5 +109,5 @@ def test_custom_algorithm_named_local_is_not_control():
 
 
 def test_rejects_sustain_above_evaluation_count(tmp_path):
-    with pytest.raises(SpecError, match="49 is more than the number of evaluations in a run; write 48 or less"):
+    with pytest.raises(SpecError, match=r"49 exceeds the number of evaluations \(48\); reduce it"):
         run(tmp_path, horizon=EASY["horizon"] | {"sustain": 49})

@@ -121,7 +121,7 @@ def test_subtitle_shows_unscaled_bandwidth(tmp_path: Path) -> None:
     specs = {key: replace(run, workload=workload, events=(event,)) for key, run in results.specs.items()}
     text = " ".join(subtitle(replace(results, specs=specs))).replace("\N{EN DASH}", "-")
     assert "demo: 2 workers, star, 1.5-15 Gbit/s, " in text and "from 9 s s to w1 at 150 Mbit/s" in text
-    assert "weighs 5 MB on the network; to run faster, its payload and all rates were divided by 150" in text
+    assert "with a 5 MB payload; for speed, the payload and all bandwidths were divided by 150" in text
 
 
 def test_lists_per_algorithm_learning_rates() -> None:
@@ -137,7 +137,7 @@ def test_subtitle_notes_averaged_scores(tmp_path: Path) -> None:
     assert len(subtitle(results)) == 2
     peers = results.metrics.assign(node=["w1" if version % 2 else "w2" for version in results.metrics["version"]])
     peers.loc[peers["algorithm"] == "ssgd", "node"] = "server"
-    assert subtitle(replace(results, metrics=peers))[2:] == ["fedavg: mean score of the workers' own models"]
+    assert subtitle(replace(results, metrics=peers))[2:] == ["FedAvg: mean score of the workers' local models"]
 
 
 def test_version_warning_appears_in_all_outputs(tmp_path: Path) -> None:
@@ -154,7 +154,7 @@ def test_describes_network() -> None:
     lossy = replace(star((1e9,)).links[0], backward=Channel(0.5e9, 0.03, loss=0.01))
     network = replace(star((1e9,)), links=(lossy,), name="pair")
     text = network_in_words(network).replace("\N{EN DASH}", "-")
-    assert text == "1 worker, pair, 500-1000 Mbit/s, RTT to the server 40 ms, loss 0-1 %"
+    assert text == "1 worker, pair, 500-1000 Mbit/s, RTT to the server 40 ms, loss 0-1%"
     flat = Network("lan", (Site("s", ("a", "b"), Channel(1e6, 0.005)),), (), ("a", "b"))
     assert network_in_words(flat) == "2 workers, lan, 1 Mbit/s, RTT 10 ms"
 

@@ -102,7 +102,7 @@ def test_map_shows_utilisation_and_changed_links() -> None:
     results = recorded(RUN, links=counters, changes=[(60.0, "s0>centre", 1e6, 0.01, 0, 0.0)])
     figure = load_map(results)
     assert figure is not None
-    assert "mean link utilisation 50 %, peak 80 % (w0 to centre, 60\N{EN DASH}120 s)" in figure.caption
+    assert "mean link utilisation 50%, peak 80% (w0 to centre, 60\N{EN DASH}120 s)" in figure.caption
     before, after = figure.axes[:2]
     assert [axes.get_title(loc="right") for axes in (before, after)] == ["", "10x slower"]
     first, second = (
@@ -158,7 +158,7 @@ def test_normalises_pulls_and_outlines_slow_paths() -> None:
     assert [len(lines.get_segments()) for axes in (first, second) for lines in axes.collections
             if isinstance(lines, LineCollection)] == [12, 0]  # fmt: skip
     # All paths of w2 are slow. w0 and w1 make 20% and 0% of their pulls from w2, which is one of two peers.
-    assert "10 % of pulls cross an avoidable slow link (uniform selection: 50%)" in figure.caption
+    assert "10% of pulls cross an avoidable slow link (uniform selection: 50%)" in figure.caption
 
 
 def test_outline_of_single_cell() -> None:

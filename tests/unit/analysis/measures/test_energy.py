@@ -57,7 +57,7 @@ def test_includes_server_with_power_model(results: Results) -> None:
 
 def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
     """The medians are 291 J and 370 J, and the per-seed ratios 1.27, 1.28 and 1.38."""
-    expected = "fedavg takes the least energy to 80 %: 291 J, 1.27x [1.17, 1.51] less than ssgd."
+    expected = "fedavg uses the least energy to reach 80 %: 291 J, 1.27x [1.17, 1.51] less than ssgd."
     assert answer(summarise(results)).endswith(f" faster than ssgd. {expected}")
     table = readable(results).set_index("algorithm")
     assert table["energy (kJ)"].to_dict() == {"fedavg": "0.291 [0.265, 0.317]", "ssgd": "0.37 [0.34, 0.436]"}
@@ -71,7 +71,7 @@ def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
 def test_fastest_algorithm_can_use_more_energy(results: Results) -> None:
     """At 50 W of compute power, FedAvg uses 1,100 + 66 + 5 J."""
     high_power = replace(results, power={"w0": replace(WORKER, computing=50), "w1": WORKER})
-    assert "ssgd takes the least energy to 80 %: 370 J, 3.16x" in answer(summarise(high_power))
+    assert "ssgd uses the least energy to reach 80 %: 370 J, 3.16x" in answer(summarise(high_power))
 
 
 def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> None:
@@ -84,8 +84,8 @@ def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> N
     assert not [name for name in readable(no_power).columns if "energy" in name]
     assert "joules" not in summarise_sweep("x", [({}, no_power)]).frame().columns
     assert energy_frame(no_power).empty
-    assert "over energy" not in write_page(no_power, tmp_path / "plain.html").read_text()
-    assert "over energy" in write_page(results, tmp_path / "known.html").read_text()
+    assert "vs energy" not in write_page(no_power, tmp_path / "plain.html").read_text()
+    assert "vs energy" in write_page(results, tmp_path / "known.html").read_text()
 
 
 def test_curves_end_at_last_evaluation(results: Results) -> None:

@@ -38,7 +38,7 @@ def test_reports_reduced_skew_with_few_workers() -> None:
             make_counts(*(np.bincount(labels[part], minlength=10).tolist() for part in parts)), {"dirichlet": 0.1}
         )
 
-    assert describe(3).endswith("With many workers, Dirichlet 0.1 gives 71 %.")
+    assert describe(3).endswith("With many workers, Dirichlet 0.1 gives 71%.")
     assert describe(600).endswith("from the global class distribution), as expected for Dirichlet 0.1.")
 
 

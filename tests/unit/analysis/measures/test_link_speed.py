@@ -22,7 +22,7 @@ matrix:
   network.links.rtt: {none: 0 ms, long: 100 ms}
   network.links.rate: [100 Mbit/s, 10 Mbit/s, 1 Gbit/s]
 algorithms: [{diloco: {local_steps: 20}}]
-horizon: {rounds: 3, time: 1 h, evaluate_every: 1 h, target: 99 %}
+horizon: {rounds: 3, time: 1 h, evaluate_every: 1 h, target: 99%}
 engine: sim
 sim: {slow_start: false}
 """
@@ -54,13 +54,13 @@ def test_ideal_link_ignores_latency() -> None:
 def test_headline_and_table() -> None:
     curves = [make_curve(0.0, 0.5e9, 20e9), make_curve(0.1, 0.5e9, 20e9)]
     assert speeds_in_words(curves) == (
-        "Workers compute for 90 % of their time with a from 9 Gbit/s (0 s) on; not even on 20 Gbit/s with 0.1 s."
+        "a reaches 90% compute utilisation at 9 Gbit/s (0 s); 20 Gbit/s is not enough with 0.1 s."
     )
     assert speeds_in_words([make_curve(0.0, 20e9), make_curve(0.05, 5e9, 20e9)]) == (
-        "Workers compute for 90 % of their time with a from 16 Gbit/s (0.05 s) on, and even on 20 Gbit/s (0 s)."
+        "a reaches 90% compute utilisation at 16 Gbit/s (0.05 s), and even at 20 Gbit/s (0 s)."
     )
     assert needed_speeds(curves) == [
-        ["algorithm", "delay", "50 %", "80 %", "90 %", "95 %", "99 %"],
+        ["algorithm", "delay", "50%", "80%", "90%", "95%", "99%"],
         ["a", "formula", "1 Gbit/s", "4 Gbit/s", "9 Gbit/s", "19 Gbit/s", "99 Gbit/s"],
         ["", "0 s", "1 Gbit/s", "4 Gbit/s", "9 Gbit/s", "19 Gbit/s", "-"],
         ["", "0.1 s", "1.1 Gbit/s", "6.7 Gbit/s", "-", "-", "-"],
@@ -96,7 +96,7 @@ def test_bandwidth_sweep(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(SWEEP)
     process = command(tmp_path, "run", "x.yaml")
     assert process.returncode == 0, process.stderr
-    assert "Workers compute for 90 % of their time with diloco from" in process.stdout
+    assert "diloco reaches 90% compute utilisation at" in process.stdout
     frame = pd.read_csv(tmp_path / "results" / "x" / "link_speed.csv").set_index(["rtt", "rate"])
     assert frame["computing"].to_list() == pytest.approx([1.0] * 6)
     for rtt, delay in (("none", 0.0), ("long", 0.1)):  # there are two links between two workers
@@ -104,7 +104,7 @@ def test_bandwidth_sweep(tmp_path: Path) -> None:
             expected = 6 * (chunk_bits * 1514 / 1448 / rate + delay)
             assert frame["blocked"][rtt, rate] == pytest.approx(expected, rel=0.004)
             assert frame["sent"][rtt, rate] == pytest.approx(6e6, rel=0.004)
-    assert (tmp_path / "results" / "x" / "link_speed.md").read_text().startswith("| algorithm | rtt | 50 % |")
+    assert (tmp_path / "results" / "x" / "link_speed.md").read_text().startswith("| algorithm | rtt | 50% |")
     assert (tmp_path / "results" / "x" / "sweep.png").exists()
 
 

@@ -22,7 +22,7 @@ def test_median_interval_is_range_up_to_five_seeds() -> None:
 
 
 def test_median_interval_of_nine_excludes_extremes() -> None:
-    """P(Bin(9, 1/2) <= 1) = 2 % and P(Bin(9, 1/2) <= 2) = 9 %, so the ends are the second values."""
+    """P(Bin(9, 1/2) <= 1) = 2% and P(Bin(9, 1/2) <= 2) = 9%, so the ends are the second values."""
     assert interval([float(n) for n in range(1, 10)]) == (2.0, 8.0)
 
 
@@ -67,7 +67,7 @@ def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
     assert tidy.loc[("fedavg", "time"), ["factor_low", "factor_high"]].tolist() == pytest.approx([2.24, 3.05], abs=1e-3)
     assert tidy.loc[("fedavg", "bytes"), "factor"] == 8.0
     heading, _, fedavg, *_, note = (" ".join(line.split()) for line in markdown.read_text().splitlines())
-    assert note == "Medians with the range over seeds; speedups with the 95 % confidence interval."
+    assert note == "Medians with the range over seeds; speedups with the 95% confidence interval."
     assert heading.startswith("| algorithm | time to 80 % (s) | speedup over ssgd |")
     assert fedavg.startswith("| fedavg | 22.0 [20.0, 24.0] | 2.50 [2.24, 3.05] | 1.0")
     assert r"fedavg & 22.0 [20.0, 24.0] & 2.50 [2.24, 3.05] & 1.0 & 2 & 640 \\" in latex.read_text()

@@ -48,7 +48,7 @@ def test_rejects_invalid_target(text: str, message: str) -> None:
 
 
 def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
-    # fedavg is at 91, 92 and 93 % after 100 s; ssgd ends at 81 %.
+    # fedavg is at 91, 92 and 93% after 100 s; ssgd ends at 81%.
     three_against_three(tmp_path / "results")
     spec = tmp_path / "results/demo/ssgd/seed=1/spec.yaml"
     before = spec.read_text()
@@ -73,7 +73,7 @@ def test_accepts_decreasing_metric(tmp_path: Path) -> None:
 def test_invalid_target_writes_no_files(tmp_path: Path) -> None:
     three_against_three(tmp_path / "results")
     for target, message in (("75", '75 has no unit, so it is not a percentage. Write it like "80 %".'),
-                         ("", '--target is empty; write it like "80 %"'),
+                         ("", '--target is empty; pass a value such as 80%'),
                          ("worst 70 %", "did not record test accuracy for the worker served worst")):  # fmt: skip
         process = command(tmp_path, "report", "results/demo", "--target", target)
         assert process.returncode == 2 and message in " ".join(process.stderr.split())

@@ -93,7 +93,7 @@ def test_attributes_timeout_to_deadline() -> None:
     spans.append(("server", "recv", "w3", 2.0, 5.0))
     stats = analyse(spans, [make_update("w1", 0, 1.0), make_update("w2", 0, 2.0), *make_broadcast(1, 5.0)], horizon=6.0)
     assert stats == Waits({}, deadlines=0.5)
-    assert waits_in_words(stats) == "Rounds wait for a deadline 50 % of the time."
+    assert waits_in_words(stats) == "Rounds wait for a deadline 50% of the time."
 
 
 def test_ignores_server_wait_while_workers_compute() -> None:
@@ -131,6 +131,6 @@ def test_no_stragglers_without_messages() -> None:
 
 def test_no_dominant_straggler() -> None:
     text = waits_in_words(Waits({"w1": 0.2, "w2": 0.15, "w3": 0.1, "w4": 0.05}))
-    assert text == "Rounds wait for varying stragglers: w1 20 %, w2 15 %, w3 10 % of the time."
+    assert text == "Rounds wait for varying stragglers: w1 20%, w2 15%, w3 10% of the time."
     assert waits_in_words(Waits({f"w{n}": 0.004 for n in range(50)}, 0)) == "Rounds wait for varying stragglers."
     assert waits_in_words(Waits({"w1": 0.004})) == ""

@@ -32,7 +32,7 @@ from testbed.spec.sweep import Sweep, load_sweep
 from testbed.terminal.console import as_text
 from testbed.terminal.sweep_table import sweep_table
 from tests.support.cli import command
-from tests.unit.commands.test_cli import EXPERIMENT
+from tests.support.cli_cases import EXPERIMENT
 
 MATRIX = "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s], workload.lr: [0.1, 0.2, 0.3]}\n"
 
@@ -136,11 +136,11 @@ def test_describes_winners_and_ties() -> None:
     assert [first_in_words(item) for item in (single, close, censored)] == ["a", "a", "-"]
     assert lead_in_words(single) == "4x ahead of b"
     assert lead_in_words(close) == "or b, c and 1 more"
-    assert lead_in_words(censored) == "nobody reaches 80 %"
+    assert lead_in_words(censored) == "80 % not reached"
     assert [lead_in_words(item, 10) for item in (single, close, censored)] == ["4x ahead", "or 3 more", ""]
     assert lead_in_words(close, 15) == "or b and 2 more"
     partial = replace(single.algorithms[1], seeds=3, time=Spread(math.inf, 40.0, math.inf))  # one of three seeds
-    assert lead_in_words(replace(single, algorithms=(single.algorithms[0], partial))) == "others seldom get there"
+    assert lead_in_words(replace(single, algorithms=(single.algorithms[0], partial))) == "others rarely reach it"
     assert Swept("x", (({"rate": "1"}, single),)).crowded
     assert not Swept("x", (({"rate": "1"}, make_summary(a=10.0, b=40.0)),)).crowded
     others = ({"rate": "1"}, make_summary(a=10.0, b=40.0)), ({"rate": "2"}, make_summary(a=10.0, c=40.0))
@@ -179,7 +179,10 @@ def test_rank_agreement_counts_significant_pairs() -> None:
         ({"rate": "1"}, make_summary(a=10.0, b=40.0, c=60.0)),
         ({"rate": "2"}, make_summary(a=10.0, b=40.0, c=40.5)),
     ]
-    model = [({"rate": "1"}, make_summary(a=30.0, b=20.0, c=50.0)), ({"rate": "2"}, make_summary(a=8.0, b=41.0, c=40.0))]
+    model = [
+        ({"rate": "1"}, make_summary(a=30.0, b=20.0, c=50.0)),
+        ({"rate": "2"}, make_summary(a=8.0, b=41.0, c=40.0)),
+    ]
     result = agreement(Swept("x", tuple(reference)), Swept("x-sim", tuple(model)))
     assert result == Agreement(firsts=2, same_first=1, pairs=5, same_order=4)
 
@@ -202,8 +205,7 @@ def test_warns_about_likely_timeout(sweep: Sweep) -> None:
         forecast.learn(run, 7000)
     assert beyond_limit(sweep.runs[:1], forecast, 7001) == ""
     assert beyond_limit(sweep.runs[:1], forecast, 3600) == (
-        "the run may take up to 1 h 57 min of this machine, and a run that has not ended after 60 min is stopped "
-        "without a result; add --limit 14400"
+        "the run may take up to 1 h 57 min but will time out after 60 min; use --timeout 14400"
     )
 
 

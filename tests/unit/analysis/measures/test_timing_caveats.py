@@ -39,7 +39,7 @@ def write_experiment(folder: Path, links: str, scale: str = "1/100", tcp: str = 
 def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     """10 kB fit in the initial window: 0.5 round trips. 1 MB need seven windows: 6.5. The error is 0.5 / 6.5 - 1."""
     write_experiment(tmp_path, "rate: 100 Gbit/s, rtt: 200 ms")
-    expected = "-92 % in transfer time"
+    expected = "-92% in transfer time"
     assert expected in command(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()
     process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
@@ -81,7 +81,7 @@ def test_default_buffers_are_those_of_linux(tmp_path: Path) -> None:
     settings = {setting.key: setting.value for setting in sysctls(run.tcp, 1e9)}
     assert settings["net/ipv4/tcp_rmem"] == "4096 131072 6291456"  # tcp_init() in net/ipv4/tcp.c
     assert settings["net/ipv4/tcp_wmem"] == "4096 16384 4194304"
-    with pytest.raises(SpecError, match='write "default"'):
+    with pytest.raises(SpecError, match='use "default"'):
         write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: stock}")
 
 

@@ -135,7 +135,7 @@ def test_report_without_finished_runs(tmp_path: Path) -> None:
     failed = load_results(tmp_path, "demo")
     for results in (failed, replace(failed, specs={})):
         page = parse_report(results, tmp_path)
-        assert page.texts["h1"] == ["No run of demo is done."]
+        assert page.texts["h1"] == ["No run of demo has finished."]
         assert any("no memory" in reason for reason in page.texts["li"])
 
 
@@ -155,7 +155,9 @@ def test_shows_fidelity_errors_and_versions(tmp_path: Path) -> None:
     (folder.path / "fidelity.json").write_text(json.dumps({"round_trips": rtts, "goodputs": flows}))
     (folder.path / "env.json").write_text(json.dumps({"python": "3.11.2", "packages": {"torch": "2.13.0"}}))
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
-    assert any("at most 0.04 ms (0.1 ms allowed)" in text and "0.5 % (1 % allowed)" in text for text in page.texts["p"])
+    assert any(
+        "RTT error was 0.04 ms (0.1 ms allowed)" in text and "0.5% (1% allowed)" in text for text in page.texts["p"]
+    )
     assert page.texts["dd"] == ["3.11.2", "2.13.0"]
     assert not page.texts.get("code")  # no command was recorded
 
@@ -174,12 +176,19 @@ LOSSY = {
     [
         (
             LOSSY,
-            ["at most 1.2 ms (0.1 ms allowed, plus sampling error from jitter). 1 got no reply.", "at most 1 % (1 %"],
-            "1.2 ms 1 %",
+            [
+                "RTT error was 1.2 ms (0.1 ms allowed, plus sampling error from jitter). 1 probes got no reply.",
+                "goodput error was 1% (1%",
+            ],
+            "1.2 ms 1%",
         ),
         ({"goodputs": [{"measured": 2e6, "expected": None}]}, ["Bulk transfers were not compared"], "not measured not"),
-        ({"round_trips": [{"measured": 1e-5, "expected": 0.0}]}, ["at most 0.01 ms (0.1 ms"], "0.01 ms not compared"),
-        ({"round_trips": [{"measured": None, "expected": 0.02}]}, ["No round trip could be measured."], "not measured"),
+        (
+            {"round_trips": [{"measured": 1e-5, "expected": 0.0}]},
+            ["RTT error was 0.01 ms (0.1 ms"],
+            "0.01 ms not compared",
+        ),
+        ({"round_trips": [{"measured": None, "expected": 0.02}]}, ["No RTT could be measured."], "not measured"),
     ],
 )
 def test_reports_missing_fidelity_measurements(

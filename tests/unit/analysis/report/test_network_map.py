@@ -13,8 +13,8 @@ from tests.support.result_factory import star
 def test_site_distance_follows_rtt() -> None:
     """The RTTs are 20 ms and 40 ms. The radius grows with the square root of the RTT, up to 125 of 400 units."""
     chart = network_map(star(), [])
-    assert chart is not None and chart.middle == "centre"
-    sites = {site.name: (site.x, site.y, site.trip, site.side) for site in chart.places}
+    assert chart is not None and chart.centre == "centre"
+    sites = {site.name: (site.x, site.y, site.rtt, site.side) for site in chart.markers}
     assert sites == {
         "centre": (50.0, 50.0, "", "below"),
         "s0": (72.1, 50.0, "20 ms", "right"),  # 200 + 125 / sqrt(2) = 288.4
@@ -28,7 +28,7 @@ def test_link_shade_follows_utilisation() -> None:
         ("s0>centre", 0.1, 0.3), ("s1>centre", 0.4, 0.4)))  # fmt: skip
     chart = network_map(star(), [light, heavy])
     assert chart is not None
-    assert [load.fullest for load in chart.loads] == ["20 %", "40 %"]
+    assert [load.peak for load in chart.loads] == ["20%", "40%"]
     # The half-link at s0 has half of the overall peak utilisation: 0.12 + 0.88 / 2.
     assert chart.loads[0].shades[-1] == (0.6, "M288.4 150.0L244.2 150.0")
     assert chart.loads[1].shades[-1][0] == 1.0

@@ -17,14 +17,14 @@ from tests.support.result_factory import three_against_three
 def test_names_straggler() -> None:
     computing = {"fast": 0.98, "slow": 0.2, "other": 0.95}
     text = lead_in_words("fast", "slow", computing, Waits({"w3": 0.5, "w2": 0.1}))
-    assert text == "fast's workers compute 98 % of the time, slow's 20 %, as its rounds wait for w3."
+    assert text == "fast's workers compute 98% of the time, slow's 20%, as its rounds wait for w3."
     assert lead_in_words("fast", "other", computing, Waits({"w3": 0.5})) == ""
 
 
 def test_ignores_minor_straggler() -> None:
     """Workers are idle 80% of the time: 10% due to w3 and the rest due to transfers."""
     text = lead_in_words("fast", "slow", {"fast": 0.98, "slow": 0.2}, Waits({"w3": 0.1}))
-    assert text == "fast's workers compute 98 % of the time, slow's 20 %."
+    assert text == "fast's workers compute 98% of the time, slow's 20%."
 
 
 def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
@@ -32,8 +32,8 @@ def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     text = pace_in_words(load_results(tmp_path, "demo"), "fedavg", "ssgd")
     assert "2.50x as fast as ssgd" in text
-    assert "1.67x as many samples a second (29 against 17)" in text
-    assert "0.67x as many for the target (640 against 960)" in text
+    assert "1.67x as many samples per second (29 vs 17)" in text
+    assert "0.67x as many to reach the target (640 vs 960)" in text
 
 
 def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -43,7 +43,7 @@ def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixtu
     Terminal().compared(comparison)
     answer, reason = capsys.readouterr().out.splitlines()[-2:]
     assert answer.startswith("fedavg reaches 80 % first")
-    assert reason.startswith("fedavg is 2.50x as fast as ssgd: its workers process 1.67x as many samples a second")
+    assert reason.startswith("fedavg is 2.50x as fast as ssgd: its workers process 1.67x as many samples per second")
 
 
 def test_averages_worker_time_over_seeds(tmp_path: Path) -> None:

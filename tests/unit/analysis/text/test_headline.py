@@ -38,7 +38,7 @@ def make_headline(folder: Path, times: dict[str, list[float | None]], baseline: 
         (
             {"a": [20.0, 30.0, 40.0], "b": [39.0, 45.0, 50.0]},
             "a reaches 80 % first: 30.0 s (20.0 to 40.0), 1.50x [0.88, 2.70] faster than b; "
-            "the lead over b is not significant, so the order is not certain.",
+            "the lead over b is not significant.",
         ),
         (
             {"a": [24.0, 24.0], "b": [None, None]},
@@ -51,13 +51,13 @@ def make_headline(folder: Path, times: dict[str, list[float | None]], baseline: 
         (
             {"a": [20.0, 21.0], "b": [22.0, 23.0]},
             "a reaches 80 % first: 20.5 s (20.0 to 21.0), 1.10x [1.00, 1.22] faster than b; "
-            "the lead over b is not significant, so the order is not certain; "
+            "the lead over b is not significant; "
             "the gap is below the 2 s between evaluations.",
         ),
         (
             {"a": [10.0, 20.0, 30.0], "b": [15.0, None, None]},  # three seeds with ratios 1.5, > 6 and > 4
             "a reaches 80 % first: 20.0 s (10.0 to 30.0), more than 6.00x faster than b (not reached within 120 s); "
-            "the lead over b is not significant, so the order is not certain.",
+            "the lead over b is not significant.",
         ),
         ({"a": [20.0, 22.0, None]}, "a reaches 80 % in 22.0 s (20.0 to > 120; 2 of 3 seeds)."),
         ({"a": [20.0]}, "a reaches 80 % in 20.0 s; one seed, so the spread is unknown."),
@@ -93,7 +93,7 @@ def test_early_stop_is_not_reported_as_slower(tmp_path: Path) -> None:
     censored = Spread(math.inf, math.inf, math.inf)
     rival = replace(others[0], algorithm="sgd", time=censored, limit=first.time.middle / 2)
     sentence = answer(replace(summary, algorithms=(first, rival), baseline="sgd"))
-    assert f"which sgd has not reached when it ends after {rival.limit:g} s" in sentence
+    assert f"while sgd stops short of the target after {rival.limit:g} s" in sentence
     assert "faster" not in sentence
 
 
@@ -110,7 +110,7 @@ def test_no_finished_runs(tmp_path: Path) -> None:
     folder.begin(run, {})
     folder.fail("out of memory")
     headline = answer(summarise(load_results(tmp_path, "demo")))
-    assert headline == "No run of demo is done; 1 of 1 runs failed or are missing."
+    assert headline == "No run of demo has finished; 1 of 1 runs failed or are missing."
 
 
 def test_formats_finite_and_censored_times() -> None:

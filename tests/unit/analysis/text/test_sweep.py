@@ -77,5 +77,5 @@ def test_large_sweep_summary_lists_frequent_leaders() -> None:
     sweep = Swept("x", tuple(({"rate": str(index)}, result) for index, result in enumerate(parts)))
     assert (
         verdict(sweep)
-        == "b reaches 80 % first, or may be as fast, in 3 of 3 combinations, a in 1. 2 have a clear winner."
+        == "b reaches 80 % first or ties for first in 3 of 3 combinations, a in 1. 2 have a clear winner."
     )
