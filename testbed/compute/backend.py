@@ -1,4 +1,4 @@
-"""What a node computes with, wherever the computing is done."""
+"""Interface through which a node runs gradient and training jobs."""
 
 from __future__ import annotations
 
@@ -9,46 +9,43 @@ from testbed.compute.shared_memory import Job
 
 
 class Computer(Protocol):
-    """One node's access to the objective: one job at a time, started and then collected."""
+    """Compute backend of a node. At most one job is in progress at a time."""
 
     initial: Vector
     tensors: tuple[Tensor, ...]
     """Layout of the model's tensors in the flat vector."""
     samples: int
-    """training samples that this node holds."""
+    """Number of training samples assigned to this node."""
 
-    def begin(self, kind: Job, model: Vector, first: int, batch: int, steps: int, reset: bool, lr: float) -> None:
-        """Start a gradient or local steps; `first` is the number of samples taken before."""
-        ...
+    def begin(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+        """Start a gradient or training job at `offset` in the worker's sample stream."""
 
     async def done(self, due: float | None = None) -> None:
-        """Wait until the job is done; `due` is when it should be, on the loop's clock. Returns at once in
-        virtual time.
+        """Wait for the job to finish. Returns immediately in virtual time.
+
+        `due` is the modelled completion time on the event loop's clock.
         """
-        ...
 
     def collect(self) -> tuple[Vector, float]:
-        """Return the resulting vector, a copy, and the loss. ComputeFailed if the job was rejected."""
-        ...
+        """Return a copy of the result vector, and the loss.
+
+        Raises:
+            ComputeFailed: If the job failed.
+        """
 
     @property
     def cost(self) -> float:
-        """Seconds of processor time of the job collected last."""
-        ...
+        """CPU time of the last collected job, in seconds."""
 
     @property
     def processed(self) -> int:
-        """Samples that all workers together have processed."""
-        ...
+        """Number of samples processed by all workers."""
 
     def count(self, samples: int) -> None:
-        """Add to the samples that this node has processed."""
-        ...
+        """Increase this node's count of processed samples."""
 
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
-        """Queue a model for evaluation. `samples` defaults to the number that all workers have processed by now."""
-        ...
+        """Queue a model for evaluation. `samples` defaults to `processed`."""
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
-        """Set the worker's replica, for whenever all replicas are captured together."""
-        ...
+        """Store the worker's replica for the next capture of all replicas."""

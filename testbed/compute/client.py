@@ -1,4 +1,4 @@
-"""A node's side of the compute service: fill a slot, ring, wait. A guest's clock is stopped meanwhile."""
+"""Node-side client of the compute service. Virtual time is paused while a guest waits for a job."""
 
 from __future__ import annotations
 
@@ -16,113 +16,115 @@ DOORBELL = "/dev/doorbell"
 SHARED = "/dev/mmapper"
 
 
-def open_slots(slots: Slots) -> list[Slot]:
+def open_slots(layout: Slots) -> list[Slot]:
     """Map the shared slots in a guest."""
-    descriptor = os.open(SHARED, os.O_RDWR)
+    fd = os.open(SHARED, os.O_RDWR)
     try:
-        return slots.map(descriptor)
+        return layout.map(fd)
     finally:
-        os.close(descriptor)
+        os.close(fd)
 
 
 def host_clock() -> tuple[int, int]:
-    """Return for how many nanoseconds this guest was held so far, and the host's clock. For profiles only."""
-    descriptor = os.open(DOORBELL, os.O_RDWR)
+    """Return the guest's total paused time and the host's clock, in nanoseconds, for profiling."""
+    fd = os.open(DOORBELL, os.O_RDWR)
     try:
-        held, now = struct.unpack("QQ", os.read(descriptor, 16))
-        return held, now
+        paused, now = struct.unpack("QQ", os.read(fd, 16))
+        return paused, now
     finally:
-        os.close(descriptor)
+        os.close(fd)
 
 
 class Doorbell(Bell):
-    """A guest's doorbell to the compute service on the host."""
+    """Job channel from a guest to the compute service on the host, through the doorbell device."""
 
     stops_clock = True
 
     def __init__(self, slot: Slot) -> None:
         super().__init__(slot)
-        self._number = struct.pack("I", slot.index)
-        self._descriptor = os.open(DOORBELL, os.O_RDWR)
+        self._request = struct.pack("I", slot.index)
+        self._fd = os.open(DOORBELL, os.O_RDWR)
 
     def _start(self) -> None:
-        os.write(self._descriptor, self._number)
+        os.write(self._fd, self._request)
 
     def _block(self) -> None:
-        os.read(self._descriptor, 4)
+        os.read(self._fd, 4)
 
 
 def processed(slots: Sequence[Slot]) -> int:
-    """Return how many samples all workers have processed: each keeps its own count in its first slot."""
+    """Return the number of samples processed by all workers, summed over their job slots."""
     return sum(int(slot.integers[Slot.SAMPLES]) for slot in slots[:-1:2])
 
 
 class Spectator:
-    """Captures all replicas at once, through the last slot, which belongs to no node; `bell` is that slot's."""
+    """Observer that captures replicas and exchanges run status with the host through the last slot."""
 
-    def __init__(self, run: RunSpec, slots: Sequence[Slot], bell: Bell) -> None:
-        self._run, self._slots, self._bell = run, slots, bell
+    def __init__(self, run: RunSpec, slots: Sequence[Slot], channel: Bell) -> None:
+        self._run, self._slots, self._channel = run, slots, channel
 
     def capture_replicas(self, time: float, final: bool = False) -> None:
-        """Have the current replicas kept and evaluated; a guest's clock is stopped until they are kept.
+        """Queue the current replicas for evaluation. Virtual time is paused while they are copied.
 
-        `final` replicas are always evaluated one by one too. ComputeFailed if one holds numbers that are not finite.
+        If `final` is true, each replica is also evaluated individually.
+
+        Raises:
+            ComputeFailed: If a replica contains non-finite values.
         """
         replicas = [slot for slot in self._slots if slot.integers[Slot.KIND] == Job.REPLICA]
-        dead = self._run.failed_hosts(time)
+        failed = self._run.failed_hosts(time)
         for slot in replicas:
-            if slot.text in dead:  # its model no longer changes, and no longer counts
+            if slot.text in failed:  # exclude replicas of failed workers
                 slot.integers[Slot.KIND] = 0
         if not any(slot.integers[Slot.KIND] for slot in replicas):
             return
-        self._bell.slot.floats[Slot.TIME] = time
-        self._bell.slot.integers[Slot.SAMPLES] = processed(self._slots)
-        self._bell.ring(Job.REPLICAS, steps=self._run.evaluates_each_worker(self._run.horizon.time if final else time))
-        self._bell.wait()
-        self._bell.slot.integers[Slot.SHOWN] += 1
+        self._channel.slot.floats[Slot.TIME] = time
+        self._channel.slot.integers[Slot.SAMPLES] = processed(self._slots)
+        self._channel.ring(
+            Job.REPLICAS, steps=self._run.evaluates_each_worker(self._run.horizon.time if final else time)
+        )
+        self._channel.wait()
+        self._channel.slot.integers[Slot.SHOWN] += 1
 
     def target_reached(self) -> bool:
-        """Whether a model so far is as good as the target; a guest's clock is stopped until all are evaluated.
+        """Return whether any model has reached the target.
 
-        Elsewhere only the models evaluated by now count.
+        In virtual time, this waits for all pending evaluations. In real time, only completed ones count.
         """
-        numbers = self._bell.slot.integers
-        shown = sum(int(slot.integers[Slot.SHOWN]) for slot in self._slots)
-        while self._bell.stops_clock and numbers[Slot.EVALUATED] < shown:
-            self._bell.ring(Job.SETTLE)
-            self._bell.wait()
-        return bool(numbers[Slot.REACHED])
+        header = self._channel.slot.integers
+        num_submitted = sum(int(slot.integers[Slot.SHOWN]) for slot in self._slots)
+        while self._channel.stops_clock and header[Slot.EVALUATED] < num_submitted:
+            self._channel.ring(Job.SETTLE)
+            self._channel.wait()
+        return bool(header[Slot.REACHED])
 
-    def report_fullest_ports(self, used: Sequence[float | None]) -> None:
-        """Leave the numbers of the ports with the highest recent utilisation for `testbed.compute.live_status`."""
-        last, shares = self._bell.slot, [share or 0.0 for share in used]
-        fullest = sorted(range(len(shares)), key=shares.__getitem__, reverse=True)[: len(last.integers[Slot.PORTS])]
-        last.integers[Slot.PORTS][: len(fullest)] = fullest
-        last.floats[Slot.USED][: len(fullest)] = [shares[port] for port in fullest]
+    def report_fullest_ports(self, utilisation: Sequence[float | None]) -> None:
+        """Publish the ports with the highest recent utilisation for `testbed.compute.live_status`."""
+        slot, loads = self._channel.slot, [load or 0.0 for load in utilisation]
+        busiest = sorted(range(len(loads)), key=loads.__getitem__, reverse=True)[: len(slot.integers[Slot.PORTS])]
+        slot.integers[Slot.PORTS][: len(busiest)] = busiest
+        slot.floats[Slot.USED][: len(busiest)] = [loads[port] for port in busiest]
 
 
 class SlotComputer:
-    """`testbed.compute.backend.Computer` over a node's two slots.
-
-    `rank` is a worker's rank, or -1. `jobs` and `snapshots` are the bells of the two slots.
-    """
+    """`ComputeBackend` that uses a node's job and snapshot slots. `rank` is -1 for non-workers."""
 
     def __init__(
         self, slots: Sequence[Slot], rank: int, tensors: tuple[Tensor, ...], jobs: Bell, snapshots: Bell
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._slots, self._rank, self.tensors = slots, rank, tensors
         self._jobs, self._snapshots = jobs, snapshots
         self._jobs.ring(Job.INITIAL, rank=rank)
         self.initial = self._jobs.wait().copy()
         self.samples = int(self._jobs.slot.integers[Slot.SAMPLES])
-        self._jobs.slot.integers[Slot.SAMPLES] = 0  # from here on: samples processed by this node
-        self._begun = 0.0
+        self._jobs.slot.integers[Slot.SAMPLES] = 0  # reused as the count of processed samples
+        self._start_time = 0.0
 
-    def begin(self, kind: Job, model: Vector, first: int, batch: int, steps: int, reset: bool, lr: float) -> None:
-        self._begun = asyncio.get_running_loop().time()  # the loop's time, since reading the clock would advance it
+    def begin(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+        self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
         self._jobs.slot.given[:] = model
         self._jobs.slot.integers[Slot.PROCESSED] = self.processed
-        self._jobs.ring(kind, rank=self._rank, first=first, steps=steps, batch=batch, reset=reset, lr=lr)
+        self._jobs.ring(kind, rank=self._rank, first=offset, steps=steps, batch=batch, reset=reset, lr=lr)
 
     async def done(self, due: float | None = None) -> None:
         await self._jobs.done()
@@ -141,7 +143,7 @@ class SlotComputer:
 
     def count(self, samples: int) -> None:
         self._jobs.slot.integers[Slot.SAMPLES] += samples
-        self._jobs.slot.floats[Slot.BUSY] += asyncio.get_running_loop().time() - self._begun
+        self._jobs.slot.floats[Slot.BUSY] += asyncio.get_running_loop().time() - self._start_time
 
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         slot = self._snapshots.slot

@@ -1,4 +1,4 @@
-"""Identical arithmetic on every machine."""
+"""Settings for reproducible floating-point results across machines."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ SETTINGS = {
     "OPENBLAS_CORETYPE": "Haswell", "NPY_DISABLE_CPU_FEATURES": "X86_V4 AVX512F AVX512_SKX AVX512_ICL AVX512_SPR",
     "OMP_NUM_THREADS": "1",
 }  # fmt: skip
-"""Variables that torch (first line) and numpy (second line) read when they are imported: one instruction set, one order
-of summation, one thread. numpy's versions differ in the names of what is left out, and ignore those that they lack.
+"""Environment variables that fix the instruction set, summation order and thread count of PyTorch and NumPy.
 
-Otherwise accuracies would depend on the processor. All x86-64 machines of the last ten years have this, the slowest
-common set."""
+Without them, accuracy would depend on the CPU. AVX2 is the common baseline of x86-64 machines from the last ten years.
+CPU feature names differ between NumPy versions, which ignore unknown names.
+"""
 
 
 def pin_arithmetic() -> None:
-    """Apply the settings. Call this before torch and numpy are imported for the first time."""
+    """Set the environment variables. Must be called before PyTorch and NumPy are first imported."""
     os.environ.update(SETTINGS)

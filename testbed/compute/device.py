@@ -1,4 +1,4 @@
-"""Whether torch can compute on the device that an experiment asks for."""
+"""Availability check for PyTorch devices."""
 
 from __future__ import annotations
 
@@ -6,15 +6,18 @@ import subprocess
 import sys
 
 LIMIT = 120.0
-"""seconds for importing torch."""
+"""Timeout for importing PyTorch, in seconds."""
 
 
 def missing(device: str) -> str:
-    """Return why it cannot, and the remedy; empty if it can. Asked in another process, so that this one stays small."""
+    """Return an error message if the device is unavailable, otherwise an empty string.
+
+    The check runs in a subprocess to avoid loading PyTorch into this process.
+    """
     if device == "cpu":
         return ""
-    question = f"import sys, torch; sys.exit(not torch.{device}.is_available())"
-    done = subprocess.run([sys.executable, "-c", question], capture_output=True, timeout=LIMIT, check=False)
-    if done.returncode == 0:
+    script = f"import sys, torch; sys.exit(not torch.{device}.is_available())"
+    result = subprocess.run([sys.executable, "-c", script], capture_output=True, timeout=LIMIT, check=False)
+    if result.returncode == 0:
         return ""
-    return f'torch finds no device "{device}" here; write "torch: {{device: cpu}}", or install a build of torch for it'
+    return f'device "{device}" is not available; use "torch: {{device: cpu}}" or a PyTorch build that supports it'

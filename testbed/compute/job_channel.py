@@ -1,4 +1,4 @@
-"""How a node has the job in its slot done, wherever it is computed."""
+"""Base class for submitting jobs through a shared-memory slot."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from testbed.compute.shared_memory import Job, Slot, Status
 
 
 class Bell(ABC):
-    """The doorbell of one slot, which asks for a job to be done; a slot has one job in progress at a time."""
+    """Submission and completion channel for one slot. At most one job is in progress at a time."""
 
     stops_clock = False
-    """Whether waiting for a job takes no time of the run."""
+    """Whether the run's clock is paused while waiting for a job."""
 
     def __init__(self, slot: Slot) -> None:
         self.slot = slot
@@ -21,18 +21,20 @@ class Bell(ABC):
         self, kind: Job, *, rank: int = 0, first: int = 0, steps: int = 0, batch: int = 0, reset: bool = True,
         lr: float = 0.0,
     ) -> None:  # fmt: skip
-        """Start a job whose vector is already in the slot."""
-        numbers = self.slot.integers
-        numbers[Slot.KIND], numbers[Slot.RANK] = kind, rank
-        numbers[Slot.FIRST], numbers[Slot.STEPS] = first, steps
-        numbers[Slot.BATCH], numbers[Slot.RESET] = batch, reset
+        """Start a job whose input vector is already in the slot."""
+        header = self.slot.integers
+        header[Slot.KIND], header[Slot.RANK] = kind, rank
+        header[Slot.FIRST], header[Slot.STEPS] = first, steps
+        header[Slot.BATCH], header[Slot.RESET] = batch, reset
         self.slot.floats[Slot.LR] = lr
         self._start()
 
     def wait(self) -> Vector:
-        """Block until the job is done; return the resulting vector, valid until the next ring.
+        """Block until the job finishes and return its output, which is valid until the next job.
 
-        ComputeFailed with the reason if the job failed; OSError if nobody computes any more.
+        Raises:
+            ComputeFailed: If the job failed.
+            OSError: If the compute service has exited.
         """
         self._block()
         if self.slot.integers[Slot.STATUS] != Status.OK:
@@ -40,12 +42,12 @@ class Bell(ABC):
         return self.slot.made
 
     async def done(self) -> None:
-        """Let other tasks run until the job is done; returns at once if the clock is stopped meanwhile."""
+        """Wait for the job without blocking the event loop. Returns immediately if waiting pauses the clock."""
         return
 
     @property
     def busy(self) -> bool:
-        """Whether a job is still in progress; never the case if the clock is stopped meanwhile."""
+        """Whether a job is in progress. Always False if waiting pauses the clock."""
         return False
 
     @abstractmethod

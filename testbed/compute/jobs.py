@@ -1,6 +1,6 @@
-"""How a compute process does the job in a slot.
+"""Execution of jobs in shared-memory slots.
 
-Everything is a function of the job alone, so it does not matter which process takes which job.
+The result depends only on the slot's contents, so any compute process can run any job.
 """
 
 from __future__ import annotations
@@ -19,65 +19,60 @@ from testbed.workload.optimiser import Optimiser
 Keep = Callable[[Snapshot | Replicas], None]
 
 
-def do_job(objective: Objective, slots: Sequence[Slot], number: int, keep: Keep) -> None:
-    """Do the job in slot `number` and leave its status and result there, also if it fails.
+def do_job(objective: Objective, slots: Sequence[Slot], index: int, sink: Keep) -> None:
+    """Run the job in slot `index` and store its status and result or error in the slot.
 
-    Models to be evaluated go to `keep`.
+    Models to evaluate are passed to `sink`.
     """
-    slot = slots[number]
-    numbers = slot.integers
+    slot = slots[index]
+    header = slot.integers
     try:
-        if numbers[Slot.KIND] == Job.REPLICAS:
-            keep(_replicas(slots, slot))
+        if header[Slot.KIND] == Job.REPLICAS:
+            sink(_collect_replicas(slots, slot))
         else:
-            begun = time.thread_time()
-            _compute(objective, slot, keep)
-            slot.floats[Slot.COST] = time.thread_time() - begun
-        numbers[Slot.STATUS] = Status.OK
-    except Exception as error:  # any error is this job's result and must not affect others
-        numbers[Slot.STATUS] = Status.FAILED
-        slot.text = f"{Job(int(numbers[Slot.KIND])).name.lower()} failed: {error}"
+            start = time.thread_time()
+            _compute(objective, slot, sink)
+            slot.floats[Slot.COST] = time.thread_time() - start
+        header[Slot.STATUS] = Status.OK
+    except Exception as error:  # a failure must not affect other jobs
+        header[Slot.STATUS] = Status.FAILED
+        slot.text = f"{Job(int(header[Slot.KIND])).name.lower()} failed: {error}"
 
 
-def _compute(objective: Objective, slot: Slot, keep: Keep) -> None:
-    numbers = slot.integers
-    kind, rank = Job(int(numbers[Slot.KIND])), int(numbers[Slot.RANK])
-    first, steps, batch = int(numbers[Slot.FIRST]), int(numbers[Slot.STEPS]), int(numbers[Slot.BATCH])
+def _compute(objective: Objective, slot: Slot, sink: Keep) -> None:
+    header = slot.integers
+    kind, rank = Job(int(header[Slot.KIND])), int(header[Slot.RANK])
+    offset, steps, batch = int(header[Slot.FIRST]), int(header[Slot.STEPS]), int(header[Slot.BATCH])
     if kind is Job.INITIAL:
         slot.made[:] = objective.initial
-        numbers[Slot.SAMPLES] = len(objective.parts[rank]) if rank >= 0 else 0
+        header[Slot.SAMPLES] = len(objective.parts[rank]) if rank >= 0 else 0
     elif kind is Job.GRADIENT:
-        slot.made[:], slot.floats[Slot.LOSS] = objective.gradient(slot.given, rank, first, batch)
+        slot.made[:], slot.floats[Slot.LOSS] = objective.gradient(slot.given, rank, offset, batch)
     elif kind is Job.RAW_GRADIENT:
-        slot.made[:], slot.floats[Slot.LOSS] = objective.raw_gradient(slot.given, rank, first, batch)
+        slot.made[:], slot.floats[Slot.LOSS] = objective.raw_gradient(slot.given, rank, offset, batch)
     elif kind is Job.TRAIN:
-        if numbers[Slot.RESET]:
-            numbers[Slot.OPTIMISED] = 0
+        if header[Slot.RESET]:
+            header[Slot.OPTIMISED] = 0
             if objective.workload.has_state:
                 slot.moments[:] = 0
-        optimiser = Optimiser(objective.workload, slot.moments, int(numbers[Slot.OPTIMISED]))
-        together = batch * len(objective.parts)
-        rates = objective.workload.scheduled_lrs(steps, int(numbers[Slot.PROCESSED]), together)
+        optimiser = Optimiser(objective.workload, slot.moments, int(header[Slot.OPTIMISED]))
+        global_batch = batch * len(objective.parts)
+        rates = objective.workload.scheduled_lrs(steps, int(header[Slot.PROCESSED]), global_batch)
         lr = rates or float(slot.floats[Slot.LR])
-        made = objective.train(slot.given, rank, first, steps, batch, optimiser, lr)
-        numbers[Slot.OPTIMISED] = optimiser.steps
-        slot.made[:], slot.floats[Slot.LOSS] = made
+        slot.made[:], slot.floats[Slot.LOSS] = objective.train(slot.given, rank, offset, steps, batch, optimiser, lr)
+        header[Slot.OPTIMISED] = optimiser.steps
     else:
         if not np.isfinite(slot.given).all():
-            raise NotFinite("the model holds numbers that are not finite")
-        keep(
-            Snapshot(
-                slot.text, float(slot.floats[Slot.TIME]), int(numbers[Slot.VERSION]),
-                int(numbers[Slot.SAMPLES]), slot.given.copy(),
-            )
-        )  # fmt: skip
+            raise NotFinite("the model contains values that are not finite")
+        version, samples = int(header[Slot.VERSION]), int(header[Slot.SAMPLES])
+        sink(Snapshot(slot.text, float(slot.floats[Slot.TIME]), version, samples, slot.given.copy()))
 
 
-def _replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
-    """Collect the replicas that the workers' slots hold."""
-    held = [slot for slot in slots if slot.integers[Slot.KIND] == Job.REPLICA]
+def _collect_replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
+    """Copy the replicas of all live workers from their slots."""
+    live = [slot for slot in slots if slot.integers[Slot.KIND] == Job.REPLICA]
     return Replicas(
-        float(request.floats[Slot.TIME]), int(request.integers[Slot.SAMPLES]), tuple(slot.text for slot in held),
-        tuple(int(slot.integers[Slot.VERSION]) for slot in held), np.stack([slot.consistent_copy() for slot in held]),
+        float(request.floats[Slot.TIME]), int(request.integers[Slot.SAMPLES]), tuple(slot.text for slot in live),
+        tuple(int(slot.integers[Slot.VERSION]) for slot in live), np.stack([slot.consistent_copy() for slot in live]),
         bool(request.integers[Slot.STEPS]),
     )  # fmt: skip

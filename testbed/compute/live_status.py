@@ -1,6 +1,6 @@
-"""Status that a run and the command share through the slots while the run goes on.
+"""Status exchange between a run and the main process through shared memory.
 
-The run reports its progress there because longer lines on a guest's console would change its timing.
+Reporting progress on the guest console instead would affect virtual time.
 """
 
 from __future__ import annotations
@@ -13,30 +13,28 @@ from testbed.compute.shared_memory import Slot, Slots
 
 
 class LiveStatus:
-    """A view of the slots in the file `memory`. `ports` are the network's, in the guest's order."""
+    """Status view of the shared-memory file `memory`. `ports` must be in the order used by the guest."""
 
-    def __init__(self, memory: Path, slots: Slots, workers: Sequence[str], ports: Sequence[str]) -> None:
+    def __init__(self, memory: Path, layout: Slots, workers: Sequence[str], ports: Sequence[str]) -> None:
         with memory.open("r+b") as file:
-            mapped = slots.map(file.fileno())
-        # Two slots for each node, the workers last; then the spectator's.
-        self._workers = dict(zip(workers, mapped[:-1:2][-len(workers) :], strict=True))
-        self._last, self._ports = mapped[-1], ports
+            slots = layout.map(file.fileno())
+        # Each node has two slots, with workers last. The observer's slot follows.
+        self._workers = dict(zip(workers, slots[:-1:2][-len(workers) :], strict=True))
+        self._status, self._ports = slots[-1], ports
 
     def set_evaluated(self, evaluated: int, reached: bool) -> None:
-        """Tell the run how many of its models are evaluated, and whether one was as good as the target."""
-        self._last.integers[Slot.REACHED] = reached  # before the number, which the run waits for
-        self._last.integers[Slot.EVALUATED] = evaluated
+        """Publish the number of evaluated models and whether any has reached the target."""
+        self._status.integers[Slot.REACHED] = reached  # write first: the run polls EVALUATED
+        self._status.integers[Slot.EVALUATED] = evaluated
 
     def at(self, time: float) -> dict[str, dict[str, Any]]:
-        """Return `samples`, `computing` and `fullest` as in `testbed.record.progress.Progress`; `time` is in
-        seconds.
-        """
-        fullest = zip(self._last.integers[Slot.PORTS], self._last.floats[Slot.USED], strict=True)
+        """Return the `samples`, `computing` and `fullest` fields of `Progress` at `time` seconds."""
+        busiest = zip(self._status.integers[Slot.PORTS], self._status.floats[Slot.USED], strict=True)
         return {
             "samples": {name: int(slot.integers[Slot.SAMPLES]) for name, slot in self._workers.items()},
             "computing": {
                 name: round(min(1.0, float(slot.floats[Slot.BUSY]) / time), 3) if time > 0 else 0.0
                 for name, slot in self._workers.items()
             },
-            "fullest": {self._ports[number]: round(float(used), 3) for number, used in fullest if used > 0},
+            "fullest": {self._ports[index]: round(float(load), 3) for index, load in busiest if load > 0},
         }

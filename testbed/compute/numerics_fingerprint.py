@@ -1,7 +1,7 @@
-"""What this machine's processor computes, to the last digit: `python -m testbed.compute.numerics_fingerprint` prints a digest.
+"""Fingerprint of the CPU's floating-point results. Run this module to print it.
 
-A common instruction set is not enough: libraries also choose the order of summation by the sizes of caches. So machines
-are distinguished by what they compute, not by what they are called.
+Numerical libraries choose their summation order by cache size as well as instruction set, so machines are compared by
+their results instead of their CPU model.
 """
 
 from __future__ import annotations
@@ -13,21 +13,18 @@ import sys
 
 from testbed.compute.determinism import SETTINGS, pin_arithmetic
 
-_LIMIT = 60.0
-"""seconds; one is enough on an idle machine."""
+_TIMEOUT = 60.0
+"""Timeout in seconds. An idle machine needs about one second."""
 
 
 def last_digits() -> str:
-    """Return the digest, computed in a process of its own, since torch reads its settings only once."""
+    """Compute the fingerprint in a subprocess, since PyTorch reads its settings only at import."""
     command = [sys.executable, "-m", "testbed.compute.numerics_fingerprint"]
-    done = subprocess.run(
-        command, env={**os.environ, **SETTINGS}, stdout=subprocess.PIPE, text=True, timeout=_LIMIT, check=True
-    )
-    return done.stdout.strip()
+    return subprocess.check_output(command, env={**os.environ, **SETTINGS}, text=True, timeout=_TIMEOUT).strip()
 
 
 def _compute_digest() -> str:
-    """Hash the gradients of three small networks, whose operations take the same code paths as in real ones."""
+    """Hash the gradients of three small networks that exercise the same kernels as the built-in models."""
     pin_arithmetic()
     import numpy as np
     import torch
@@ -43,14 +40,14 @@ def _compute_digest() -> str:
         layers = [nn.Conv2d(channels, 32, kernel, padding=kernel // 2), nn.ReLU(), nn.MaxPool2d(2)]
         layers += [nn.Conv2d(32, 64, kernel, stride=2), nn.ReLU(), nn.Flatten(), nn.LazyLinear(10)]
         net = nn.Sequential(*layers)
-        classes = net(torch.randn(32, channels, size, size))
-        loss = nn.functional.cross_entropy(classes, torch.arange(32) % 10)
+        logits = net(torch.randn(32, channels, size, size))
+        loss = nn.functional.cross_entropy(logits, torch.arange(32) % 10)
         for gradient in torch.autograd.grad(loss, list(net.parameters())):
             digest.update(gradient.numpy().tobytes())
-    images = DATASETS["mnist"]
-    dense = DenseNet("mlp", images, 1)
-    inputs = np.random.default_rng(1).normal(size=(32, *images.shape)).astype(np.float32)
-    digest.update(dense.gradient(dense.initial, inputs, np.arange(32) % 10)[0].tobytes())
+    dataset = DATASETS["mnist"]
+    mlp = DenseNet("mlp", dataset, 1)
+    inputs = np.random.default_rng(1).normal(size=(32, *dataset.shape)).astype(np.float32)
+    digest.update(mlp.gradient(mlp.initial, inputs, np.arange(32) % 10)[0].tobytes())
     return digest.hexdigest()[:12]
 
 

@@ -1,9 +1,9 @@
-"""The compute processes: torch lives here, imported once per command.
+"""Worker processes of the compute service.
 
-`python -m testbed.compute.process [MODULE ...] FD ...` imports the modules and forks, so that there is one process per
-socket. Each talks to the command over its socket, one JSON object per packet: first it sends its own process ID; then a
-packet with three file descriptors adds a guest, and evaluations go back. All processes read the same ring pipes, so
-whichever is free takes the next job.
+`python -m testbed.compute.process [MODULE ...] FD ...` preloads the modules, so that PyTorch is imported only once, and
+forks one process per control socket. Each packet on a socket is a JSON object. A process first sends its PID, then
+receives guest registrations (with three file descriptors each) and sends back evaluations. All processes read the same
+request pipes, so the first idle one takes the next job.
 """
 
 from __future__ import annotations
@@ -35,116 +35,116 @@ from testbed.workload.objective import Objective
 
 @dataclass
 class Guest:
-    """A running guest, as seen by this process."""
+    """State of a registered guest."""
 
     name: str
     objective: Objective
     slots: list[Slot]
-    ring: int
-    answer: int
+    request_fd: int
+    response_fd: int
     spool: Path | None
-    """Where a run in real time leaves its models; each ring announces new ones."""
+    """Spool directory of a real-time run. Each request signals new files."""
 
 
 class ComputeProcess:
-    """The main loop: doorbells first, then evaluation slice by slice, then sleep."""
+    """Event loop that serves jobs and evaluates models in chunks between them."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
         self._selector = selectors.DefaultSelector()
         self._selector.register(control, selectors.EVENT_READ, None)
         self._guests: dict[str, Guest] = {}
-        self._waiting: deque[tuple[str, Snapshot | Replicas | Path]] = deque()
-        """Names of guests, each with a model to evaluate or its file in a spool."""
+        self._pending: deque[tuple[str, Snapshot | Replicas | Path]] = deque()
+        """Pending evaluations as (guest name, model or spool file) pairs."""
         self._current: tuple[str, Iterator[Evaluation | None]] | None = None
-        self._leaving: set[str] = set()
+        self._disconnected: set[str] = set()
 
     def run(self) -> None:
         """Serve until the parent closes the socket."""
         self._send(pid=os.getpid())
         while True:
-            busy = self._current is not None or bool(self._waiting)
+            busy = self._current is not None or bool(self._pending)
             for key, _ in self._selector.select(0 if busy else None):
                 if key.data is None:
                     if not self._add_guest():
                         return
                 else:
                     self._serve(key.data)
-            self._evaluate_a_slice()
+            self._evaluate_chunk()
             self._remove_finished_guests()
 
-    def _send(self, **line: object) -> None:
-        self._control.sendall(json.dumps(line).encode())
+    def _send(self, **message: object) -> None:
+        self._control.sendall(json.dumps(message).encode())
 
     def _add_guest(self) -> bool:
-        """Set up a new guest; return False if the parent is gone."""
-        raw, descriptors, _, _ = socket.recv_fds(self._control, 65536, 3)
+        """Register a new guest. Return False if the control socket is closed."""
+        raw, fds, _, _ = socket.recv_fds(self._control, 65536, 3)
         if not raw:
             return False
-        order = json.loads(raw)
-        memory, ring, answers = descriptors
+        config = json.loads(raw)
+        memory_fd, request_fd, response_fd = fds
         try:
-            load = from_plain(Workload, order["workload"])
-            objective = Objective(load, len(order["sites"]), order["seed"], order["sites"], order["device"])
-            if order["measured"]:
+            workload = from_plain(Workload, config["workload"])
+            objective = Objective(workload, len(config["sites"]), config["seed"], config["sites"], config["device"])
+            if config["measured"]:
                 objective.warm_up()
-            slots = Slots(**order["slots"]).map(memory)
-        except Exception as error:  # this guest cannot be served; the others can
-            os.close(ring)
-            os.close(answers)
-            self._send(guest=order["guest"], failed=f"{type(error).__name__}: {error}")
+            slots = Slots(**config["slots"]).map(memory_fd)
+        except Exception as error:  # fail this guest only
+            os.close(request_fd)
+            os.close(response_fd)
+            self._send(guest=config["guest"], failed=f"{type(error).__name__}: {error}")
             return True
         finally:
-            os.close(memory)
-        os.set_blocking(ring, False)
-        spool = None if order["spool"] is None else Path(order["spool"])
-        guest = Guest(order["guest"], objective, slots, ring, answers, spool)
+            os.close(memory_fd)
+        os.set_blocking(request_fd, False)
+        spool = None if config["spool"] is None else Path(config["spool"])
+        guest = Guest(config["guest"], objective, slots, request_fd, response_fd, spool)
         self._guests[guest.name] = guest
-        self._selector.register(ring, selectors.EVENT_READ, guest)
+        self._selector.register(request_fd, selectors.EVENT_READ, guest)
         return True
 
     def _serve(self, guest: Guest) -> None:
         try:
-            raw = os.read(guest.ring, 4)
+            raw = os.read(guest.request_fd, 4)
         except BlockingIOError:
-            return  # another process was faster
+            return  # another process took the job
         if guest.spool is not None:
-            self._waiting += [(guest.name, path) for path in claim(guest.spool)]
+            self._pending += [(guest.name, path) for path in claim(guest.spool)]
         if not raw:
-            self._selector.unregister(guest.ring)
-            os.close(guest.ring)
-            os.close(guest.answer)
-            self._leaving.add(guest.name)
+            self._selector.unregister(guest.request_fd)
+            os.close(guest.request_fd)
+            os.close(guest.response_fd)
+            self._disconnected.add(guest.name)
             return
         if guest.spool is not None:
             return
-        number = struct.unpack("I", raw)[0]
-        numbers = guest.slots[number].integers
-        if numbers[Slot.KIND] == Job.SETTLE:
-            self._settle()
-            numbers[Slot.STATUS] = Status.OK
+        index = struct.unpack("I", raw)[0]
+        header = guest.slots[index].integers
+        if header[Slot.KIND] == Job.SETTLE:
+            self._flush()
+            header[Slot.STATUS] = Status.OK
         else:
-            do_job(guest.objective, guest.slots, number, lambda shown: self._waiting.append((guest.name, shown)))
-        with suppress(BrokenPipeError):  # the guest is gone, which its ring will show next
-            os.write(guest.answer, raw)
+            do_job(guest.objective, guest.slots, index, lambda snapshot: self._pending.append((guest.name, snapshot)))
+        with suppress(BrokenPipeError):  # the guest exited; EOF on its request pipe follows
+            os.write(guest.response_fd, raw)
 
-    def _settle(self) -> None:
-        """Evaluate more of what this process keeps; results of other processes, or not yet received, need a moment.
+    def _flush(self) -> None:
+        """Advance pending evaluations, or sleep briefly if the outstanding results belong to other processes.
 
-        The guest asks again until all is evaluated, and others are served in between.
+        The guest polls until all its models are evaluated, so other guests are served in between.
         """
-        if self._current is None and not self._waiting:
+        if self._current is None and not self._pending:
             time.sleep(PAUSE)
-        self._evaluate_a_slice()
+        self._evaluate_chunk()
 
-    def _evaluate_a_slice(self) -> None:
-        if self._current is None and self._waiting:
-            name, waiting = self._waiting.popleft()
+    def _evaluate_chunk(self) -> None:
+        if self._current is None and self._pending:
+            name, item = self._pending.popleft()
             try:
-                shown = take(waiting) if isinstance(waiting, Path) else waiting
+                snapshot = take(item) if isinstance(item, Path) else item
             except FileNotFoundError:
-                return  # its run has failed, and the folder was removed with it
-            self._current = name, evaluate_shown(self._guests[name].objective, shown)
+                return  # the run failed and its spool was removed
+            self._current = name, evaluate_shown(self._guests[name].objective, snapshot)
         if self._current is None:
             return
         name, rows = self._current
@@ -153,55 +153,55 @@ class ComputeProcess:
         except StopIteration:
             self._current = None
             self._send(guest=name, evaluated=True)
-        except Exception as error:  # this run fails, and no other
+        except Exception as error:  # fail this run only
             self._current = None
-            self._send(guest=name, failed=f"evaluating failed: {type(error).__name__}: {error}")
+            self._send(guest=name, failed=f"evaluation failed: {type(error).__name__}: {error}")
         else:
             if row is not None:
                 self._send(guest=name, **asdict(row))
 
     def _remove_finished_guests(self) -> None:
-        """Forget guests that have ended, once their last snapshot is evaluated."""
-        if not self._leaving or self._current is not None:
+        """Remove disconnected guests that have no pending evaluations."""
+        if not self._disconnected or self._current is not None:
             return
-        for name in self._leaving - {name for name, _ in self._waiting}:
-            self._leaving.discard(name)
+        for name in self._disconnected - {name for name, _ in self._pending}:
+            self._disconnected.discard(name)
             del self._guests[name]
             self._send(guest=name, finished=True)
 
 
 def serve(control: socket.socket) -> None:
-    """Serve over one socket until its other end is closed."""
-    with suppress(BrokenPipeError, ConnectionResetError, KeyboardInterrupt):  # the command has ended, so end too
+    """Serve a control socket until it is closed."""
+    with suppress(BrokenPipeError, ConnectionResetError, KeyboardInterrupt):  # the main process has exited
         ComputeProcess(control).run()
 
 
 def main() -> None:
-    """Start one process per inherited socket; this one serves the first."""
-    descriptors = [int(word) for word in sys.argv[1:] if word.isdigit()]
-    for module in sys.argv[1 : -len(descriptors)]:
+    """Fork one process per inherited socket, serving the first socket in this process."""
+    fds = [int(arg) for arg in sys.argv[1:] if arg.isdigit()]
+    for module in sys.argv[1 : -len(fds)]:
         importlib.import_module(module)
-    first, *others = (socket.socket(fileno=descriptor) for descriptor in descriptors)
-    forked = []
-    for number, control in enumerate(others):
+    first, *others = (socket.socket(fileno=fd) for fd in fds)
+    children = []
+    for index, control in enumerate(others):
         pid = os.fork()
         if pid == 0:
-            for other in (first, *others[:number], *others[number + 1 :]):
-                other.close()  # an open copy would hide the end of a process
+            for other in (first, *others[:index], *others[index + 1 :]):
+                other.close()  # an open duplicate would suppress EOF
             serve(control)
             _exit()
-        forked.append(pid)
+        children.append(pid)
     for control in others:
         control.close()
     serve(first)
-    for pid in forked:
+    for pid in children:
         os.waitpid(pid, 0)
     _exit()
 
 
 def _exit() -> NoReturn:
-    """Exit at once: torch would take a second to clean up, and the command waits for it."""
-    sys.stdout.flush()  # output of the user's own code
+    """Exit immediately, skipping PyTorch's teardown, which would delay the command by a second."""
+    sys.stdout.flush()  # user code may have printed
     os._exit(0)
 
 

@@ -1,7 +1,7 @@
-"""Computing in real time: every worker has a training process beside it, so that the worker itself stays responsive.
+"""Compute backend for real-time runs.
 
-The process is forked from the worker's, which has loaded the objective already; the two share the worker's slot. Models
-to be evaluated go to the spool, because evaluating takes long and there is no clock to stop.
+Each worker forks a training process after loading the objective, which keeps its event loop responsive. The two
+processes share the worker's slot. Evaluation is slow and the clock cannot be paused, so snapshots are spooled.
 """
 
 from __future__ import annotations
@@ -22,46 +22,50 @@ from testbed.compute.shared_memory import Slot
 from testbed.workload.objective import Objective
 
 NICENESS = 5
-"""nice value of trainers, which lets the processes that serve the network go first."""
+"""Nice increment of training processes, which gives priority to network I/O."""
 
 
 class ImmediateBell(Bell):
-    """Does jobs in the calling process: capturing models, and whatever a node needs before the clock runs."""
+    """Job channel that runs jobs in the calling process. Used for snapshots and initialisation."""
 
-    def __init__(self, slots: Sequence[Slot], number: int, objective: Objective, keep: Keep) -> None:
-        super().__init__(slots[number])
-        self._slots, self._objective, self._keep = slots, objective, keep
+    def __init__(self, slots: Sequence[Slot], index: int, objective: Objective, sink: Keep) -> None:
+        super().__init__(slots[index])
+        self._slots, self._objective, self._sink = slots, objective, sink
 
     def _start(self) -> None:
-        do_job(self._objective, self._slots, self.slot.index, self._keep)
+        do_job(self._objective, self._slots, self.slot.index, self._sink)
 
     def _block(self) -> None:
-        """The job is already done."""
+        """Return immediately, since jobs run synchronously."""
 
 
 class Trainer(Bell):
-    """Has jobs done by a process of its own, which ends with this one."""
+    """Job channel to a child process that exits with its parent."""
 
-    def __init__(self, slots: Sequence[Slot], number: int, objective: Objective) -> None:
-        super().__init__(slots[number])
+    def __init__(self, slots: Sequence[Slot], index: int, objective: Objective) -> None:
+        super().__init__(slots[index])
         self._pending = False
-        self._socket, theirs = socket.socketpair()
+        self._socket, child_socket = socket.socketpair()
         if os.fork() == 0:
-            _train(theirs, slots, number, objective)
-        theirs.close()
+            _train(child_socket, slots, index, objective)
+        child_socket.close()
         self._socket.setblocking(False)
 
     def _start(self) -> None:
         self._pending = True
-        with suppress(BrokenPipeError, ConnectionResetError):  # whoever waits for the job will find out
+        with suppress(BrokenPipeError, ConnectionResetError):  # reported when the job is awaited
             self._socket.send(b"!")
 
     @property
     def busy(self) -> bool:
-        return self._pending and not self._replied(0)
+        return self._pending and not self._poll(0)
 
     async def done(self) -> None:
-        """Wait until the trainer has replied. ComputeFailed if it has ended."""
+        """Wait for the training process to reply.
+
+        Raises:
+            ComputeFailed: If the process has exited.
+        """
         if not self._pending:
             return
         loop = asyncio.get_running_loop()
@@ -73,67 +77,65 @@ class Trainer(Bell):
 
         loop.add_reader(self._socket, wake)
         try:
-            await ready  # the reply is not read here, so that it is not lost if this is cancelled
+            await ready  # leave the reply unread so that cancellation cannot lose it
         finally:
             loop.remove_reader(self._socket)
         self._block()
 
     def _block(self) -> None:
         if self._pending:
-            self._replied(None)
-            self._take_reply(self._socket.recv(1))
+            self._poll(None)
+            reply = self._socket.recv(1)
+            self._pending = False
+            if not reply:
+                raise ComputeFailed("the worker's training process exited; it may have run out of memory")
 
-    def _replied(self, within: float | None) -> bool:
-        """Whether a reply arrives within so many milliseconds; None waits until it does."""
-        poll = select.poll()  # `select` itself knows only the first thousand descriptors
+    def _poll(self, timeout_ms: float | None) -> bool:
+        """Return whether a reply arrives within the timeout. None blocks until it does."""
+        poll = select.poll()  # select() is limited to FD_SETSIZE descriptors
         poll.register(self._socket, select.POLLIN)
-        return bool(poll.poll(within))
-
-    def _take_reply(self, reply: bytes) -> None:
-        self._pending = False
-        if not reply:
-            raise ComputeFailed("this worker's training process has ended; it may have run out of memory")
+        return bool(poll.poll(timeout_ms))
 
 
-def _train(control: socket.socket, slots: Sequence[Slot], number: int, objective: Objective) -> NoReturn:
-    """Do one job after the other until the worker is gone."""
+def _train(control: socket.socket, slots: Sequence[Slot], index: int, objective: Objective) -> NoReturn:
+    """Run jobs until the worker exits."""
     try:
-        os.closerange(3, control.fileno())  # open copies of the worker's pipes would hide its end
+        os.closerange(3, control.fileno())  # duplicates of the worker's pipes would suppress EOF
         os.closerange(control.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
         os.nice(NICENESS)
         while control.recv(1):
-            do_job(objective, slots, number, _refuse)
+            do_job(objective, slots, index, _reject_snapshot)
             control.send(b".")
     except (BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
-        pass  # the worker has ended
+        pass  # the worker has exited
     finally:
         os._exit(0)
 
 
-def _refuse(shown: object) -> NoReturn:
-    raise ValueError("a trainer does not evaluate models")
+def _reject_snapshot(snapshot: object) -> NoReturn:
+    raise ValueError("a training process cannot evaluate models")
 
 
 class RealTimeComputer(SlotComputer):
-    """A computer that records how often, and by how much, computing took longer than modelled."""
+    """Compute backend that records how often and by how much jobs overrun their modelled time."""
 
     def __init__(
-        self, slots: Sequence[Slot], number: int, rank: int, tensors: tuple[Tensor, ...], objective: Objective,
-        keep: Keep,
+        self, slots: Sequence[Slot], index: int, rank: int, tensors: tuple[Tensor, ...], objective: Objective,
+        sink: Keep,
     ) -> None:  # fmt: skip
-        jobs = Trainer(slots, 2 * number, objective) if rank >= 0 else ImmediateBell(slots, 2 * number, objective, keep)
-        super().__init__(slots, rank, tensors, jobs, ImmediateBell(slots, 2 * number + 1, objective, keep))
+        jobs = Trainer(slots, 2 * index, objective) if rank >= 0 else ImmediateBell(slots, 2 * index, objective, sink)
+        super().__init__(slots, rank, tensors, jobs, ImmediateBell(slots, 2 * index + 1, objective, sink))
 
     async def done(self, due: float | None = None) -> None:
-        """`due` is when the job should have been done, on the loop's clock; None if no model says so."""
-        clock, numbers, seconds = asyncio.get_running_loop().time, self._jobs.slot.integers, self._jobs.slot.floats
-        woke, busy = clock(), self._jobs.busy
+        """Wait for the job and record any overrun of `due`, its modelled completion time on the loop's clock."""
+        clock, counters, seconds = asyncio.get_running_loop().time, self._jobs.slot.integers, self._jobs.slot.floats
+        wake_time, busy = clock(), self._jobs.busy
         await self._jobs.done()
-        numbers[Slot.STEPS_DUE] += 1
+        counters[Slot.STEPS_DUE] += 1
         if due is None:
             return
-        numbers[Slot.STEPS_LATE] += busy
-        seconds[Slot.MODELLED] += due - self._begun
-        seconds[Slot.OVERTIME] += clock() - woke
-        seconds[Slot.WOKEN_LATE] += max(0.0, woke - due)
-        seconds[Slot.WOKEN_LATEST] = max(seconds[Slot.WOKEN_LATEST], woke - due)
+        counters[Slot.STEPS_LATE] += busy
+        seconds[Slot.MODELLED] += due - self._start_time
+        seconds[Slot.OVERTIME] += clock() - wake_time
+        seconds[Slot.WOKEN_LATE] += max(0.0, wake_time - due)
+        seconds[Slot.WOKEN_LATEST] = max(seconds[Slot.WOKEN_LATEST], wake_time - due)

@@ -1,7 +1,7 @@
-"""The models of workers that each keep one of their own, evaluated together at one moment.
+"""Joint evaluation of the workers' model replicas.
 
-Without a server no single node holds the model. Such a run is scored by the mean of all replicas (the consensus model)
-or by the mean of their scores, as `horizon.score` says.
+Decentralised algorithms have no global model. Depending on `horizon.score`, a run is scored by the mean of the replicas
+(the consensus model) or by the mean of their scores.
 """
 
 from __future__ import annotations
@@ -21,31 +21,31 @@ from testbed.workload.objective import NotFinite, Objective
 
 @dataclass(frozen=True)
 class Replicas:
-    """The model of every living worker that has submitted one, at one moment."""
+    """Simultaneous snapshot of the models submitted by live workers."""
 
     time: float
-    """seconds since training began."""
+    """Seconds since the start of training."""
     samples: int
-    """processed by all workers until then."""
+    """Number of samples processed by all workers."""
     nodes: tuple[str, ...]
     versions: tuple[int, ...]
     models: npt.NDArray[np.float32]
-    """one row per node."""
+    """Parameters, with one row per node."""
     each: bool
-    """whether each is also evaluated by itself, which costs as much again for each."""
+    """Whether to evaluate each replica as well as the mean, at the cost of one evaluation per replica."""
 
     def __post_init__(self) -> None:
         for node, model in zip(self.nodes, self.models, strict=True):
             if not np.isfinite(model).all():
-                raise NotFinite(f"the model of {node} holds numbers that are not finite")
+                raise NotFinite(f"the model of {node} contains values that are not finite")
 
 
 def evaluate_together(objective: Objective, replicas: Replicas) -> Iterator[Evaluation | None]:
-    """Yield a row for the mean of all replicas, then one for each if requested; None between slices.
+    """Yield the evaluation of the mean model and, if requested, of each replica. Yield None between chunks.
 
-    `distance` is a replica's Euclidean distance from the mean, and for the mean the root mean square of these: the
-    consensus distance. Replicas that are equal to the last bit are evaluated once. A single one, where one worker
-    submits the model that all hold, is a row without a distance.
+    A replica's `distance` is its Euclidean distance from the mean. The mean model's is the root mean square of these
+    (the consensus distance). Bitwise identical replicas are evaluated once. If only one worker submits a model, the
+    result is a single evaluation without a distance.
     """
     if len(replicas.nodes) == 1:
         (node,), (version,) = replicas.nodes, replicas.versions
@@ -53,50 +53,51 @@ def evaluate_together(objective: Objective, replicas: Replicas) -> Iterator[Eval
         return
     mean = replicas.models.mean(axis=0, dtype=np.float64)
     distances = [float(np.linalg.norm(model - mean)) for model in replicas.models]
-    apart = float(np.sqrt(np.mean(np.square(distances))))
-    shown: list[tuple[str, int, Vector, float]] = [(MEAN, max(replicas.versions), mean.astype(np.float32), apart)]
+    rms = float(np.sqrt(np.mean(np.square(distances))))
+    entries: list[tuple[str, int, Vector, float]] = [(MEAN, max(replicas.versions), mean.astype(np.float32), rms)]
     if replicas.each:
-        shown += zip(replicas.nodes, replicas.versions, replicas.models, distances, strict=True)
-    known: dict[bytes, Evaluation] = {}
-    for node, version, model, distance in shown:
-        row = known.get(model.tobytes())
+        entries += zip(replicas.nodes, replicas.versions, replicas.models, distances, strict=True)
+    cache: dict[bytes, Evaluation] = {}
+    for node, version, model, distance in entries:
+        row = cache.get(model.tobytes())
         if row is None:
             snapshot = Snapshot(node, replicas.time, version, replicas.samples, model)
             for row in evaluate(objective, snapshot):
                 if row is None:
                     yield None
             assert row is not None
-            known[model.tobytes()] = row
+            cache[model.tobytes()] = row
         yield replace(row, node=node, version=version, distance=distance)
 
 
-def evaluate_shown(objective: Objective, shown: Snapshot | Replicas) -> Iterator[Evaluation | None]:
-    """Yield the rows of a snapshot or of replicas; None between slices."""
-    return evaluate_together(objective, shown) if isinstance(shown, Replicas) else evaluate(objective, shown)
+def evaluate_shown(objective: Objective, item: Snapshot | Replicas) -> Iterator[Evaluation | None]:
+    """Evaluate a snapshot or a set of replicas, yielding None between chunks."""
+    return evaluate_together(objective, item) if isinstance(item, Replicas) else evaluate(objective, item)
 
 
 class LatestReplicas:
-    """The latest replica of every worker, where all are in one process."""
+    """In-process store of each worker's latest replica."""
 
     def __init__(self, run: RunSpec) -> None:
         self._run = run
-        self._newest: dict[str, Snapshot] = {}
+        self._latest: dict[str, Snapshot] = {}
 
     def add(self, snapshot: Snapshot) -> None:
         """Set the worker's replica."""
-        self._newest[snapshot.node] = snapshot
+        self._latest[snapshot.node] = snapshot
 
     def at(self, time: float, samples: int, final: bool = False) -> Replicas | None:
-        """Return the replicas of all workers that are alive at that time, in rank order; None if there are none.
+        """Return the replicas of the workers alive at `time` in rank order, or None if there are none.
 
-        `final` replicas are always evaluated one by one too.
+        If `final` is true, they are marked for individual evaluation.
         """
-        dead = self._run.failed_hosts(time)
-        living = [worker for worker in self._run.network.workers if worker in self._newest and worker not in dead]
-        shown = [self._newest[worker] for worker in living]
-        if not shown:
+        failed = self._run.failed_hosts(time)
+        snapshots = [
+            self._latest[name] for name in self._run.network.workers if name in self._latest and name not in failed
+        ]
+        if not snapshots:
             return None
-        names, versions = tuple(one.node for one in shown), tuple(one.version for one in shown)
-        models = np.stack([one.model for one in shown])
-        each = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
-        return Replicas(time, samples, names, versions, models, each)
+        names, versions = tuple(item.node for item in snapshots), tuple(item.version for item in snapshots)
+        models = np.stack([item.model for item in snapshots])
+        per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
+        return Replicas(time, samples, names, versions, models, per_worker)

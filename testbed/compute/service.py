@@ -1,6 +1,6 @@
-"""The command's side of the compute service: starts the processes, adds guests, receives results.
+"""Management of the compute processes: startup, guest registration and result collection.
 
-The command itself never imports torch, so it starts quickly and is never busy when a guest needs attention.
+The main process never imports PyTorch, so it starts quickly and stays responsive to guests.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from types import TracebackType
 from typing import Any
 
 from testbed.compute.determinism import SETTINGS
@@ -27,12 +26,12 @@ IDLE = ("chrt", "--idle", "0")
 
 
 class ServiceDied(Exception):
-    """A compute process ended unexpectedly; every run in progress is lost."""
+    """Raised when a compute process exits unexpectedly, which fails all runs in progress."""
 
 
 @dataclass(frozen=True)
 class ServiceHandles:
-    """What a guest's kernel has to inherit. The caller closes both pipe ends once the guest runs."""
+    """Resources inherited by the guest kernel. The caller must close both descriptors after starting the guest."""
 
     memory: Path
     ring: int
@@ -40,34 +39,36 @@ class ServiceHandles:
 
 
 class ComputeService:
-    """Compute processes, one per core, shared by all guests of a command."""
+    """Pool of compute processes, one per core, shared by all guests."""
 
     def __init__(self, processes: int, preload: Sequence[str] = (), *, idle: bool = False) -> None:
-        """`preload` names modules to import once for all of them. With `idle` they only use processor time that
-        nothing else needs.
+        """Start the processes.
+
+        Args:
+            processes: Number of processes.
+            preload: Modules to import before forking.
+            idle: Whether to run under the SCHED_IDLE policy.
         """
         pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(processes)]
         self._sockets = [sock for sock, _ in pairs]
         self._pids: dict[socket.socket, int] = {}
-        theirs = [theirs.fileno() for _, theirs in pairs]
+        fds = [child_socket.fileno() for _, child_socket in pairs]
         self._leader = subprocess.Popen(
-            [*(IDLE if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, theirs)],
-            pass_fds=theirs,
+            [*(IDLE if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, fds)],
+            pass_fds=fds,
             env={**os.environ, **SETTINGS, "PYTHONHASHSEED": "0"},
             stdin=subprocess.DEVNULL,
-            process_group=0,  # ^C must reach only the command, which ends these by closing their sockets
+            process_group=0,  # only the main process handles SIGINT; it then closes the sockets
         )
-        for _, end in pairs:
-            end.close()
+        for _, child_socket in pairs:
+            child_socket.close()
 
     def __enter__(self) -> ComputeService:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         for sock in self._sockets:
-            sock.close()  # a process ends when its parent's end is closed
+            sock.close()  # each process exits on EOF
         try:
             self._leader.wait(5)
         except subprocess.TimeoutExpired:
@@ -78,65 +79,65 @@ class ComputeService:
 
     @property
     def sockets(self) -> list[socket.socket]:
-        """To select on; when one is readable, call `receive` with it."""
+        """Control sockets. Pass one to `receive` when it becomes readable."""
         return self._sockets
 
     def add_guest(
         self, guest: str, run: RunSpec, memory: Path, slots: Slots, spool: Path | None = None
     ) -> ServiceHandles:
-        """Create shared memory at `memory` for a new guest and announce it to every process.
+        """Create the shared-memory file `memory` and register a guest with every process.
 
-        With a `spool` the guest computes by itself, and only leaves its models there.
+        If `spool` is given, the guest trains locally and submits models for evaluation through that directory.
         """
         with memory.open("w+b") as file:
             if spool is None:
                 file.truncate(slots.size)
-            else:  # with too little space, a process would be killed when it writes there
+            else:  # preallocate to avoid SIGBUS if the file system fills up
                 os.posix_fallocate(file.fileno(), 0, slots.size)
-            ring_read, ring_write = os.pipe()
-            answer_read, answer_write = os.pipe()
-            order = {
+            request_read, request_write = os.pipe()
+            response_read, response_write = os.pipe()
+            config = {
                 "guest": guest, "workload": to_plain(run.workload), "sites": run.sites, "device": run.torch.device,
-                "measured": run.compute.measured,
-                "seed": run.seed, "slots": to_plain(slots),
+                "measured": run.compute.measured, "seed": run.seed, "slots": to_plain(slots),
                 "spool": None if spool is None else str(spool),
             }  # fmt: skip
-            packet = json.dumps(order).encode()
+            packet = json.dumps(config).encode()
             try:
                 for sock in self._sockets:
-                    socket.send_fds(sock, [packet], [file.fileno(), ring_read, answer_write])
+                    socket.send_fds(sock, [packet], [file.fileno(), request_read, response_write])
             except (BrokenPipeError, ConnectionResetError) as error:
-                os.close(ring_write)
-                os.close(answer_read)
-                raise ServiceDied(self._how_it_ended(sock)) from error
+                os.close(request_write)
+                os.close(response_read)
+                raise ServiceDied(self._describe_exit(sock)) from error
             finally:
-                # Only the processes keep these open, so that each side notices the death of the other.
-                os.close(ring_read)
-                os.close(answer_write)
-        return ServiceHandles(memory, ring_write, answer_read)
+                # Close these copies so that each side sees EOF when the other exits.
+                os.close(request_read)
+                os.close(response_write)
+        return ServiceHandles(memory, request_write, response_read)
 
     def receive(self, sock: socket.socket) -> dict[str, Any]:
-        """Return a process's next message: its `pid`, or an evaluation, `finished` or `failed` for a guest.
+        """Return the next message from a process: its `pid`, an evaluation, or a guest's status.
 
-        ServiceDied if the process has ended.
+        Raises:
+            ComputeServiceError: If the process has exited.
         """
         try:
             raw = sock.recv(65536)
         except ConnectionResetError:
             raw = b""
         if not raw:
-            raise ServiceDied(self._how_it_ended(sock))
+            raise ServiceDied(self._describe_exit(sock))
         message: dict[str, Any] = json.loads(raw)
         if "pid" in message:
             self._pids[sock] = message["pid"]
         return message
 
-    def _how_it_ended(self, sock: socket.socket) -> str:
+    def _describe_exit(self, sock: socket.socket) -> str:
         pid = self._pids.get(sock, self._leader.pid)
         if pid != self._leader.pid:
-            return f"compute process {pid} ended"
+            return f"compute process {pid} terminated"
         try:
             code = self._leader.wait(1)
         except subprocess.TimeoutExpired:
             return f"compute process {pid} closed its socket"
-        return f"compute process {pid} ended with {f'signal {-code}' if code < 0 else f'exit code {code}'}"
+        return f"compute process {pid} terminated with {f'signal {-code}' if code < 0 else f'exit code {code}'}"

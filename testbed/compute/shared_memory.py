@@ -1,7 +1,7 @@
-"""Memory shared between a guest and the compute service, divided into numbered slots.
+"""Memory shared between a guest and the compute service, divided into slots.
 
-A slot carries one job at a time: a page of numbers and text, the given vector, the resulting vector, and the
-optimiser's state. Both sides map the same file, so nothing is copied on the way. Offsets are bytes.
+A slot holds one job: a header page, the input vector, the output vector and the optimiser state. Both sides map the
+same file, so transfers are zero-copy. Offsets are in bytes.
 """
 
 from __future__ import annotations
@@ -17,56 +17,56 @@ from testbed.api import Vector
 
 PAGE = 4096
 TRIES, PAUSE = 1000, 0.001
-"""attempts to read a vector that is being written, and seconds between them."""
-_NUMBERS = 64  # of int64 and of float64, 512 bytes each
-_TEXT = 1024  # where the text begins in a slot's page
+"""Maximum attempts to read a vector during a concurrent write, and the interval between them in seconds."""
+_NUM_FIELDS = 64  # int64 and float64 header fields, 512 bytes per type
+_TEXT_OFFSET = 1024  # within the header page
 
 
 class Job(IntEnum):
-    """The kinds of job that a slot can request."""
+    """Job types."""
 
     INITIAL = 1
-    """The initial model."""
+    """Return the initial model."""
     GRADIENT = 2
-    """The mean gradient of one mini-batch at the given model."""
+    """Compute the mean gradient of one mini-batch."""
     TRAIN = 3
-    """The given model after some local steps."""
+    """Run local training steps."""
     SNAPSHOT = 4
-    """Keep the given model and evaluate it when there is time."""
+    """Queue the input model for evaluation."""
     REPLICA = 5
-    """Not a job: this slot holds a living worker's latest model."""
+    """Marker for a slot that holds a live worker's latest model."""
     REPLICAS = 6
-    """Keep what all slots of kind REPLICA hold and evaluate it when there is time."""
+    """Queue the models in all REPLICA slots for evaluation."""
     SETTLE = 7
-    """Evaluate now what has been kept."""
+    """Process queued evaluations."""
     RAW_GRADIENT = 8
     """Like GRADIENT, but without clipping and the L2 penalty."""
 
 
 class Status(IntEnum):
-    """How a job ended."""
+    """Completion status of a job."""
 
     OK = 0
     FAILED = 1
 
 
-def _pages(size: int) -> int:
+def _page_align(size: int) -> int:
     return -(-size // PAGE) * PAGE
 
 
 @dataclass(frozen=True)
 class Slots:
-    """Layout of the memory: two slots for each node, for jobs and for snapshots, and one to capture all replicas.
+    """Shared-memory layout: a job slot and a snapshot slot per node, followed by one observer slot.
 
-    A snapshot has no result, so its slot has no room for one; the last slot has no room for vectors at all. Otherwise a
-    large model would fill a guest's address space.
+    Snapshot slots have no output vector and the observer slot has only a header, so that large models do not exhaust
+    the guest's address space.
     """
 
     nodes: int
     dimension: int
-    """parameters of the model."""
+    """Number of model parameters."""
     remembers: bool
-    """Whether the optimiser has a state, which takes two more vectors in a slot for jobs."""
+    """Whether job slots include two additional vectors for the optimiser state."""
 
     @property
     def count(self) -> int:
@@ -78,72 +78,70 @@ class Slots:
         return self.offset(self.count - 1) + PAGE
 
     def offset(self, index: int) -> int:
-        """Return where a slot begins."""
-        vector, moments = _pages(4 * self.dimension), _pages(8 * self.dimension) * self.remembers
-        return index * (PAGE + vector) + -(-index // 2) * (vector + moments)
+        """Return the byte offset of a slot."""
+        vector_bytes, state_bytes = _page_align(4 * self.dimension), _page_align(8 * self.dimension) * self.remembers
+        return index * (PAGE + vector_bytes) + -(-index // 2) * (vector_bytes + state_bytes)
 
-    def map(self, descriptor: int) -> list[Slot]:
+    def map(self, fd: int) -> list[Slot]:
         """Map the slots of an open file or of the guest's /dev/mmapper."""
-        memory = mmap.mmap(descriptor, self.size)
+        memory = mmap.mmap(fd, self.size)
         return [Slot(memory, index, self) for index in range(self.count)]
 
 
 class Slot:
-    """One slot, as views on the shared memory."""
+    """Array views of one slot. The class constants are indices into `integers` and `floats`."""
 
     KIND, RANK, FIRST, STEPS, STATUS, VERSION, SAMPLES, BATCH, RESET, OPTIMISED = range(10)
     LOSS, TIME, LR, COST, BUSY = range(5)
     CHANGES = 12
-    """Integer: how often a change of the given vector has begun or ended, so it is complete while this is even."""
+    """Integer: sequence lock of the input vector, odd while a write is in progress."""
     STEPS_DUE, STEPS_LATE = 10, 11
-    """Integers of runs in real time: jobs whose time was modelled, and how many of them took longer in reality."""
+    """Integers for real-time runs: the number of timed jobs and of overruns."""
     MODELLED, OVERTIME, WOKEN_LATE, WOKEN_LATEST = range(5, 9)
-    """Floats of the same, in seconds: what jobs should have taken, what they took beyond that, and how late a worker
-    was woken, in total and at worst."""
+    """Floats for real-time runs, in seconds: modelled time, overrun time, and total and maximum wake-up latency."""
     SHOWN = 13
-    """Integer: snapshots, or captures of all replicas, submitted for evaluation from this slot."""
+    """Integer: number of evaluations requested through this slot."""
     EVALUATED, REACHED = 14, 15
-    """In the last slot, integers written by the command: how many of all these are evaluated, and whether the target is
-    reached."""
+    """Integers set by the main process in the observer slot: completed evaluations, and the target-reached flag."""
     PROCESSED = 20
-    """Integer: samples that all workers had processed when the job was given."""
+    """Integer: samples processed by all workers when the job was submitted."""
     PORTS, USED = slice(16, 19), slice(16, 19)
-    """In the last slot: integers, the numbers of the fullest ports; floats, the utilisation of each."""
+    """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 
-    def __init__(self, memory: mmap.mmap, index: int, slots: Slots) -> None:
-        base, dimension = slots.offset(index), slots.dimension
-        given = 0 if index == slots.count - 1 else dimension
-        made = dimension * (index % 2 == 0 and given > 0)
+    def __init__(self, memory: mmap.mmap, index: int, layout: Slots) -> None:
+        base, dimension = layout.offset(index), layout.dimension
+        input_size = 0 if index == layout.count - 1 else dimension
+        output_size = dimension * (index % 2 == 0 and input_size > 0)
         self.index = index
-        self.integers = np.frombuffer(memory, np.int64, _NUMBERS, base)
-        self.floats = np.frombuffer(memory, np.float64, _NUMBERS, base + 8 * _NUMBERS)
-        second = base + PAGE + _pages(4 * dimension)
-        self.given: Vector = np.frombuffer(memory, np.float32, given, base + PAGE if given else 0)
-        self.made: Vector = np.frombuffer(memory, np.float32, made, second if made else 0)
-        moments, third = 2 * made * slots.remembers, second + _pages(4 * dimension)
-        self.moments: Vector = np.frombuffer(memory, np.float32, moments, third if moments else 0)
-        """The optimiser's, from one job of local steps to the next; OPTIMISED counts its steps."""
-        self._text = np.frombuffer(memory, np.uint8, PAGE - _TEXT, base + _TEXT)
+        self.integers = np.frombuffer(memory, np.int64, _NUM_FIELDS, base)
+        self.floats = np.frombuffer(memory, np.float64, _NUM_FIELDS, base + 8 * _NUM_FIELDS)
+        self.given: Vector = np.frombuffer(memory, np.float32, input_size, base + PAGE if input_size else 0)
+        offset = base + PAGE + _page_align(4 * dimension)
+        self.made: Vector = np.frombuffer(memory, np.float32, output_size, offset if output_size else 0)
+        state_size, offset = 2 * output_size * layout.remembers, offset + _page_align(4 * dimension)
+        self.moments: Vector = np.frombuffer(memory, np.float32, state_size, offset if state_size else 0)
+        """Optimiser state, preserved between training jobs along with OPTIMISER_STEPS."""
+        self._text = np.frombuffer(memory, np.uint8, PAGE - _TEXT_OFFSET, base + _TEXT_OFFSET)
 
     def set_given(self, vector: Vector) -> None:
-        """Set the given vector, which others may read at any time."""
+        """Write the input vector under the sequence lock."""
         self.integers[Slot.CHANGES] += 1
         self.given[:] = vector
         self.integers[Slot.CHANGES] += 1
 
     def consistent_copy(self) -> Vector:
-        """Return a copy of the given vector as it was between two changes; if its writer died in one, what there is."""
+        """Copy the input vector under the sequence lock. The copy may be torn if the writer died mid-write."""
         for _ in range(TRIES):
-            before = int(self.integers[Slot.CHANGES])
+            sequence = int(self.integers[Slot.CHANGES])
             vector = self.given.copy()
-            if before % 2 == 0 and self.integers[Slot.CHANGES] == before:
+            if sequence % 2 == 0 and self.integers[Slot.CHANGES] == sequence:
                 break
             time.sleep(PAUSE)
         return vector
 
     @property
     def text(self) -> str:
-        """A node's name for a snapshot, the reason for a failed job."""
+        """Node name of a snapshot, or error message of a failed job."""
         return bytes(self._text).split(b"\0", 1)[0].decode(errors="replace")
 
     @text.setter

@@ -1,4 +1,4 @@
-"""A model that an algorithm submitted, and its evaluation on the test set."""
+"""Model snapshots and their evaluation on the test set."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from testbed.api import Vector
 from testbed.workload.objective import Objective
 
 SLICE = 1000
-"""test samples evaluated before checking for anything more urgent."""
+"""Number of test samples evaluated before yielding to other jobs."""
 
 
 @dataclass(frozen=True)
@@ -18,18 +18,18 @@ class Snapshot:
 
     node: str
     time: float
-    """seconds since training began."""
+    """Seconds since the start of training."""
     version: int
     samples: int
-    """processed by all workers until then."""
+    """Number of samples processed by all workers."""
     model: Vector
     replica: bool = False
-    """Whether it is a worker's own, which counts only together with the others'."""
+    """Whether this is a worker's replica, which is evaluated jointly with the other replicas."""
 
 
 @dataclass(frozen=True)
 class Evaluation:
-    """A row of the metrics table, and how the model does on each worker's own distribution."""
+    """A row of the metrics table, with scores on each worker's local distribution."""
 
     node: str
     time: float
@@ -37,24 +37,24 @@ class Evaluation:
     samples: int
     loss: float
     accuracy: float | None
-    """None if labels are numbers."""
+    """Test accuracy, or None for regression."""
     worst: float | None = None
-    """accuracy for the worker that the model serves worst."""
+    """Lowest per-worker accuracy."""
     distance: float | None = None
-    """from the mean of all replicas; see `testbed.compute.replicas`."""
+    """Distance from the mean of all replicas. See `testbed.compute.replicas`."""
     by_worker: tuple[tuple[float, float | None], ...] = ()
     """Loss and accuracy in rank order."""
 
 
 def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | None]:
-    """Evaluate on the whole test set slice by slice; yields None between slices, and the row at the end."""
+    """Evaluate a snapshot on the test set, yielding None after each chunk and finally the result."""
     total, model = len(objective.data.test_labels), snapshot.model
     statistics = objective.recalibrate(model)
     yield None
     sums = objective.evaluate(model, 0, min(SLICE, total), statistics)
     yield None
-    for first in range(SLICE, total, SLICE):
-        sums += objective.evaluate(model, first, min(first + SLICE, total), statistics)
+    for start in range(SLICE, total, SLICE):
+        sums += objective.evaluate(model, start, min(start + SLICE, total), statistics)
         yield None
     scores = objective.strata.scores(sums)
     yield Evaluation(

@@ -1,6 +1,6 @@
-"""Models on their way from a run in real time to the compute processes: one file each, in a folder.
+"""File-based queue of models from a real-time run to the compute processes.
 
-A file holds a line of JSON, then the models as they are in memory. It gets its final name once it is complete.
+Each file holds a JSON header line followed by raw float32 parameters, and is renamed atomically when complete.
 """
 
 from __future__ import annotations
@@ -19,42 +19,43 @@ ENDING = ".models"
 
 
 class Spool:
-    """One writer's access to the folder; `writer` is part of its files' names."""
+    """Writer for a spool directory. `writer` is the prefix of its file names."""
 
     def __init__(self, folder: Path, writer: str) -> None:
-        self._folder, self._writer, self._numbers = folder, writer, count()
+        self._folder, self._writer, self._ids = folder, writer, count()
 
-    def keep(self, shown: Snapshot | Replicas) -> None:
-        """Leave a model to be evaluated."""
-        path = self._folder / f"{self._writer}-{next(self._numbers)}"
-        if isinstance(shown, Replicas):
-            models = shown.models
-            head = {"nodes": shown.nodes, "versions": shown.versions, "each": shown.each}
+    def keep(self, item: Snapshot | Replicas) -> None:
+        """Queue a snapshot or a set of replicas for evaluation."""
+        path = self._folder / f"{self._writer}-{next(self._ids)}"
+        if isinstance(item, Replicas):
+            models = item.models
+            header = {"nodes": item.nodes, "versions": item.versions, "per_worker": item.each}
         else:
-            models = shown.model
-            head = {"node": shown.node, "version": shown.version}
+            models = item.model
+            header = {"node": item.node, "version": item.version}
         with path.open("wb") as file:
-            file.write(json.dumps({"time": shown.time, "samples": shown.samples, **head}).encode() + b"\n")
+            file.write(json.dumps({"time": item.time, "samples": item.samples, **header}).encode() + b"\n")
             file.write(models.data)
         path.rename(path.with_suffix(ENDING))
 
 
 def claim(folder: Path) -> list[Path]:
-    """Claim all complete files, oldest first, for the caller to `take`; none if the folder is gone."""
+    """Claim all complete files and return them oldest first. A missing directory counts as empty."""
     try:
-        fresh = sorted(folder.glob(f"*{ENDING}"), key=lambda path: path.stat().st_mtime_ns)
-        return [path.rename(path.with_suffix(".claimed")) for path in fresh]
+        paths = sorted(folder.glob(f"*{ENDING}"), key=lambda path: path.stat().st_mtime_ns)
+        return [path.rename(path.with_suffix(".claimed")) for path in paths]
     except FileNotFoundError:
         return []
 
 
 def take(path: Path) -> Snapshot | Replicas:
-    """Read a file and delete it."""
+    """Read and delete a claimed file."""
     with path.open("rb") as file:
-        head = json.loads(file.readline())
+        header = json.loads(file.readline())
         models = np.fromfile(file, np.float32)
     os.unlink(path)
-    if "nodes" not in head:
-        return Snapshot(model=models, **head)
-    names, versions = tuple(head.pop("nodes")), tuple(head.pop("versions"))
-    return Replicas(nodes=names, versions=versions, models=models.reshape(len(names), -1), **head)
+    if "nodes" not in header:
+        return Snapshot(model=models, **header)
+    names, versions = tuple(header["nodes"]), tuple(header["versions"])
+    models = models.reshape(len(names), -1)
+    return Replicas(header["time"], header["samples"], names, versions, models, header["per_worker"])

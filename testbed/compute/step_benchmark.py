@@ -1,7 +1,6 @@
-"""How long a mini-batch really takes on this machine, for `compute.step` in an experiment file.
+"""Benchmark of the time per mini-batch, for setting `compute.step`.
 
-Only the time in which the thread had a processor counts: a step waits for nothing else, and other users of the machine
-would distort it.
+Steps are CPU-bound, so they are measured in thread CPU time to exclude interference from other processes.
 """
 
 from __future__ import annotations
@@ -23,66 +22,69 @@ if TYPE_CHECKING:
     from testbed.workload.objective import Objective
 
 WARM_UP = 0.5
-"""seconds that do not count: memory is touched, kernels are chosen, the processor speeds up."""
+"""Untimed seconds for page faults, kernel selection and CPU frequency scaling."""
 MIN_STEPS = 5
-"""steps that are measured, however long they take."""
+"""Minimum number of timed steps."""
 MIN_SHARE = 0.9
-"""of the time in which the thread must have had a processor; below it the machine was busy."""
+"""CPU utilisation below which the machine is considered busy."""
 
 
 @dataclass(frozen=True)
 class MeasuredStep:
-    """Seconds for the gradient of one mini-batch on one thread."""
+    """Single-threaded gradient time per mini-batch, in seconds."""
 
     median: float
     low: float
-    """a twentieth of the steps took less."""
+    """5th percentile."""
     high: float
-    """a twentieth took more."""
+    """95th percentile."""
     steps: int
     share: float
-    """of the time in which the thread had a processor."""
+    """Ratio of CPU time to wall-clock time."""
 
     def report(self, model: str, data: str, batch: int) -> list[str]:
-        """Return what was measured, a warning if it is doubtful, and the line for an experiment file."""
+        """Return a summary line, a warning if the machine was busy, and a line for an experiment file."""
         lines = [
-            f"{model} on {data}, batch {batch}: {short(self.median)} a step on one thread of this machine "
-            f"(median of {self.steps}; nine in ten took {short(self.low)} to {short(self.high)})"
+            f"{model} on {data}, batch {batch}: {short(self.median)} per step on one CPU thread "
+            f"(median of {self.steps}; 90% between {short(self.low)} and {short(self.high)})"
         ]
         if self.share < MIN_SHARE:
-            lines.append("The machine was busy, which slows caches and memory too; measure again when it is idle.")
+            lines.append("The machine was busy, so cache and memory contention may inflate this; rerun when idle.")
         return [*lines, f"compute: {{step: {short(self.median)}}}"]
 
 
 def measure_steps(model: str, data: str, batches: Sequence[int], seconds: float = 3.0) -> dict[int, MeasuredStep]:
-    """Compute gradients of each batch size for so many seconds, after a warm-up. KeyError for an unknown name.
+    """Time gradients for `seconds` per batch size, after a warm-up.
 
-    In a process of its own, as torch and numpy read how to compute only when they are imported.
+    The benchmark runs in a new process because PyTorch and NumPy read their settings only at import.
+
+    Raises:
+        KeyError: If the model or dataset is unknown.
     """
-    pin_arithmetic()  # as in runs, which may be slower
-    with ProcessPoolExecutor(1, get_context("spawn")) as fresh:
-        return fresh.submit(_measure_steps, model, data, batches, seconds).result()
+    pin_arithmetic()  # match the settings of a run, which may be slower than the defaults
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        return pool.submit(_measure_steps, model, data, batches, seconds).result()
 
 
 def _measure_steps(model: str, data: str, batches: Sequence[int], seconds: float) -> dict[int, MeasuredStep]:
     from testbed.workload.objective import Objective
 
     objective = Objective(Workload(data, model, batches[0], lr=0.1), workers=1, seed=1)
-    return {batch: _measured(objective, batch, seconds) for batch in batches}
+    return {batch: _time_batch(objective, batch, seconds) for batch in batches}
 
 
-def _measured(objective: Objective, batch: int, seconds: float) -> MeasuredStep:
-    begun = time.perf_counter()
-    number = 0
-    while number == 0 or time.perf_counter() - begun < WARM_UP:
-        objective.gradient(objective.initial, 0, number * batch, batch)
-        number += 1
+def _time_batch(objective: Objective, batch: int, seconds: float) -> MeasuredStep:
+    start = time.perf_counter()
+    warmup_steps = 0
+    while warmup_steps == 0 or time.perf_counter() - start < WARM_UP:
+        objective.gradient(objective.initial, 0, warmup_steps * batch, batch)
+        warmup_steps += 1
     times: list[float] = []
-    begun, worked = time.perf_counter(), time.thread_time()
-    while len(times) < MIN_STEPS or time.perf_counter() - begun < seconds:
-        before = time.thread_time()
-        objective.gradient(objective.initial, 0, (number + len(times)) * batch, batch)
-        times.append(time.thread_time() - before)
-    share = (time.thread_time() - worked) / (time.perf_counter() - begun)
+    start, cpu_start = time.perf_counter(), time.thread_time()
+    while len(times) < MIN_STEPS or time.perf_counter() - start < seconds:
+        step_start = time.thread_time()
+        objective.gradient(objective.initial, 0, (warmup_steps + len(times)) * batch, batch)
+        times.append(time.thread_time() - step_start)
+    utilisation = (time.thread_time() - cpu_start) / (time.perf_counter() - start)
     low, median, high = (float(value) for value in np.quantile(times, (0.05, 0.5, 0.95)))
-    return MeasuredStep(median, low, high, len(times), min(1.0, share))
+    return MeasuredStep(median, low, high, len(times), min(1.0, utilisation))

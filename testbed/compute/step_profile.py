@@ -1,4 +1,4 @@
-"""Measured steps as a profile: the file that `compute: {step: ./laptop.yaml}` refers to."""
+"""Generation of device profiles, as used by `compute: {step: ./laptop.yaml}`."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ from testbed.spec.sections.profiles import PerSample, fitted, short
 
 
 def sizes_around(batch: int) -> list[int]:
-    """Return three batch sizes that separate a step's fixed cost: the one asked for, a quarter, and four times it."""
+    """Return three batch sizes a factor of four apart, including `batch`, to separate fixed and per-sample costs."""
     return [batch // 4, batch, 4 * batch] if batch >= 8 else [batch, 4 * batch, 16 * batch]
 
 
 def path_fault(path: Path) -> str:
-    """Return why no profile can be written there, and the remedy; empty if one can."""
+    """Return an error message if a profile cannot be written to `path`, otherwise an empty string."""
     if path.suffix not in (".yaml", ".yml"):
-        return f"{path} does not end in .yaml, as a profile must; write {path}.yaml"
+        return f"{path}: a profile must have the extension .yaml; use {path}.yaml"
     try:
         if path.exists():
-            return f"{path} exists already; remove it, or take another name"
+            return f"{path} already exists; remove it or choose another name"
     except OSError as error:
-        return f"{path}: {error.strerror}; take another name"
+        return f"{path}: {error.strerror}; choose another name"
     if not path.parent.is_dir() or not os.access(path.parent, os.W_OK):
-        return f"{path.parent} is not a folder that can be written to; take another one"
+        return f"{path.parent} is not a writable directory; choose another location"
     return ""
 
 
 class StepProfile:
-    """What steps of several batch sizes took, and the line fitted to their medians."""
+    """Step times for several batch sizes, with a linear fit to their medians."""
 
     def __init__(
         self, model: str, data: str, steps: Mapping[int, MeasuredStep], throughputs: Throughputs | None = None
@@ -43,39 +43,37 @@ class StepProfile:
         self._model, self._data, self._steps, self._throughputs = model, data, steps, throughputs
         self.line: PerSample = fitted({batch: step.median for batch, step in steps.items()})
         self.off = max(abs(self.line.of(batch) / step.median - 1) for batch, step in steps.items())
-        """maximum relative error of the line at a median."""
+        """Maximum relative error of the fit."""
 
     def write(self, path: Path) -> list[str]:
-        """Write the file and return a summary of it."""
-        path.write_text(self._text(path.name), encoding="utf-8")
+        """Write the profile and return summary lines."""
+        path.write_text(self._format_yaml(path.name), encoding="utf-8")
         return [
-            f"batches of {', '.join(map(str, self._steps))}: {self.line}, {self.off:.1%} off at most",
-            f"wrote {path}; an experiment file beside it says  compute: {{step: ./{path.name}}}",
+            f"batch sizes {', '.join(map(str, self._steps))}: {self.line}, maximum error {self.off:.1%}",
+            f"wrote {path}; in an experiment file in the same directory, use  compute: {{step: ./{path.name}}}",
         ]
 
-    def _text(self, name: str) -> str:
-        # As recorded with results, but without an algorithm.
-        made_with = environment(None, AlgorithmChoice("", ""))
-        machine = made_with["machine"]
+    def _format_yaml(self, name: str) -> str:
+        # Reuse the environment record of a run, with a placeholder algorithm.
+        env = environment(None, AlgorithmChoice("", ""))
+        machine = env["machine"]
         rows = [
             f"  - {{batch: {batch}, median: {short(s.median)}, low: {short(s.low)}, high: {short(s.high)}}}"
             for batch, s in self._steps.items()
         ]
-        return "\n".join(
-            [
-                "# What a mini-batch takes on one thread of this machine, by `testbed measure-step`.",
-                f"# An experiment file beside this one names it: `compute: {{step: ./{name}}}`.",
-                f"device: {json.dumps(machine['processor'])}",
-                f"cores: {machine['cores']}",
-                f"model: {json.dumps(self._model)}",
-                f"data: {json.dumps(self._data)}",
-                f"# base + sample x batch; {self.off:.1%} off the medians below at most",
-                f"step: {{base: {short(self.line.base)}, sample: {short(self.line.sample)}}}",
-                *(self._throughputs.format_keys() if self._throughputs else ()),
-                "measured:   # nine steps in ten took `low` to `high`",
-                *rows,
-                f"torch: {json.dumps(made_with['packages']['torch'])}",
-                f"date: {date.today()}",
-                "",
-            ]
-        )
+        lines = [
+            "# Single-threaded time per mini-batch, measured by `testbed measure-step`.",
+            f"# Usage from the same directory: `compute: {{step: ./{name}}}`.",
+            f"device: {json.dumps(machine['processor'])}",
+            f"cores: {machine['cores']}",
+            f"model: {json.dumps(self._model)}",
+            f"data: {json.dumps(self._data)}",
+            f"# base + sample x batch, fitted to the medians below (maximum error {self.off:.1%})",
+            f"step: {{base: {short(self.line.base)}, sample: {short(self.line.sample)}}}",
+            *(self._throughputs.format_keys() if self._throughputs else ()),
+            "measured:   # `low` and `high` are the 5th and 95th percentiles",
+            *rows,
+            f"torch: {json.dumps(env['packages']['torch'])}",
+            f"date: {date.today()}",
+        ]
+        return "\n".join(lines) + "\n"

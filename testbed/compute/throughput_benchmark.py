@@ -1,4 +1,4 @@
-"""Measures this machine's throughputs for `compute.compression` and `compute.aggregation`."""
+"""Throughput benchmark for setting `compute.compression` and `compute.aggregation`."""
 
 from __future__ import annotations
 
@@ -70,8 +70,8 @@ def _sparsify(vector: Vector) -> Vector:
 
 def _factorise(vector: Vector) -> object:
     matrix = vector.reshape(SIDE, SIDE)
-    left = np.linalg.qr(matrix @ matrix[:2].T)[0]
-    return left @ (matrix.T @ left).T
+    basis = np.linalg.qr(matrix @ matrix[:2].T)[0]
+    return basis @ (matrix.T @ basis).T
 
 
 def _transform(vector: Vector) -> object:

@@ -1,8 +1,8 @@
-"""The layout of a model's tensors in the flat vector, cached so that torch is not needed to look it up.
+"""Layout of a model's tensors in the flat parameter vector.
 
-Memory is allocated and a guest booted while torch is still being imported. So each layout is stored in the cache
-folder; the first time, a separate process computes it with torch. That process also tests a model of the user's own,
-so a cached one is known to work.
+Layouts are cached on disk so that shared memory can be allocated and a guest booted while PyTorch is still being
+imported. On a cache miss, a subprocess builds the model. It also validates custom models, so a cached layout implies a
+trainable model.
 """
 
 from __future__ import annotations
@@ -24,13 +24,15 @@ from testbed.workload.datasets.registry import source
 from testbed.workload.models.registry import MODELS, build
 
 LIMIT = 120.0
-"""seconds allowed for importing torch and building a model."""
+"""Timeout for importing PyTorch and building a model, in seconds."""
+REFUSED = 3
+"""Subprocess exit code indicating that the last line of stderr is a user-facing error message."""
 
 
 def model_fault(model: str, data: str, batch: int = 2) -> str:
-    """Why a model cannot be trained on a data set with this batch size, and the remedy; empty if it can.
+    """Return an error message if a model does not support the dataset or batch size, otherwise an empty string.
 
-    One of the user's own is built and tested in a separate process, unless it is unchanged since the last time.
+    A custom model is built and validated unless its layout is already cached.
     """
     if is_user_code(model):
         try:
@@ -38,34 +40,36 @@ def model_fault(model: str, data: str, batch: int = 2) -> str:
         except CannotUse as error:
             return str(error)
         return ""
-    known = source(data)
+    info = source(data)
     if batch < 2 and MODELS[model].batch_norm:
-        return f"{model} normalises over a mini-batch, so one sample is too few; use 2 or more."
-    if not (fault := MODELS[model].misfit(data, known)):
+        return f"{model} uses batch normalisation; use a batch size of at least 2."
+    if not (reason := MODELS[model].misfit(data, info)):
         return ""
-    others = [name for name, other in MODELS.items() if not other.misfit(data, known)]
-    return f"{model} {fault}; use {', '.join(others) or 'a model of your own'}."
+    compatible = [name for name, entry in MODELS.items() if not entry.misfit(data, info)]
+    return f"{model} {reason}; use {', '.join(compatible) or 'a custom model'}."
 
 
 def dimension(model: str, data: str) -> int:
-    """Number of parameters of a model on a data set; raises what `tensors` does."""
+    """Return the number of parameters of a model on a dataset. See `get_layout` for exceptions."""
     return tensors(model, data)[-1].stop
 
 
 def model_bytes(model: str, data: str = "") -> int:
-    """Size of a model's parameters in bytes, by default for the data set it is usually trained on."""
+    """Return the size of a model's parameters in bytes, on `data` or else its default dataset."""
     return 4 * dimension(model, data or MODELS[model].usual)
 
 
 def list_shapes(model: str) -> tuple[tuple[int, ...], ...]:
-    """Return the tensor shapes of a built-in model for the dataset that it is usually trained on."""
+    """Return the tensor shapes of a built-in model on its default dataset."""
     return tuple(tensor.shape for tensor in tensors(model, MODELS[model].usual))
 
 
 def tensors(model: str, data: str) -> tuple[Tensor, ...]:
-    """The model's tensors, in the order of the flat vector.
+    """Return the model's tensors in flat-vector order.
 
-    KeyError for an unknown name, CannotUse with the reason if the model cannot be built.
+    Raises:
+        KeyError: If the model or dataset is unknown.
+        CannotUse: If the model cannot be built.
     """
     if model in HIDDEN:
         return dense_tensors(model, source(data))
@@ -74,56 +78,56 @@ def tensors(model: str, data: str) -> tuple[Tensor, ...]:
         if "torch" in sys.modules:
             _compute_layout(model, data, path)
         else:
-            _compute_in_process(model, data, path)
-    return tuple(Tensor(name, tuple(shape), *ends) for name, shape, *ends in json.loads(path.read_text()))
+            _compute_in_subprocess(model, data, path)
+    return tuple(Tensor(name, tuple(shape), *bounds) for name, shape, *bounds in json.loads(path.read_text()))
 
 
 def layout_path(model: str, data: str) -> Path:
-    """Cache file of the layout. Its name changes with everything that the layout depends on."""
-    known = source(data)
-    key = repr((model, known.kind, known.shape, known.classes, known.samples, known.groups)).encode()
+    """Return the layout's cache path, keyed by the model's source and the dataset's metadata."""
+    info = source(data)
+    key = repr((model, info.kind, info.shape, info.classes, info.samples, info.groups)).encode()
     name = model.rpartition(":")[2]
-    return cache_folder() / "layouts" / f"{name}-{hashlib.sha256(key + text_of(_files(model))).hexdigest()[:16]}.json"
+    return (
+        cache_folder()
+        / "layouts"
+        / f"{name}-{hashlib.sha256(key + text_of(_list_sources(model))).hexdigest()[:16]}.json"
+    )
 
 
-def _files(model: str) -> list[Path]:
-    """The source files that define a model."""
+def _list_sources(model: str) -> list[Path]:
+    """Return the source files that define a model."""
     if is_user_code(model):
         return code_files(model)
     return [Path(__file__).parent / "models" / f"{MODELS[model].function.partition(':')[0]}.py"]
 
 
-def _compute_in_process(model: str, data: str, path: Path) -> None:
+def _compute_in_subprocess(model: str, data: str, path: Path) -> None:
     command = [sys.executable, "-m", "testbed.workload.layout", model, data, str(path)]
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT, check=False
         )
     except subprocess.TimeoutExpired:
-        raise CannotUse(f"{model}: building the model takes more than {LIMIT:g} s; make it faster") from None
-    if done.returncode == REFUSED:
-        raise CannotUse(done.stderr.splitlines()[-1])
-    if done.returncode:
-        why = (done.stderr.strip() or f"the process exited with code {done.returncode}").splitlines()[-1]
-        raise CannotUse(f"{model} cannot be built for {data}: {why}")
-
-
-REFUSED = 3
-"""Exit code of the separate process when the last line of its stderr is the message for the user."""
+        raise CannotUse(f"{model}: building the model timed out after {LIMIT:g} s") from None
+    if result.returncode == REFUSED:
+        raise CannotUse(result.stderr.splitlines()[-1])
+    if result.returncode:
+        reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
+        raise CannotUse(f"{model} cannot be built for {data}: {reason}")
 
 
 def _compute_layout(model: str, data: str, path: Path) -> None:
     import torch
 
-    known = source(data)
+    info = source(data)
     layout: list[tuple[str, tuple[int, ...], int, int]] = []
     start = 0
-    with torch.random.fork_rng(devices=()):  # building the model draws its initial weights
-        net = build(model, known)
+    with torch.random.fork_rng(devices=()):  # weight initialisation advances the global RNG
+        net = build(model, info)
         if is_user_code(model):
             from testbed.workload.models.custom import check_trainable
 
-            check_trainable(model, net, known)
+            check_trainable(model, net, info)
     for name, parameter in net.named_parameters():
         layout.append((name, tuple(parameter.shape), start, start + parameter.numel()))
         start += parameter.numel()
@@ -132,7 +136,7 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
 
 
 if __name__ == "__main__":
-    import torch  # noqa: F401  so that `tensors` computes layouts in this process
+    import torch  # noqa: F401  so that `get_layout` computes layouts in this process
 
     try:
         _compute_layout(sys.argv[1], sys.argv[2], Path(sys.argv[3]))

@@ -1,4 +1,4 @@
-"""Training objective of a model given as one flat vector: gradients, local steps and evaluation."""
+"""Training objective over a flat parameter vector: gradients, local steps and evaluation."""
 
 from __future__ import annotations
 
@@ -22,83 +22,100 @@ from testbed.workload.per_worker_eval import ScoreSums, Strata
 from testbed.workload.validation import held_out, with_fewer_texts, with_test_samples
 
 RECALIBRATION = 1000
-"""training samples, evenly spaced, from which BatchNorm's statistics are computed."""
+"""Number of evenly spaced training samples used to recompute BatchNorm statistics."""
 RECALIBRATION_BATCH = 100
 MOST_KEPT = 100_000_000
-"""bytes of test inputs that are kept as numbers, so that they need not be converted for each evaluation."""
+"""Maximum size of the preprocessed test inputs that are cached between evaluations."""
 
 
 class NotFinite(Exception):
-    """The loss is NaN or infinite."""
+    """Raised when the loss or a model contains NaN or infinity."""
 
 
 DIVERGED = re.compile(r"the loss is (nan|inf)|(numbers|values) that are not finite")
-"""What is found in the reason of a failed run if its training diverged."""
+"""Pattern that identifies divergence in the stored failure reason of a run, in all released wordings."""
 
 
 class Objective:
-    """The loss of one workload, its data split over workers."""
+    """Loss function of a workload whose data is partitioned across workers."""
 
     def __init__(
         self, workload: Workload, workers: int, seed: int, sites: Sequence[int] = (), device: str = "cpu"
     ) -> None:
-        """`sites` holds the number of each worker's site in rank order; it matters if data is split by site."""
+        """Load the dataset, build the model and partition the data.
+
+        Args:
+            workload: Dataset, model and optimiser settings.
+            workers: Number of workers.
+            seed: Seed for the initial weights, the partition and the sample order.
+            sites: Site index of each worker in rank order, for partitioning by site.
+            device: PyTorch device.
+        """
         self.workload = workload
-        whole = load(workload.data)
-        self.data: Data = with_fewer_texts(with_test_samples(whole, held_out(workload, whole, seed)))
-        """In a trial, the held-out samples replace the test set."""
-        self._source = source(workload.data)
-        self._net = make_net(workload.model, self._source, seed, device)
+        dataset = load(workload.data)
+        self.data: Data = with_fewer_texts(with_test_samples(dataset, held_out(workload, dataset, seed)))
+        """Dataset. In a tuning trial, the validation split replaces the test set."""
+        self._info = source(workload.data)
+        self._net = make_net(workload.model, self._info, seed, device)
         self.initial: Vector = self._net.initial
         self.dimension = len(self.initial)
         self.tensors = tensors(workload.model, workload.data)
         if self.dimension != self.tensors[-1].stop:  # code that the model imports has changed
             layout_path(workload.model, workload.data).unlink(missing_ok=True)
-            fault = f"{workload.model} now has {self.dimension} parameters instead of {self.tensors[-1].stop}"
-            raise ValueError(f"{fault}; run again, as its outdated layout has been deleted")
+            message = f"{workload.model} now has {self.dimension} parameters instead of {self.tensors[-1].stop}"
+            raise ValueError(f"{message}; the stale layout was deleted, so rerun the command")
         self.parts = worker_parts(workload, self.data, sites or range(workers), seed)
         self._batches = [Batches(part, workload.batch, seed, rank) for rank, part in enumerate(self.parts)]
-        self.strata = Strata(workload.partition, self._source, self.data, self.parts)
-        self._mean, self._deviation = (
-            np.array(each, np.float32).reshape(-1, 1, 1) for each in (self.data.mean, self.data.deviation)
+        self.strata = Strata(workload.partition, self._info, self.data, self.parts)
+        self._mean, self._std = (
+            np.array(values, np.float32).reshape(-1, 1, 1) for values in (self.data.mean, self.data.deviation)
         )
-        self._tested: Array | None = None
+        self._test_cache: Array | None = None
 
     @classmethod
     def of(cls, run: RunSpec) -> Objective:
-        """The objective of a run."""
+        """Create the objective of a run."""
         return cls(run.workload, len(run.network.workers), run.seed, run.sites, run.torch.device)
 
-    # Samples
+    # Preprocessing
 
-    def _inputs(self, raw: Array) -> Array:
-        """Convert samples to the numbers that the model takes."""
-        if self._source.kind is Kind.TEXT:
+    def _preprocess(self, raw: Array) -> Array:
+        """Convert raw samples to model inputs, normalising images."""
+        if self._info.kind is Kind.TEXT:
             return raw.astype(np.int64)
-        numbers = raw.astype(np.float32).reshape(-1, *self._source.shape)
-        if self._source.kind is Kind.IMAGE:
-            numbers /= np.float32(self.data.scale)
-            numbers -= self._mean
-            numbers /= self._deviation
-        return numbers
+        inputs = raw.astype(np.float32).reshape(-1, *self._info.shape)
+        if self._info.kind is Kind.IMAGE:
+            inputs /= np.float32(self.data.scale)
+            inputs -= self._mean
+            inputs /= self._std
+        return inputs
 
-    def _test_inputs(self, first: int, last: int) -> Array:
+    def _get_test_inputs(self, start: int, stop: int) -> Array:
         raw = self.data.test_inputs
         if 4 * raw.size > MOST_KEPT:
-            return self._inputs(raw[first:last])
-        if self._tested is None:
-            self._tested = self._inputs(raw)
-        return self._tested[first:last]
+            return self._preprocess(raw[start:stop])
+        if self._test_cache is None:
+            self._test_cache = self._preprocess(raw)
+        return self._test_cache[start:stop]
 
     # Training
 
     def gradient_of(self, model: Vector, chosen: npt.NDArray[np.int64], *, raw: bool = False) -> tuple[Vector, float]:
-        """Mean gradient and mean loss of any samples; the vector is valid until the next call.
+        """Compute the mean gradient and loss of the given training samples.
 
-        Unless it is `raw`, the gradient is clipped and contains the L2 penalty.
+        Args:
+            model: Flat parameter vector.
+            chosen: Indices into the training set.
+            raw: Whether to skip gradient clipping and the L2 penalty.
+
+        Returns:
+            The gradient, which is valid until the next call, and the loss.
+
+        Raises:
+            NonFiniteError: If the loss is NaN or infinite.
         """
         workload = self.workload
-        inputs, labels = self._inputs(self.data.train_inputs[chosen]), self.data.train_labels[chosen]
+        inputs, labels = self._preprocess(self.data.train_inputs[chosen]), self.data.train_labels[chosen]
         gradient, loss = self._net.gradient(model, inputs, labels)
         if not np.isfinite(loss):
             raise NotFinite(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
@@ -108,13 +125,20 @@ class Objective:
         return optimiser.regularise(model, optimiser.clip(gradient)), loss
 
     def raw_gradient(self, model: Vector, rank: int, first: int, batch: int) -> tuple[Vector, float]:
-        """Like `gradient`, but without clipping and the L2 penalty."""
+        """Compute `gradient` without clipping or the L2 penalty."""
         return self.gradient_of(model, self._batches[rank].take(first, batch), raw=True)
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
-        """Mean gradient and mean loss of a worker's samples `first` to `first + batch` of its stream.
+        """Compute the mean gradient and loss of one of a worker's mini-batches.
 
-        The vector is valid until the next call. `batch` defaults to the workload's.
+        Args:
+            model: Flat parameter vector.
+            rank: Rank of the worker.
+            first: Offset in the worker's sample stream.
+            batch: Batch size. Defaults to the workload's.
+
+        Returns:
+            The gradient, which is valid until the next call, and the loss.
         """
         return self.gradient_of(model, self._batches[rank].take(first, batch or self.workload.batch))
 
@@ -122,44 +146,52 @@ class Objective:
         self, model: Vector, rank: int, first: int, steps: int, batch: int | None = None,
         optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
     ) -> tuple[Vector, float]:  # fmt: skip
-        """Return the model after local steps, and the mean loss of the last step.
+        """Run local training steps on a copy of the model.
 
-        `optimiser` continues from its state, which is updated; by default a new one is used. `lr` holds for all steps
-        or has one rate for each, and defaults to the workload's initial one.
+        Args:
+            model: Flat parameter vector.
+            rank: Rank of the worker.
+            first: Offset in the worker's sample stream.
+            steps: Number of steps.
+            batch: Batch size. Defaults to the workload's.
+            optimiser: Optimiser whose state is updated in place. Defaults to a new one.
+            lr: Constant or per-step learning rate. Defaults to the workload's initial rate.
+
+        Returns:
+            The updated model and the mean loss of the last step.
         """
         size, rate = batch or self.workload.batch, self.workload.lr if lr is None else lr
         rates = [rate] * steps if isinstance(rate, float) else rate
         optimiser = optimiser or Optimiser(self.workload)
         updated, loss = model.copy(), 0.0
-        for number in range(steps):
-            gradient, loss = self.gradient(updated, rank, first + number * size, size)
-            optimiser.step(updated, gradient, rates[number])
+        for step in range(steps):
+            gradient, loss = self.gradient(updated, rank, first + step * size, size)
+            optimiser.step(updated, gradient, rates[step])
         return updated, loss
 
     def warm_up(self) -> None:
-        """Compute a gradient that is not timed, as the first one takes several times as long."""
+        """Compute one untimed gradient, since the first call is several times slower."""
         self.gradient(self.initial, 0, 0)
 
     # Evaluation
 
     def recalibrate(self, model: Vector) -> list[Any]:
-        """Compute the statistics that a model with BatchNorm needs to be evaluated; empty for others."""
-        return self._net.recalibrate(model, self._samples_of_all())
+        """Recompute the model's BatchNorm statistics. The result is empty if it has no such layers."""
+        return self._net.recalibrate(model, self._iter_calibration_batches())
 
-    def _samples_of_all(self) -> Iterator[Array]:
+    def _iter_calibration_batches(self) -> Iterator[Array]:
         """Yield batches of training inputs from all workers."""
         samples = np.sort(np.concatenate(self.parts))
-        count = len(samples)
-        chosen = samples[np.linspace(0, count - 1, min(RECALIBRATION, count)).astype(np.int64)]
-        shuffled = np.random.default_rng(0).permutation(chosen)  # as data sets are often sorted by label
+        indices = samples[np.linspace(0, len(samples) - 1, min(RECALIBRATION, len(samples))).astype(np.int64)]
+        shuffled = np.random.default_rng(0).permutation(indices)  # datasets are often sorted by label
         for batch in np.array_split(shuffled, max(1, len(shuffled) // RECALIBRATION_BATCH)):
-            yield self._inputs(self.data.train_inputs[batch])
+            yield self._preprocess(self.data.train_inputs[batch])
 
     def evaluate(self, model: Vector, first: int, last: int, statistics: Sequence[Any] = ()) -> ScoreSums:
-        """Sum losses and correct predictions on test samples `first` to `last`, for evaluation in slices.
+        """Sum the losses and correct predictions over the test samples in [first, last).
 
-        `statistics` are what `recalibrate` returned for this model.
+        `statistics` is the result of `recalibrate` for this model.
         """
         labels = self.data.test_labels[first:last]
-        losses, hits = self._net.scores(model, self._test_inputs(first, last), labels, statistics)
-        return self.strata.sums(losses.astype(np.float64), hits.astype(np.float64), first)
+        losses, correct = self._net.scores(model, self._get_test_inputs(first, last), labels, statistics)
+        return self.strata.sums(losses.astype(np.float64), correct.astype(np.float64), first)

@@ -1,4 +1,4 @@
-"""The workload's optimiser on a flat vector, for every place where a gradient is applied.
+"""Optimisers for flat parameter vectors, shared by local training and algorithms.
 
     sgd       v = m v + g;                          w = w - lr v       (Sutskever et al. 2013, v = -velocity / lr)
     nesterov  v = m v + g;                          w = w - lr (g + m v)
@@ -21,21 +21,21 @@ EPSILON = 1e-8
 
 
 class Optimiser:
-    """Implementation of `testbed.api.Optimiser`, with the state that it keeps between steps."""
+    """Implementation of `testbed.api.Optimiser`."""
 
     def __init__(self, workload: Workload, moments: Vector | None = None, steps: int = 0) -> None:
-        """`moments` holds the state, two vectors in a row, and is updated in place."""
+        """Create an optimiser. `moments` holds two concatenated state vectors and is updated in place."""
         self._workload, self._moments = workload, moments
         self.steps = steps
-        """number of them taken so far."""
+        """Number of steps taken."""
 
     def copy(self) -> Optimiser:
-        """Return one with the same state, whose steps leave this one's alone."""
+        """Return an independent copy with the same state."""
         return Optimiser(self._workload, None if self._moments is None else self._moments.copy(), self.steps)
 
     @property
     def max_norm(self) -> float | None:
-        """The norm to which gradients are clipped; None if they are not clipped."""
+        """Gradient clipping threshold, or None if clipping is disabled."""
         return self._workload.clip
 
     def clip(self, gradient: Vector, scale: float = 1.0) -> Vector:
@@ -61,7 +61,7 @@ class Optimiser:
     def _l2(self) -> float:
         return 0.0 if self._workload.optimiser == "adamw" else self._workload.weight_decay
 
-    @np.errstate(over="ignore", invalid="ignore")  # the next gradient reports values that are not finite
+    @np.errstate(over="ignore", invalid="ignore")  # divergence is detected by the next gradient
     def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
         """Update `model` in place. A `raw` gradient is clipped and regularised first."""
         if raw:
@@ -71,9 +71,9 @@ class Optimiser:
         if workload.optimiser in ADAPTIVE:
             if workload.optimiser == "adamw":
                 model *= self.decay_factor(lr)
-            direction = self._adaptive(model, gradient)
+            direction = self._compute_adam_update(model, gradient)
         elif workload.momentum:
-            velocity = self._moment(model)[0]
+            velocity = self._get_moments(model)[0]
             velocity *= np.float32(workload.momentum)
             velocity += gradient
             direction = velocity
@@ -83,16 +83,16 @@ class Optimiser:
             direction = gradient
         model -= np.float32(lr) * direction
 
-    def _adaptive(self, model: Vector, gradient: Vector) -> Vector:
-        (first, second), (b1, b2) = self._moment(model), self._workload.betas
-        first += np.float32(1 - b1) * (gradient - first)
-        second += np.float32(1 - b2) * (np.square(gradient) - second)
-        root = np.sqrt(second / np.float32(1 - b2**self.steps))
-        direction: Vector = first / np.float32(1 - b1**self.steps) / (root + np.float32(EPSILON))
+    def _compute_adam_update(self, model: Vector, gradient: Vector) -> Vector:
+        (exp_avg, exp_avg_sq), (b1, b2) = self._get_moments(model), self._workload.betas
+        exp_avg += np.float32(1 - b1) * (gradient - exp_avg)
+        exp_avg_sq += np.float32(1 - b2) * (np.square(gradient) - exp_avg_sq)
+        rms = np.sqrt(exp_avg_sq / np.float32(1 - b2**self.steps))
+        direction: Vector = exp_avg / np.float32(1 - b1**self.steps) / (rms + np.float32(EPSILON))
         return direction
 
-    def _moment(self, model: Vector) -> Vector:
-        """The two vectors of the state, as rows."""
+    def _get_moments(self, model: Vector) -> Vector:
+        """Return the state as two rows, allocating it on first use."""
         if self._moments is None:
             self._moments = np.zeros(2 * len(model), model.dtype)
         return self._moments.reshape(2, -1)

@@ -1,7 +1,7 @@
-"""Scores of a model on each worker's own distribution, from a single pass over the whole test set.
+"""Evaluation on each worker's local distribution in a single pass over the test set.
 
-Test samples are grouped into strata: by label, or by group if the data is split by that. A worker's own distribution is
-the distribution of its training samples over the strata, by which the scores of the strata are weighted.
+Test samples are stratified by label, or by group for natural partitions. A worker's score is the mean of the stratum
+scores, weighted by the distribution of its training samples.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ Numbers = npt.NDArray[np.float64]
 
 @dataclass(frozen=True)
 class ScoreSums:
-    """Sums over test samples for each stratum; those of several slices of the test set can be added."""
+    """Per-stratum sums that can be accumulated over chunks of the test set."""
 
     losses: Numbers
     hits: Numbers
-    """correct predictions; for text the share of its characters."""
+    """Number of correct predictions. A text sample contributes its fraction of correct characters."""
 
     def __add__(self, other: ScoreSums) -> ScoreSums:
         return ScoreSums(self.losses + other.losses, self.hits + other.hits)
@@ -33,56 +33,55 @@ class ScoreSums:
 
 @dataclass(frozen=True)
 class Scores:
-    """The scores of a model."""
+    """Overall and per-worker test scores."""
 
     loss: float
-    """mean over the test set."""
+    """Mean test loss."""
     accuracy: float | None
-    """None for regression."""
+    """Test accuracy, or None for regression."""
     by_worker: tuple[tuple[float, float | None], ...]
-    """Loss and accuracy for each worker's own distribution, in rank order."""
+    """Loss and accuracy on each worker's local distribution, in rank order."""
 
     @property
     def worst(self) -> float | None:
-        """Accuracy for the worker with the lowest one; None for regression."""
-        accuracies = [accuracy for _, accuracy in self.by_worker if accuracy is not None]
-        return min(accuracies) if accuracies else None
+        """Lowest per-worker accuracy, or None for regression."""
+        return min((accuracy for _, accuracy in self.by_worker if accuracy is not None), default=None)
 
 
 class Strata:
     """The strata of a run's test set."""
 
-    def __init__(self, partition: Partition, source: Source, data: Data, parts: Sequence[Indices]) -> None:
+    def __init__(self, partition: Partition, info: Source, data: Data, parts: Sequence[Indices]) -> None:
         if partition == "natural" and data.test_groups is not None:
-            trained, tested = data.train_groups, data.test_groups
-        elif source.kind is Kind.TEXT or not source.classes:
-            trained = tested = None
+            train_keys, test_keys = data.train_groups, data.test_groups
+        elif info.kind is Kind.TEXT or not info.classes:
+            train_keys = test_keys = None
         else:
-            trained, tested = data.train_labels, data.test_labels
-        self._classes = source.classes
+            train_keys, test_keys = data.train_labels, data.test_labels
+        self._num_classes = info.classes
         self.of_sample: npt.NDArray[np.int64] = (
-            np.zeros(len(data.test_labels), np.int64) if tested is None else np.asarray(tested, np.int64)
+            np.zeros(len(data.test_labels), np.int64) if test_keys is None else np.asarray(test_keys, np.int64)
         )
-        known = np.zeros(len(data.train_labels), np.int64) if trained is None else np.asarray(trained, np.int64)
-        count = int(max(self.of_sample.max(), known.max())) + 1
+        ids = np.zeros(len(data.train_labels), np.int64) if train_keys is None else np.asarray(train_keys, np.int64)
+        count = int(max(self.of_sample.max(), ids.max())) + 1
         self._sizes = np.bincount(self.of_sample, minlength=count)
-        held = np.stack([np.bincount(known[part], minlength=count) for part in parts]) * (self._sizes > 0)
+        counts = np.stack([np.bincount(ids[part], minlength=count) for part in parts]) * (self._sizes > 0)
         # A worker whose strata are not in the test set is scored on the whole test set.
-        held = np.where(held.sum(axis=1, keepdims=True) > 0, held, self._sizes)
-        self._shares: Numbers = held / held.sum(axis=1, keepdims=True)
+        counts = np.where(counts.sum(axis=1, keepdims=True) > 0, counts, self._sizes)
+        self._weights: Numbers = counts / counts.sum(axis=1, keepdims=True)
 
-    def sums(self, losses: Numbers, hits: Numbers, first: int) -> ScoreSums:
-        """Sum the values of the test samples from `first` on by stratum."""
-        places, count = self.of_sample[first : first + len(losses)], len(self._sizes)
-        return ScoreSums(*(np.bincount(places, values, count).astype(np.float64) for values in (losses, hits)))
+    def sums(self, losses: Numbers, correct: Numbers, start: int) -> ScoreSums:
+        """Sum per-sample results by stratum, for the test samples beginning at index `start`."""
+        ids, count = self.of_sample[start : start + len(losses)], len(self._sizes)
+        return ScoreSums(*(np.bincount(ids, values, count).astype(np.float64) for values in (losses, correct)))
 
     def scores(self, sums: ScoreSums) -> Scores:
         """Compute the scores from the sums over the whole test set."""
         sizes = np.maximum(self._sizes, 1)
-        losses = self._shares @ (sums.losses / sizes)
-        hits = self._shares @ (sums.hits / sizes)
+        losses = self._weights @ (sums.losses / sizes)
+        accuracies = self._weights @ (sums.hits / sizes)
         total = self._sizes.sum()
-        if not self._classes:
+        if not self._num_classes:
             return Scores(float(sums.losses.sum() / total), None, tuple((float(loss), None) for loss in losses))
-        each = tuple((float(loss), float(hit)) for loss, hit in zip(losses, hits, strict=True))
-        return Scores(float(sums.losses.sum() / total), float(sums.hits.sum() / total), each)
+        by_worker = tuple((float(loss), float(accuracy)) for loss, accuracy in zip(losses, accuracies, strict=True))
+        return Scores(float(sums.losses.sum() / total), float(sums.hits.sum() / total), by_worker)

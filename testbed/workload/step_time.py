@@ -1,4 +1,4 @@
-"""Computing times of mini-batches: the model of a worker's speed."""
+"""Model of a worker's compute time per mini-batch."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from testbed.workload.partition.iid import jitter_stream
 
 
 class StepTimes:
-    """Step times of one worker: step x slowdown x jitter x the factor of stragglers and changes at its beginning."""
+    """Step time model of one worker.
+
+    A step takes step * slowdown * jitter, scaled by the straggler phase and scheduled changes in effect at its start.
+    """
 
     def __init__(self, compute: Compute, batch: int, rank: int, seed: int) -> None:
         self._compute, self._batch = compute, batch
@@ -26,77 +29,79 @@ class StepTimes:
         if compute.stragglers:
             self._phases = Phases(compute.stragglers, stream(seed, Purpose.STRAGGLERS, rank))
 
-    def following(self, steps: int, size: int, begin: float, real: float | None = None) -> float:
-        """Total seconds of the next `steps` steps of `size` samples each, the first of which begins at `begin`.
+    def following(self, steps: int, size: int, start: float, real: float | None = None) -> float:
+        """Sample the total duration in seconds of the next `steps` steps of `size` samples, from time `start`.
 
-        `real` is their measured total on this machine, if that is to be used instead of the model.
+        If `measured` is given, it replaces the nominal duration of these steps.
         """
         compute = self._compute
         if real is None:
-            usual = compute.step * self._slowdown
+            nominal = compute.step * self._slowdown
             fixed = compute.base / compute.step if compute.base else 0.0
-            share = fixed + (1 - fixed) * (size / self._batch)
+            scale = fixed + (1 - fixed) * (size / self._batch)
         else:
-            usual, share = real / steps * self._slowdown, 1.0
+            nominal, scale = real / steps * self._slowdown, 1.0
         times: list[float] = []
-        moment = begin
+        time = start
         for _ in range(steps):
-            times.append(usual * next(self._jitter) * self.slow(moment))
-            moment += times[-1] * share
-        return sum(times) * share
+            times.append(nominal * next(self._jitter) * self.slow(time))
+            time += times[-1] * scale
+        return sum(times) * scale
 
     def schedule(self, steps: int, until: float) -> tuple[list[float], list[tuple[float, float]]]:
-        """Return the seconds of the next steps at the usual speed, and the slowdown factors with their beginnings."""
-        turns = {0.0, *(self._phases.turns(until) if self._phases else ())}
+        """Sample step times without dynamic slowdowns, and return them with a list of (time, slowdown) changes."""
+        transitions = {0.0, *(self._phases.turns(until) if self._phases else ())}
         for change in self._changes:
-            turns |= {change.at, *([] if change.lasts is None else [change.at + change.lasts])}
-        usual = self._compute.step * self._slowdown
-        return [usual * next(self._jitter) for _ in range(steps)], [(turn, self.slow(turn)) for turn in sorted(turns)]
+            transitions |= {change.at, *([] if change.lasts is None else [change.at + change.lasts])}
+        nominal = self._compute.step * self._slowdown
+        durations = [nominal * next(self._jitter) for _ in range(steps)]
+        return durations, [(time, self.slow(time)) for time in sorted(transitions)]
 
-    def slow(self, moment: float) -> float:
-        """Slowdown factor at a moment, from stragglers and changes."""
-        factor = self._phases.slow(moment) if self._phases else 1.0
+    def slow(self, time: float) -> float:
+        """Return the combined slowdown from straggling and scheduled changes at `time`."""
+        factor = self._phases.slow(time) if self._phases else 1.0
         for change in self._changes:
-            if change.at <= moment and (change.lasts is None or moment < change.at + change.lasts):
+            if change.at <= time and (change.lasts is None or time < change.at + change.lasts):
                 factor *= change.slow
         return factor
 
 
 class Phases:
-    """Slow and normal phases of one straggler, drawn lazily from its random stream.
+    """Alternating slow and normal phases of a straggler, sampled lazily.
 
-    It is as likely to be slow at the start as at any other moment.
+    The initial phase is drawn from the stationary distribution.
     """
 
     def __init__(self, stragglers: Stragglers, rng: np.random.Generator) -> None:
         self._stragglers, self._rng = stragglers, rng
-        begins_slow = rng.random() * (stragglers.on + stragglers.off) < stragglers.on
-        self._turns = [0.0] if begins_slow else [0.0, 0.0]
-        """Times in seconds at which it becomes slow, normal, slow, and so on."""
+        starts_slow = rng.random() * (stragglers.on + stragglers.off) < stragglers.on
+        self._transitions = [0.0] if starts_slow else [0.0, 0.0]
+        """Start times of the phases in seconds, beginning with a slow phase."""
 
-    def slow(self, moment: float) -> float:
-        """Slowdown factor at a moment."""
-        while self._turns[-1] <= moment:
-            mean = self._stragglers.on if len(self._turns) % 2 else self._stragglers.off
-            self._turns.append(self._turns[-1] + float(self._rng.exponential(mean)))
-        return self._stragglers.slow if bisect_right(self._turns, moment) % 2 else 1.0
+    def slow(self, time: float) -> float:
+        """Return the slowdown factor at `time`."""
+        while self._transitions[-1] <= time:
+            mean = self._stragglers.on if len(self._transitions) % 2 else self._stragglers.off
+            self._transitions.append(self._transitions[-1] + float(self._rng.exponential(mean)))
+        return self._stragglers.slow if bisect_right(self._transitions, time) % 2 else 1.0
 
     def turns(self, until: float) -> list[float]:
-        """The times until then at which it becomes slow or normal."""
+        """Return the phase transition times up to `until`."""
         self.slow(until)
-        return [turn for turn in self._turns if turn <= until]
+        return [time for time in self._transitions if time <= until]
 
 
 def jitter_factors(jitter: Jitter, rng: np.random.Generator) -> Iterator[float]:
-    """Yield a factor for each step, without end. Their mean is 1, so jitter alone makes no worker slower on average.
+    """Yield an infinite sequence of step time multipliers with mean 1.
 
-    Lognormal: exp(N(-sigma^2/2, sigma)). Pareto: (alpha-1)/alpha at least, and more than x times that with probability
-    x^-alpha. Trace: the measured factors in order from a random one on, which preserves their correlation.
+    * lognormal: exp(N(-sigma^2 / 2, sigma)).
+    * pareto: P(X > x * scale) = x^-alpha for x >= 1, with scale = (alpha - 1) / alpha.
+    * trace: measured factors, cycled from a random offset to preserve their autocorrelation.
     """
     sigma, alpha = jitter.sigma, jitter.alpha
     if jitter.kind == "trace":
-        first = int(rng.integers(len(jitter.trace)))
-        yield from cycle(jitter.trace[first:] + jitter.trace[:first])
+        offset = int(rng.integers(len(jitter.trace)))
+        yield from cycle(jitter.trace[offset:] + jitter.trace[:offset])
     while True:
         if jitter.kind == "pareto":
             yield (alpha - 1) / alpha * (1 + float(rng.pareto(alpha)))

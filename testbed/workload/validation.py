@@ -1,7 +1,7 @@
-"""Training samples that a trial holds out for validation: models are evaluated on them, and not trained on them.
+"""Validation splits for tuning trials.
 
-Choosing between runs by their scores on the test set would fit the choice to it, and the scores reported there would be
-too good. So runs that only serve such a choice never see the test set.
+Selecting hyperparameters on the test set would bias the reported scores, so tuning trials are evaluated on held-out
+training samples instead.
 """
 
 from __future__ import annotations
@@ -18,65 +18,64 @@ from testbed.workload.datasets.base import Data, Kind, Source, labels_of
 from testbed.workload.partition.iid import Indices
 
 MOST_TEXTS = 1000
-"""test samples on which a language model is evaluated."""
+"""Maximum number of test sequences for a language model."""
 
 
 def held_out(workload: Workload, data: Data, seed: int) -> Indices:
-    """The numbers of the held-out samples, sorted; empty if the workload holds out none.
+    """Return the sorted indices of the validation split, which is empty if the workload has none.
 
-    They depend only on the data, the seed and the share, not on the workers. Of a text without groups they are a single
-    stretch, because neighbouring samples may share characters. The share applies to each class, or to
-    each group if the data is split by group, to within one sample; at least one sample of each remains for training.
+    The split is independent of the workers. It is stratified to within one sample by class, or by group for natural
+    partitions, and leaves at least one training sample per stratum. Ungrouped text uses a contiguous range, because
+    adjacent samples may overlap.
     """
     if not workload.validation:
         return np.empty(0, np.int64)
-    natural = data.train_groups if workload.partition == "natural" else None
-    strata = labels_of(data) if natural is None else natural
+    groups = data.train_groups if workload.partition == "natural" else None
+    strata = labels_of(data) if groups is None else groups
     rng = stream(seed, Purpose.VALIDATION)
+    count = _get_split_size(len(strata), workload.validation)
     if data.train_labels.ndim == 2 and data.train_groups is None:
-        count = _count(len(strata), workload.validation)
         return int(rng.integers(len(strata) - count + 1)) + np.arange(count)
     order = rng.permutation(len(strata))
     order = order[np.argsort(strata[order], kind="stable")]
-    spare = order[1:][strata[order[1:]] == strata[order[:-1]]]
-    count = _count(len(strata), workload.validation)
-    if count > len(spare):
-        raise ValueError("nearly every training sample is the only one of its class or group, so none can be held out")
-    places = (np.arange(count) + rng.random()) * (len(spare) / count)
-    return np.sort(spare[places.astype(np.int64)])
+    eligible = order[1:][strata[order[1:]] == strata[order[:-1]]]
+    if count > len(eligible):
+        raise ValueError("too few samples per class or group for a validation split")
+    positions = (np.arange(count) + rng.random()) * (len(eligible) / count)
+    return np.sort(eligible[positions.astype(np.int64)])
 
 
-def with_test_samples(data: Data, chosen: Indices) -> Data:
-    """Replace the test set by these training samples; return the data unchanged if there are none."""
-    if not len(chosen):
+def with_test_samples(data: Data, indices: Indices) -> Data:
+    """Replace the test set with the given training samples, unless `indices` is empty."""
+    if not len(indices):
         return data
     labels = data.train_labels if data.true_labels is None else data.true_labels
-    groups = None if data.test_groups is None or data.train_groups is None else data.train_groups[chosen]
-    return replace(data, test_inputs=data.train_inputs[chosen], test_labels=labels[chosen], test_groups=groups)
+    groups = None if data.test_groups is None or data.train_groups is None else data.train_groups[indices]
+    return replace(data, test_inputs=data.train_inputs[indices], test_labels=labels[indices], test_groups=groups)
 
 
 def with_fewer_texts(data: Data) -> Data:
-    """Leave out test samples of a long text, evenly; return other data unchanged.
+    """Subsample the test set of a large text dataset evenly. Other datasets are returned unchanged.
 
-    Each has a prediction for every character, so the mean over MOST_TEXTS is within some 0.01 of that over all.
+    Each sequence has one prediction per character, so the subsample's mean is within about 0.01 of the full mean.
     """
     if data.test_labels.ndim < 2 or len(data.test_labels) <= MOST_TEXTS:
         return data
-    kept = np.linspace(0, len(data.test_labels) - 1, MOST_TEXTS).astype(np.int64)
-    groups = None if data.test_groups is None else data.test_groups[kept]
-    return replace(data, test_inputs=data.test_inputs[kept], test_labels=data.test_labels[kept], test_groups=groups)
+    rows = np.linspace(0, len(data.test_labels) - 1, MOST_TEXTS).astype(np.int64)
+    groups = None if data.test_groups is None else data.test_groups[rows]
+    return replace(data, test_inputs=data.test_inputs[rows], test_labels=data.test_labels[rows], test_groups=groups)
 
 
-def after_holding_out(known: Source, partition: Partition, share: float) -> Source:
-    """Properties of the remaining training samples; `samples` is 0 if that share cannot be held out."""
-    classes = 1 if known.kind is Kind.TEXT else max(1, known.classes)
-    spare = known.samples - (known.groups if partition == "natural" else classes)
-    count = _count(known.samples, share)
-    if count > spare:
-        return replace(known, samples=0)
-    lost = math.ceil((known.rarest - 1) * count / spare) if known.rarest else 0
-    return replace(known, samples=known.samples - count, rarest=known.rarest - lost)
+def after_holding_out(info: Source, partition: Partition, fraction: float) -> Source:
+    """Return the metadata of the remaining training set, with `samples` set to 0 if the split is infeasible."""
+    classes = 1 if info.kind is Kind.TEXT else max(1, info.classes)
+    eligible = info.samples - (info.groups if partition == "natural" else classes)
+    count = _get_split_size(info.samples, fraction)
+    if count > eligible:
+        return replace(info, samples=0)
+    removed = math.ceil((info.rarest - 1) * count / eligible) if info.rarest else 0
+    return replace(info, samples=info.samples - count, rarest=info.rarest - removed)
 
 
-def _count(samples: int, share: float) -> int:
-    return max(1, round(samples * share))
+def _get_split_size(samples: int, fraction: float) -> int:
+    return max(1, round(samples * fraction))

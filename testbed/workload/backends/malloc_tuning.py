@@ -1,21 +1,21 @@
-"""Memory that is freed stays with the process.
+"""glibc malloc tuning for training.
 
-By default glibc gives large blocks back to the kernel at once. A network's activations are freed after every
-mini-batch, and getting them back page by page takes 7 % of the time of a transformer's gradient.
+By default, glibc returns large blocks to the kernel as soon as they are freed. Activations are freed after every
+mini-batch, and faulting the pages back in accounts for 7% of the transformer's gradient time.
 """
 
 from __future__ import annotations
 
 import ctypes
 
-_TRIM, _TOP_PAD, _MAP = -1, -2, -3
-"""Numbers of the settings in malloc.h."""
+_M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD = -1, -2, -3
+"""mallopt() parameters from malloc.h."""
 
 
 def keep_freed_memory() -> None:
-    """Have freed memory used again; without effect where the C library has no such settings."""
-    change = getattr(ctypes.CDLL(None), "mallopt", None)
-    if change is not None:
-        change(_MAP, 32 << 20)  # the largest that is allowed: blocks above it are mapped each time
-        change(_TRIM, 2**31 - 1)
-        change(_TOP_PAD, 64 << 20)
+    """Make malloc retain freed memory for reuse. Does nothing if the C library lacks mallopt()."""
+    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
+    if mallopt is not None:
+        mallopt(_M_MMAP_THRESHOLD, 32 << 20)  # maximum allowed value; larger blocks always use mmap()
+        mallopt(_M_TRIM_THRESHOLD, 2**31 - 1)
+        mallopt(_M_TOP_PAD, 64 << 20)

@@ -1,4 +1,4 @@
-"""Data sets: `Source` describes one before it is loaded, `Data` holds its arrays."""
+"""Dataset types: `DatasetInfo` holds the metadata and `Dataset` the arrays."""
 
 from __future__ import annotations
 
@@ -16,44 +16,44 @@ Array: TypeAlias = npt.NDArray[Any]
 
 
 class Kind(StrEnum):
-    """The kind of a data set's inputs, which decides what a model predicts from them."""
+    """Input modality of a dataset, which determines the prediction task."""
 
     IMAGE = "images"
-    """bytes, channels x height x width; the label is a class."""
+    """uint8 images of shape (channels, height, width), with class labels."""
     TEXT = "text"
-    """character numbers; the labels are the characters that follow each of them."""
+    """Sequences of character IDs, labelled with the next character at each position."""
     TABLE = "numbers"
-    """float32 features; the label is a class, or a number for regression."""
+    """float32 features, with class labels or regression targets."""
 
 
 class DataMissing(UserError):
-    """A data set is not installed or unusable; the message says how to get it."""
+    """Raised when a dataset is not installed or cannot be used."""
 
 
 @dataclass(frozen=True)
 class Data:
-    """A data set, its arrays in memory or mapped from a file. The first axis counts samples."""
+    """In-memory or memory-mapped arrays of a dataset. The first axis indexes samples."""
 
     train_inputs: Array
-    """Images may lack the axis of a single channel."""
+    """Training inputs. Single-channel images may omit the channel axis."""
     train_labels: Array
     test_inputs: Array
     test_labels: Array
     train_groups: npt.NDArray[np.int32] | None = None
-    """The group that each training sample comes from, such as a speaker, numbered from 0. None if unknown."""
+    """Zero-based group ID (e.g. the speaker) of each training sample, or None if unknown."""
     test_groups: npt.NDArray[np.int32] | None = None
     scale: float = 1.0
-    """the largest value of an image's bytes."""
+    """Maximum pixel value."""
     mean: tuple[float, ...] = (0.0,)
-    """of all scaled training bytes, for each channel; removed from every image."""
+    """Per-channel mean of the scaled training images, for normalisation."""
     deviation: tuple[float, ...] = (1.0,)
-    """of all scaled training bytes, for each channel; divides every image."""
+    """Per-channel standard deviation of the scaled training images, for normalisation."""
     true_labels: Array | None = None
-    """The training samples' labels without noise, like those of the test set; None if unknown."""
+    """Noise-free training labels, comparable to the test labels, or None if unknown."""
 
 
 def labels_of(data: Data) -> Array:
-    """The class of each training sample; all zero if samples have no single class."""
+    """Return the class of each training sample, or zeros for text and regression datasets."""
     labels = data.train_labels
     if labels.ndim == 1 and labels.dtype.kind in "iu":
         return labels
@@ -62,21 +62,21 @@ def labels_of(data: Data) -> Array:
 
 @dataclass(frozen=True)
 class Source:
-    """Properties of a data set known before it is loaded: all that a model and a partition depend on."""
+    """Metadata needed to build a model and validate a partition without loading the dataset."""
 
     kind: Kind
     shape: tuple[int, ...]
-    """of one input."""
+    """Shape of one input."""
     classes: int
-    """number of them; 0 for regression."""
+    """Number of classes, or 0 for regression."""
     samples: int
-    """number of them for training."""
+    """Number of training samples."""
     read: Callable[[], Data]
     missing: Callable[[], str] = lambda: ""
-    """What is not installed and how to get it; empty if nothing is missing."""
+    """Callback returning an error message if the dataset is not installed, otherwise an empty string."""
     rarest: int = 0
-    """Training samples of the smallest class; 0 if samples have no single class."""
+    """Number of training samples in the smallest class, or 0 for text and regression datasets."""
     groups: int = 0
-    """number of them that training samples come from; 0 if unknown."""
+    """Number of groups in the training set, or 0 if unknown."""
     about: str = ""
-    """One line: the content and its origin."""
+    """One-line description and citation."""

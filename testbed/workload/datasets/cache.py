@@ -16,29 +16,29 @@ from testbed.atomic_write import replacing, write_whole
 from testbed.paths import cache_folder
 from testbed.workload.datasets.base import Array, DataMissing
 
-_FACTS = "facts.json"
+_METADATA_FILE = "facts.json"
 
 
 def array_path(name: str) -> Path:
-    """Path of a cached array, whether it exists or not."""
+    """Return the cache path of an array, which may not exist yet."""
     return cache_folder() / "data" / f"{name}.npy"
 
 
-def cached_array(name: str, make: Callable[[], Array]) -> Array:
-    """Load a cached array, or build it if it is missing or damaged. The name must change with its source."""
+def cached_array(name: str, build: Callable[[], Array]) -> Array:
+    """Load a cached array, rebuilding it if missing or corrupt. `name` must identify the source version."""
     target = array_path(name)
-    if (array := _mapped(target)) is None:
-        with replacing(target) as unfinished:
-            np.save(unfinished, make())
-        array = _mapped(target)
+    if (array := _map_array(target)) is None:
+        with replacing(target) as temp_path:
+            np.save(temp_path, build())
+        array = _map_array(target)
         assert array is not None
     return array
 
 
 def stamp(source: Path) -> str:
     """Identify a version of a file by its size and modification time in seconds."""
-    status = source.stat()
-    return f"{status.st_size}-{int(status.st_mtime)}"
+    stat = source.stat()
+    return f"{stat.st_size}-{int(stat.st_mtime)}"
 
 
 def hash_arrays(arrays: Mapping[str, Array]) -> str:
@@ -49,46 +49,51 @@ def hash_arrays(arrays: Mapping[str, Array]) -> str:
     return digest.hexdigest()
 
 
-def save_arrays(name: str, arrays: Mapping[str, Array], facts: Mapping[str, Any]) -> None:
-    """Store a data set, replacing any earlier one of that name.
+def save_arrays(name: str, arrays: Mapping[str, Array], metadata: Mapping[str, Any]) -> None:
+    """Store a dataset, replacing any previous version. The metadata is written last to mark it as complete.
 
-    The facts are written last, so they mark a complete data set. DataMissing if the cache folder cannot be written.
+    Raises:
+        DatasetError: If the cache directory is not writable.
     """
-    folder = _folder(name)
+    folder = _get_dataset_dir(name)
     with writable_folder(folder):
-        (folder / _FACTS).unlink(missing_ok=True)
-        for part, array in arrays.items():
-            with replacing(array_path(f"{name}/{part}")) as unfinished:
-                np.save(unfinished, np.ascontiguousarray(array))
-        write_whole(folder / _FACTS, json.dumps({**facts, "arrays": list(arrays)}))
+        (folder / _METADATA_FILE).unlink(missing_ok=True)
+        for key, array in arrays.items():
+            with replacing(array_path(f"{name}/{key}")) as temp_path:
+                np.save(temp_path, np.ascontiguousarray(array))
+        write_whole(folder / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
 
 
 def load_facts(name: str) -> dict[str, Any] | None:
-    """Load the facts stored with a data set's arrays; None if there is no complete data set."""
+    """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:
-        facts: dict[str, Any] = json.loads((_folder(name) / _FACTS).read_bytes())
+        metadata: dict[str, Any] = json.loads((_get_dataset_dir(name) / _METADATA_FILE).read_bytes())
     except (OSError, ValueError):
         return None
-    return facts
+    return metadata
 
 
-def load_arrays(name: str, remedy: str) -> dict[str, Array]:
-    """Load the arrays of a data set. DataMissing, with the remedy, if one is missing or damaged."""
-    if (facts := load_facts(name)) is None:
-        raise DataMissing(f"{_folder(name)} holds no data set; {remedy}")
+def load_arrays(name: str, hint: str) -> dict[str, Array]:
+    """Memory-map the arrays of a cached dataset.
+
+    Raises:
+        DatasetError: If an array is missing or corrupt. `hint` is appended to the message.
+    """
+    if (metadata := load_facts(name)) is None:
+        raise DataMissing(f"{_get_dataset_dir(name)} contains no dataset; {hint}")
     arrays = {}
-    for part in facts["arrays"]:
-        path = array_path(f"{name}/{part}")
-        if (array := _mapped(path)) is None:
-            raise DataMissing(f"{path} is {'damaged' if path.exists() else 'missing'}; {remedy}")
-        arrays[part] = array
+    for key in metadata["arrays"]:
+        path = array_path(f"{name}/{key}")
+        if (array := _map_array(path)) is None:
+            raise DataMissing(f"{path} is {'corrupt' if path.exists() else 'missing'}; {hint}")
+        arrays[key] = array
     return arrays
 
 
-def cache_fault(name: str, remedy: str) -> str:
-    """Why a stored data set cannot be used, and the remedy; empty if it can."""
+def cache_fault(name: str, hint: str) -> str:
+    """Return an error message if a cached dataset is unusable, otherwise an empty string."""
     try:
-        load_arrays(name, remedy)
+        load_arrays(name, hint)
     except DataMissing as error:
         return str(error)
     return ""
@@ -96,8 +101,8 @@ def cache_fault(name: str, remedy: str) -> str:
 
 @contextmanager
 def build_lock(name: str) -> Iterator[None]:
-    """Lock the data set of that name, so that only one process builds it at a time."""
-    folder = _folder(name)
+    """Lock a dataset so that only one process builds it at a time."""
+    folder = _get_dataset_dir(name)
     with writable_folder(folder):
         lock = (folder / ".lock").open("w")
     with lock:
@@ -107,23 +112,23 @@ def build_lock(name: str) -> Iterator[None]:
 
 @contextmanager
 def writable_folder(folder: Path) -> Iterator[None]:
-    """Create a folder if needed, and turn errors of writing to it into DataMissing, with the remedy."""
+    """Create a directory and convert any `OSError` in the block to `DatasetError`."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         yield
     except OSError as error:
-        fault = f"{folder} cannot be written: {error.strerror or error}"
-        raise DataMissing(f"{fault}; free some space there, or set XDG_CACHE_HOME to another folder") from None
+        message = f"{folder} cannot be written: {error.strerror or error}"
+        raise DataMissing(f"{message}; free up space or set XDG_CACHE_HOME to another directory") from None
 
 
-def _folder(name: str) -> Path:
+def _get_dataset_dir(name: str) -> Path:
     return cache_folder() / "data" / name
 
 
-def _mapped(path: Path) -> Array | None:
-    """Memory-map an array; None if the file is missing, truncated or not an array."""
+def _map_array(path: Path) -> Array | None:
+    """Memory-map an array, or return None if the file is missing, truncated or invalid."""
     try:
-        array: Array = np.load(path, mmap_mode="r").view(np.ndarray)  # slices of the subclass take ten times as long
+        array: Array = np.load(path, mmap_mode="r").view(np.ndarray)  # slicing np.memmap is ten times slower
     except (OSError, ValueError, EOFError):
         return None
     return array

@@ -1,8 +1,8 @@
-"""A text as training data for language models: from 64 characters, predict the one that follows each.
+"""Character-level language modelling datasets: next-character prediction on sequences of 64.
 
-The last tenth is for testing, cut into samples that share nothing. For training, a sample begins at every fourth
-character, so an epoch shows the same text in 16 ways; of a text beyond two million characters, where fewer ways do, at
-every later one. Samples are in the order of the text, so that `partition: contiguous` gives each worker a piece of it.
+The last 10% of the text forms the test set, in non-overlapping windows. Training windows have a stride of 4, so an
+epoch covers each character 16 times. The stride increases for texts beyond two million characters. Samples are kept in
+text order, so `partition: contiguous` gives each worker a contiguous passage.
 """
 
 from __future__ import annotations
@@ -16,57 +16,61 @@ from testbed.workload.datasets.base import Array, Data
 from testbed.workload.datasets.download import Origin
 
 LENGTH = 64
-"""characters of a sample; as many are predicted."""
+"""Characters per sample."""
 STRIDE = 4
-"""characters from the beginning of a training sample to that of the next."""
+"""Minimum offset between consecutive training windows."""
 ENOUGH = 500_000
-"""training samples, above which the stride grows, up to the length of a sample."""
+"""Number of training samples above which the stride increases, up to the sequence length."""
 TESTED = 10
-"""One of so many characters is for testing."""
+"""Ratio of the text length to the length of its test split."""
 
 TINY = "https://raw.githubusercontent.com/karpathy/char-rnn/master/data/tinyshakespeare/input.txt"
 LIMIT = 60.0
-"""seconds without an answer."""
+"""Socket timeout in seconds."""
 
 
 def characters(text: str) -> dict[str, Array]:
-    """The arrays of `testbed.workload.datasets.base.Data`; characters are numbered in the order of their code points."""
-    alphabet, numbers = np.unique(np.frombuffer(text.encode("utf-32-le"), np.uint32), return_inverse=True)
-    numbers = numbers.astype(np.uint8 if len(alphabet) <= 256 else np.int32)
-    trained = len(text) * (TESTED - 1) // TESTED
-    if len(text) - trained <= LENGTH:
-        raise ValueError(f"it has {len(text):,} characters; {TESTED * LENGTH + 1:,} are the least")
-    stride = min(LENGTH, max(STRIDE, trained // ENOUGH))
-    return _samples("train", numbers[:trained], stride) | _samples("test", numbers[trained:], LENGTH)
+    """Convert a text to `Dataset` arrays. Character IDs are assigned in code point order."""
+    vocab, ids = np.unique(np.frombuffer(text.encode("utf-32-le"), np.uint32), return_inverse=True)
+    ids = ids.astype(np.uint8 if len(vocab) <= 256 else np.int32)
+    train_size = len(text) * (TESTED - 1) // TESTED
+    if len(text) - train_size <= LENGTH:
+        raise ValueError(f"expected at least {TESTED * LENGTH + 1:,} characters, got {len(text):,}")
+    stride = min(LENGTH, max(STRIDE, train_size // ENOUGH))
+    return _build_split("train", ids[:train_size], stride) | _build_split("test", ids[train_size:], LENGTH)
 
 
-def _samples(part: str, numbers: Array, stride: int) -> dict[str, Array]:
-    rows = np.lib.stride_tricks.sliding_window_view(numbers, LENGTH + 1)[::stride]
-    return {f"{part}_inputs": rows[:, :-1], f"{part}_labels": rows[:, 1:]}
+def _build_split(split: str, ids: Array, stride: int) -> dict[str, Array]:
+    windows = np.lib.stride_tricks.sliding_window_view(ids, LENGTH + 1)[::stride]
+    return {f"{split}_inputs": windows[:, :-1], f"{split}_labels": windows[:, 1:]}
 
 
 def read_characters(file: Path) -> dict[str, Array]:
-    """The arrays of a text in UTF-8; ValueError if there is none."""
+    """Read a text file into `Dataset` arrays.
+
+    Raises:
+        ValueError: If the file is unreadable, too short or not UTF-8.
+    """
     try:
         return characters(file.read_text(encoding="utf-8"))
     except OSError as error:
-        raise ValueError(f"it cannot be read ({error.strerror})") from None
+        raise ValueError(f"cannot be read ({error.strerror})") from None
     except UnicodeError:
-        raise ValueError("it is not a text in UTF-8") from None
+        raise ValueError("not valid UTF-8") from None
 
 
 def tiny_shakespeare() -> Data:
-    """A million characters of Shakespeare's plays, the usual text for small character models."""
+    """Load Tiny Shakespeare, a standard corpus of one million characters for small language models."""
     return Data(**TINY_SHAKESPEARE.arrays(), scale=1, mean=(0.0,), deviation=(1.0,))
 
 
 def _fetch(folder: Path) -> Path:
     target = folder / "input.txt"
     try:
-        with urllib.request.urlopen(TINY, timeout=LIMIT) as answer:
-            target.write_bytes(answer.read())
+        with urllib.request.urlopen(TINY, timeout=LIMIT) as response:
+            target.write_bytes(response.read())
     except OSError as error:
-        raise ValueError(f"it could not be fetched ({error}); check the network") from None
+        raise ValueError(f"download failed ({error}); check the network") from None
     return target
 
 

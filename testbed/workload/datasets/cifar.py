@@ -1,7 +1,7 @@
 """CIFAR-10 and CIFAR-100 (Krizhevsky: Learning Multiple Layers of Features from Tiny Images, 2009).
 
-Both are available in two versions. The binary one stores an image as its label, or a coarse and a fine one, and 3,072
-bytes: 1,024 of red row by row, then green, then blue. The Python version has the same bytes as pickled arrays.
+Both are distributed in two formats. A binary record holds the label (coarse and fine for CIFAR-100) followed by the red,
+green and blue planes, each 1,024 bytes in row-major order. The Python format stores the same bytes as pickled arrays.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ IMAGE = 3 * 32 * 32
 
 @dataclass(frozen=True)
 class Version:
-    """File layout of one of the two data sets."""
+    """File layout of a CIFAR dataset."""
 
     train: Sequence[str]
-    """Its files in the Python version; those of the binary one end in .bin."""
+    """Training file names in the Python format. The binary format appends `.bin`."""
     test: str
     key: str
-    """of the labels in a pickled dict."""
+    """Key of the labels in a pickled batch."""
     label_bytes: int
-    """number of them before each image; the last one is used."""
+    """Number of label bytes per binary record. The last one is used."""
     classes: int
 
 
@@ -45,75 +45,79 @@ HUNDRED = Version(["train"], "test", "fine_labels", 2, 100)
 
 
 def cifar10() -> Data:
-    """50,000 and 10,000 photographs of 32 x 32 in 10 classes."""
-    # of all training pixels; davidcpage/cifar10-fast, utils.py
-    mean, deviation = (0.4914, 0.4822, 0.4465), (0.2471, 0.2435, 0.2616)
-    return Data(**CIFAR10.arrays(), scale=255, mean=mean, deviation=deviation)
+    """Load CIFAR-10: 50,000 training and 10,000 test images of 32 x 32 pixels."""
+    # Training set statistics from davidcpage/cifar10-fast, utils.py.
+    mean, std = (0.4914, 0.4822, 0.4465), (0.2471, 0.2435, 0.2616)
+    return Data(**CIFAR10.arrays(), scale=255, mean=mean, deviation=std)
 
 
 def cifar100() -> Data:
-    """50,000 and 10,000 photographs of 32 x 32 in 100 classes, by their fine labels."""
-    # of all training pixels; weiaicunzai/pytorch-cifar100, conf/global_settings.py
-    mean, deviation = (0.5071, 0.4867, 0.4408), (0.2675, 0.2565, 0.2761)
-    return Data(**CIFAR100.arrays(), scale=255, mean=mean, deviation=deviation)
+    """Load CIFAR-100 with its fine labels: 50,000 training and 10,000 test images of 32 x 32 pixels."""
+    # Training set statistics from weiaicunzai/pytorch-cifar100, conf/global_settings.py.
+    mean, std = (0.5071, 0.4867, 0.4408), (0.2675, 0.2565, 0.2761)
+    return Data(**CIFAR100.arrays(), scale=255, mean=mean, deviation=std)
 
 
-def read_cifar(version: Version, place: Path) -> dict[str, Array]:
-    """Read either version from its archive or its folder; ValueError says what is wrong with it."""
-    names = [*version.train, version.test]
-    files = files_named(place, [*names, *(f"{name}.bin" for name in names)])
+def read_cifar(layout: Version, root: Path) -> dict[str, Array]:
+    """Read either format from an archive or directory.
+
+    Raises:
+        ValueError: If a file is missing or corrupt.
+    """
+    names = [*layout.train, layout.test]
+    files = files_named(root, [*names, *(f"{name}.bin" for name in names)])
     binary = any(name.endswith(".bin") for name in files)
-    pieces = []
+    batches = []
     for name in (f"{name}.bin" if binary else name for name in names):
         if name not in files:
-            raise ValueError(f"it holds no {name}")
+            raise ValueError(f"{name} not found")
         try:
-            images, labels = (_binary if binary else _pickled)(files.pop(name), version)
-            if labels.max(initial=0) >= version.classes:
-                raise ValueError(f"a label is {labels.max()}")
+            images, labels = (_parse_binary if binary else _parse_pickle)(files.pop(name), layout)
+            if labels.max(initial=0) >= layout.classes:
+                raise ValueError(f"label {labels.max()} is out of range")
         except ValueError as error:
-            raise ValueError(f"{name} is damaged ({error})") from None
-        pieces.append((images.reshape(-1, 3, 32, 32), labels))
-    images, labels = (np.concatenate(parts) for parts in zip(*pieces[:-1], strict=True))
-    tested, answers = pieces[-1]
-    return {"train_inputs": images, "train_labels": labels, "test_inputs": tested, "test_labels": answers}
+            raise ValueError(f"{name} is corrupt ({error})") from None
+        batches.append((images.reshape(-1, 3, 32, 32), labels))
+    images, labels = (np.concatenate(parts) for parts in zip(*batches[:-1], strict=True))
+    test_images, test_labels = batches[-1]
+    return {"train_inputs": images, "train_labels": labels, "test_inputs": test_images, "test_labels": test_labels}
 
 
-def _binary(raw: bytes, version: Version) -> tuple[Array, Array]:
-    size = version.label_bytes + IMAGE
+def _parse_binary(raw: bytes, layout: Version) -> tuple[Array, Array]:
+    size = layout.label_bytes + IMAGE
     if not raw or len(raw) % size:
-        raise ValueError(f"{len(raw)} bytes are not a whole number of images")
+        raise ValueError(f"expected a positive multiple of {size} bytes, got {len(raw)}")
     rows = np.frombuffer(raw, np.uint8).reshape(-1, size)
-    return rows[:, version.label_bytes :], rows[:, version.label_bytes - 1]
+    return rows[:, layout.label_bytes :], rows[:, layout.label_bytes - 1]
 
 
-def _pickled(raw: bytes, version: Version) -> tuple[Array, Array]:
+def _parse_pickle(raw: bytes, layout: Version) -> tuple[Array, Array]:
     try:
         content = _Unpickler(io.BytesIO(raw), encoding="bytes").load()
-        named = {key.decode() if isinstance(key, bytes) else key: value for key, value in content.items()}
-        images, labels = named["data"], np.array(named[version.key], np.uint8)
-    except Exception as error:  # a damaged pickle may raise anything
+        batch = {key.decode() if isinstance(key, bytes) else key: value for key, value in content.items()}
+        images, labels = batch["data"], np.array(batch[layout.key], np.uint8)
+    except Exception as error:  # a corrupt pickle can raise any exception
         raise ValueError(f"{type(error).__name__}: {error}") from None
     if not isinstance(images, np.ndarray) or images.dtype != np.uint8 or images.shape != (len(labels), IMAGE):
-        raise ValueError("its numbers of images and labels differ, or an image is not 3,072 bytes")
+        raise ValueError("expected one 3,072-byte image per label")
     return images, labels
 
 
-_ARRAYS = {
-    "_reconstruct": np.empty(0).__reduce__()[0],  # defined in another module since numpy 2
+_ALLOWED_GLOBALS = {
+    "_reconstruct": np.empty(0).__reduce__()[0],  # its module changed in NumPy 2
     "ndarray": np.ndarray,
     "dtype": np.dtype,
 }
-"""All objects that a pickled array refers to."""
+"""Globals needed to unpickle an array."""
 
 
 class _Unpickler(pickle.Unpickler):
-    """Loads only arrays, numbers, text, lists and dicts, as an unrestricted pickle could call any function."""
+    """Unpickler restricted to arrays and built-in types, to prevent arbitrary code execution."""
 
     def find_class(self, module: str, name: str) -> Any:
-        if module.partition(".")[0] == "numpy" and name in _ARRAYS:
-            return _ARRAYS[name]
-        raise pickle.UnpicklingError(f"it asks for {module}.{name}")
+        if module.partition(".")[0] == "numpy" and name in _ALLOWED_GLOBALS:
+            return _ALLOWED_GLOBALS[name]
+        raise pickle.UnpicklingError(f"forbidden global {module}.{name}")
 
 
 def _has_torchvision() -> bool:
@@ -121,13 +125,13 @@ def _has_torchvision() -> bool:
 
 
 def _fetch(name: str, folder: Path) -> Path:
-    """Fetch a data set with torchvision, which knows its address and verifies the download."""
+    """Download and verify a dataset with torchvision."""
     if not _has_torchvision():
-        raise ValueError("torchvision, which could fetch it, is not installed; install it (pip install torchvision)")
+        raise ValueError("downloading requires torchvision; install it (pip install torchvision)")
     try:
         getattr(importlib.import_module("torchvision.datasets"), name)(root=str(folder), download=True)
     except (OSError, RuntimeError, ImportError) as error:
-        raise ValueError(f"torchvision could not fetch it ({error}); check its installation and the network") from None
+        raise ValueError(f"torchvision download failed ({error}); check its installation and the network") from None
     return folder
 
 

@@ -1,12 +1,12 @@
-"""Data sets of the user's own: returned by a function that is called once, then cached like any other.
+"""Custom datasets, returned by a user-defined loader and then cached.
 
     def load():
         return {"train_inputs": ..., "train_labels": ..., "test_inputs": ..., "test_labels": ...}
 
-A text needs no function: `./mine.txt:characters` is what `testbed.workload.datasets.char_lm` makes of it.
+The loader may also return `train_groups` and `test_groups`, with the group of each sample. See
+`testbed.workload.datasets.validation` for the accepted arrays.
 
-The function may also return `train_groups` and `test_groups`, the group that each sample comes from. The accepted
-arrays are defined in `testbed.workload.datasets.validation`.
+A text file needs no loader: `./corpus.txt:characters` is read by `testbed.workload.datasets.char_lm`.
 """
 
 from __future__ import annotations
@@ -26,86 +26,86 @@ from testbed.workload.datasets.validation import Facts, check_arrays
 
 
 def own_source(name: str) -> Source:
-    """The data set returned by `file.py:function` or `module:function`; CannotUse if it is none.
+    """Return the metadata of the dataset `file.py:function` or `module:function`.
 
-    The function is called again if its file has changed, or by `refresh_own` and `get_own`.
+    The loader runs only if the dataset is not cached or its source has changed.
+
+    Raises:
+        CannotUse: If the loader fails or returns an invalid dataset.
     """
-    cache_name = _cache_name(name)
-    if (stored := _cached(name)) is None:
-        with build_lock(cache_name):
-            stored = _cached(name) or _build(name)  # another process may have built it while this one waited
-    facts, remedy = from_plain(Facts, stored["facts"]), f"get it with: testbed data get {name}"
+    key = _make_cache_key(name)
+    if (record := _load_record(name)) is None:
+        with build_lock(key):
+            record = _load_record(name) or _build(name)  # another process may have built it in the meantime
+    metadata, hint = from_plain(Facts, record["facts"]), f"get it with: testbed data get {name}"
     return Source(
-        Kind(facts.kind), facts.shape, facts.classes, facts.samples, partial(_read, cache_name, remedy, facts),
-        partial(cache_fault, cache_name, remedy), rarest=facts.rarest, groups=facts.groups, about="your own",
+        Kind(metadata.kind), metadata.shape, metadata.classes, metadata.samples, partial(_read, key, hint, metadata),
+        partial(cache_fault, key, hint), rarest=metadata.rarest, groups=metadata.groups, about="custom",
     )  # fmt: skip
 
 
 def refresh_own(name: str) -> None:
-    """Call the function unless its cached arrays are up to date with its code and with the files that it read."""
+    """Rebuild the cached dataset if its loader or input files have changed."""
 
     def is_current() -> bool:
-        facts = _cached(name) or {}
-        return "dependencies" in facts and not have_changed(facts["dependencies"])
+        metadata = _load_record(name) or {}
+        return "dependencies" in metadata and not have_changed(metadata["dependencies"])
 
     if not is_current():
-        with build_lock(_cache_name(name)):
+        with build_lock(_make_cache_key(name)):
             if not is_current():
                 _build(name)
 
 
 def get_own(name: str) -> None:
-    """Call the function again, as the data that it reads may have changed."""
-    with build_lock(_cache_name(name)):
+    """Rebuild the cached dataset unconditionally."""
+    with build_lock(_make_cache_key(name)):
         _build(name)
 
 
 def own_content(name: str) -> str:
-    """Digest of the arrays that the function returned."""
-    return str((load_facts(_cache_name(name)) or {}).get("content", ""))
+    """Return the digest of the cached arrays, or an empty string if there are none."""
+    return str((load_facts(_make_cache_key(name)) or {}).get("content", ""))
 
 
-def _read(cache_name: str, remedy: str, facts: Facts) -> Data:
-    scale = 255 if facts.kind == Kind.IMAGE else 1
-    return Data(**load_arrays(cache_name, remedy), scale=scale, mean=facts.mean, deviation=facts.deviation)
+def _read(key: str, hint: str, metadata: Facts) -> Data:
+    scale = 255 if metadata.kind == Kind.IMAGE else 1
+    return Data(**load_arrays(key, hint), scale=scale, mean=metadata.mean, deviation=metadata.deviation)
 
 
-def _cache_name(name: str) -> str:
+def _make_cache_key(name: str) -> str:
     return f"{name.rpartition(':')[2]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
 
 
-def _cached(name: str) -> dict[str, Any] | None:
-    """Facts of the cached data set; None if it is missing or its source has changed."""
-    facts = load_facts(_cache_name(name))
-    return facts if facts and facts["text"] == _source_digest(name) else None
+def _load_record(name: str) -> dict[str, Any] | None:
+    """Return the cached metadata, or None if it is missing or the loader has changed."""
+    metadata = load_facts(_make_cache_key(name))
+    return metadata if metadata and metadata["text"] == _hash_source(name) else None
 
 
-def _source_digest(name: str) -> str:
-    """Digest of the function's file, and of the package that it belongs to."""
+def _hash_source(name: str) -> str:
+    """Hash the loader's source file and its enclosing package."""
     return hashlib.sha256(text_of(code_files(name))).hexdigest()
 
 
-def _called(name: str) -> object:
-    return call(name, f"calling {name.rpartition(':')[2]}")
-
-
-def _characters(where: str, reading: str) -> dict[str, Array]:
-    if reading != "characters":
-        raise CannotUse(f"{where}:{reading}: a text is read as characters; write {where}:characters")
+def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
+    if tokeniser != "characters":
+        raise CannotUse(f"{path}:{tokeniser}: unsupported tokenisation; use {path}:characters")
     try:
-        return read_characters(Path(where))
+        return read_characters(Path(path))
     except ValueError as error:
-        raise CannotUse(f"{where}: {error}; name another text") from None
+        raise CannotUse(f"{path}: {error}; use another text file") from None
 
 
 def _build(name: str) -> dict[str, Any]:
-    where, _, function = name.rpartition(":")
+    path, _, function = name.rpartition(":")
     with track_dependencies(name) as dependencies:
-        text, given = _source_digest(name), _characters(where, function) if where.endswith(".txt") else _called(name)
+        digest = _hash_source(name)
+        result = _read_text(path, function) if path.endswith(".txt") else call(name, f"calling {function}")
     try:
-        arrays, facts = check_arrays(given)
+        arrays, metadata = check_arrays(result)
     except ValueError as error:
         raise CannotUse(f"{name}: {error}") from None
-    record = {"facts": to_plain(facts), "text": text, "content": hash_arrays(arrays), "dependencies": dependencies}
-    save_arrays(_cache_name(name), arrays, record)
+    record = {"facts": to_plain(metadata), "text": digest, "content": hash_arrays(arrays), "dependencies": dependencies}
+    save_arrays(_make_cache_key(name), arrays, record)
     return record

@@ -1,4 +1,4 @@
-"""Tracks the files that a custom dataset function reads, so that its cached arrays can be refreshed."""
+"""Tracking of the files read by a custom dataset loader, for cache invalidation."""
 
 from __future__ import annotations
 
@@ -16,47 +16,44 @@ from testbed.paths import PACKAGE, cache_folder
 from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
 from testbed.spec.user_code import code_files, module_of_file
 
-_recording: dict[object, set[str]] = {}
+_active_trackers: dict[object, set[str]] = {}
 
 
 @contextmanager
 def track_dependencies(name: str) -> Iterator[dict[str, str]]:
-    """Yield a mapping that, after the body has called the dataset function, holds a stamp for each path it used.
+    """Track the paths that a dataset loader uses. The yielded dict is filled with their version stamps on exit.
 
-    These are the files that Python opened, the folders that it listed, and the modules beside the function's file.
-    Native libraries bypass Python's audit events, so files named by string literals in that code count as well.
+    This covers opened files, listed directories and modules in the loader's directory. Native libraries bypass Python's
+    audit events, so files named by string literals in those modules are included too.
     """
     _install_hook()
     stamps: dict[str, str] = {}
     sources, key = code_files(name)[:1], object()
     folder = sources[0].parent if sources else Path.cwd()
-    # Import the user's modules afresh, as they may have changed or may read data when they are imported.
+    # Reimport user modules, which may have changed or may read data at import time.
     module_of_file.cache_clear()
     imported = {module: sys.modules.pop(module) for module in _find_modules(folder)}
-    paths = _recording[key] = set()
+    paths = _active_trackers[key] = set()
     try:
         yield stamps
         sources += _find_modules(folder).values()
     finally:
-        del _recording[key]
+        del _active_trackers[key]
         sys.modules.update(imported)
     for source in filter(Path.is_file, sources):
-        named = [
-            os.path.join(base, text)
-            for text in list_literals(source.name, source.read_bytes())
-            for base in ("", folder)
-        ]
-        paths |= {str(source), *filter(os.path.isfile, named)}
+        literals = list_literals(source.name, source.read_bytes())
+        candidates = [os.path.join(base, text) for text in literals for base in ("", folder)]
+        paths |= {str(source), *filter(os.path.isfile, candidates)}
     ignored = (*SYSTEM_FOLDERS, *_list_library_folders(), f"{cache_folder()}/")
-    stamps.update({path: _stamp(path) for path in sorted(paths) if not os.path.abspath(path).startswith(ignored)})
+    stamps.update({path: _stamp_path(path) for path in sorted(paths) if not os.path.abspath(path).startswith(ignored)})
 
 
 def have_changed(stamps: Mapping[str, str]) -> bool:
-    """Return whether a tracked path has changed. One that no longer exists leaves the cached arrays usable."""
-    return any(_stamp(path) not in ("", stamp) for path, stamp in stamps.items())
+    """Return whether a tracked path has changed. Deleted paths do not invalidate the cache."""
+    return any(_stamp_path(path) not in ("", stamp) for path, stamp in stamps.items())
 
 
-def _stamp(path: str) -> str:
+def _stamp_path(path: str) -> str:
     with suppress(OSError, ValueError):
         return hashlib.sha256(repr(sorted(set(os.listdir(path)) - {"__pycache__"})).encode()).hexdigest()
     return stamp_file(path)
@@ -68,7 +65,7 @@ def _list_library_folders() -> tuple[str, ...]:
 
 
 def _find_modules(folder: Path) -> dict[str, Path]:
-    """Return the files of the user's modules that were imported from a folder, by module name."""
+    """Return the source files of user modules imported from a directory, by module name."""
     libraries = _list_library_folders()
     files = {name: str(getattr(module, "__dict__", {}).get("__file__")) for name, module in list(sys.modules.items())}
     return {
@@ -84,11 +81,11 @@ def _install_hook() -> None:
 
 
 def _record_access(event: str, arguments: tuple[Any, ...]) -> None:
-    if not _recording or event not in ("open", "os.listdir", "os.scandir", "sqlite3.connect"):
+    if not _active_trackers or event not in ("open", "os.listdir", "os.scandir", "sqlite3.connect"):
         return
     if isinstance(arguments[0], int) or (event == "open" and arguments[2] & os.O_WRONLY):
         return
     if "importlib" not in sys._getframe(1).f_code.co_filename:
         path = os.fsdecode(arguments[0] or ".")
-        for paths in list(_recording.values()):
-            paths |= {path, os.path.abspath(path)}  # a relative path may name another file in the next command
+        for paths in list(_active_trackers.values()):
+            paths |= {path, os.path.abspath(path)}  # the working directory may differ next time

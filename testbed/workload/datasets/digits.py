@@ -1,4 +1,4 @@
-"""The small data set of digits that comes with scikit-learn."""
+"""The UCI handwritten digits dataset bundled with scikit-learn."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from testbed.workload.datasets.base import Array, Data
 
 
 def digits() -> Data:
-    """Optical digits of 8 x 8, 1,797 of them (UCI), from scikit-learn; every fifth is for testing."""
-    table = _table()
+    """Load the 1,797 images of 8 x 8 pixels, using every fifth one for testing."""
+    table = _read_table()
     images, labels = table[:, :-1].reshape(-1, 8, 8), np.ascontiguousarray(table[:, -1])
     test = np.arange(len(labels)) % 5 == 4
     scaled = images[~test] / 16
@@ -22,8 +22,8 @@ def digits() -> Data:
     )  # fmt: skip
 
 
-def _table() -> Array:
-    """Rows of 64 pixels and a label, read directly from the package's file: importing it takes as long as a run."""
+def _read_table() -> Array:
+    """Read rows of 64 pixels and a label, avoiding the slow import of scikit-learn if possible."""
     package = find_spec("sklearn")
     if package is not None and package.origin is not None:
         file = Path(package.origin).parent / "datasets" / "data" / "digits.csv.gz"

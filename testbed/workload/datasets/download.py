@@ -1,4 +1,4 @@
-"""Data sets to download, and the clients that fetch them. Nothing is fetched unless `Origin.get` is called."""
+"""Dataset download and installation. Only `DatasetInstaller.install` accesses the network."""
 
 from __future__ import annotations
 
@@ -14,87 +14,95 @@ from testbed.workload.datasets.base import Array, DataMissing
 from testbed.workload.datasets.cache import cache_fault, hash_arrays, load_arrays, load_facts, save_arrays
 
 LIMIT = 600.0
-"""timeout of a client in seconds."""
+"""Timeout of a download command, in seconds."""
 
 
 @dataclass(frozen=True)
 class Origin:
-    """Where a data set comes from, and how to install it. Its methods raise DataMissing, with the remedy."""
+    """Installer of a downloadable dataset."""
 
     name: str
     archive: str
     """The name of the file to download."""
     offered: str
-    """The page or the command from which a user can get that file."""
+    """Web page or command for downloading the archive manually."""
     fetch: Callable[[Path], Path]
-    """Fetches the data into an empty folder and returns its path there. ValueError with the remedy."""
+    """Callback that downloads into an empty directory and returns the path, or raises `ValueError`."""
     read: Callable[[Path], dict[str, Array]]
-    """Reads the arrays of `testbed.workload.datasets.base.Data` from the archive or its folder; ValueError for anything else."""
+    """Callback that reads `Dataset` arrays from an archive or directory, or raises `ValueError`."""
     fetches: Callable[[], bool] = lambda: True
-    """Whether this machine has what `fetch` needs."""
+    """Callback returning whether the dependencies of `fetch` are installed."""
 
     @property
-    def _remedy(self) -> str:
+    def _hint(self) -> str:
         command = f"testbed data get {self.name}"
         if self.fetches():
             return f"get it with: {command}"
         return f"get {self.archive} ({self.offered}), then: {command} --from {self.archive}"
 
     def missing(self) -> str:
-        """What is wrong and the remedy, if it is not installed or damaged; else empty."""
+        """Return an error message if the dataset is missing or corrupt, otherwise an empty string."""
         if load_facts(self.name) is None:
-            return f"{self.name} is not installed; {self._remedy}"
-        return cache_fault(self.name, self._remedy)
+            return f"{self.name} is not installed; {self._hint}"
+        return cache_fault(self.name, self._hint)
 
     def arrays(self) -> dict[str, Array]:
-        """The arrays, memory-mapped from the cache folder."""
-        return load_arrays(self.name, self._remedy)
+        """Memory-map the installed arrays."""
+        return load_arrays(self.name, self._hint)
 
-    def get(self, samples: int, place: Path | None = None) -> None:
-        """Install it in the cache folder, from the user's folder or archive `place`, or else by fetching it.
+    def get(self, samples: int, path: Path | None = None) -> None:
+        """Install the dataset in the cache.
 
-        DataMissing unless it has exactly `samples` training samples.
+        Args:
+            samples: Expected number of training samples.
+            path: Local archive or directory. If None, the dataset is downloaded.
+
+        Raises:
+            DatasetError: If the download fails or the data is invalid.
         """
-        if place is not None and not place.exists():
-            raise DataMissing(f"there is no {place}; check the path")
+        if path is not None and not path.exists():
+            raise DataMissing(f"{path} does not exist; check the path")
         with tempfile.TemporaryDirectory(prefix="wan-testbed-") as folder:
-            source = place or self._fetched(Path(folder))
+            source = path or self._download(Path(folder))
             try:
                 arrays = self.read(source)
                 if (count := len(arrays["train_labels"])) != samples:
-                    raise ValueError(f"it holds {count:,} training samples, not {samples:,}")
+                    raise ValueError(f"expected {samples:,} training samples, got {count:,}")
             except ValueError as error:
-                raise DataMissing(f"{place or self.name}: {error}; get {self.archive} again ({self.offered})") from None
+                raise DataMissing(f"{path or self.name}: {error}; get {self.archive} again ({self.offered})") from None
         save_arrays(self.name, arrays, {"content": hash_arrays(dict(sorted(arrays.items())))})
 
-    def _fetched(self, folder: Path) -> Path:
+    def _download(self, folder: Path) -> Path:
         try:
             return self.fetch(folder)
         except ValueError as error:
-            by_hand = f"testbed data get {self.name} --from {self.archive}"
-            raise DataMissing(
-                f"{self.name}: {error}, or get {self.archive} elsewhere ({self.offered}) and run: {by_hand}"
-            ) from None
+            command = f"testbed data get {self.name} --from {self.archive}"
+            hint = f"download {self.archive} manually ({self.offered}) and run: {command}"
+            raise DataMissing(f"{self.name}: {error}, or {hint}") from None
 
 
 def fetch_with(command: Sequence[str], folder: Path) -> Path:
-    """Run a client's command, and return the one file that it downloads to the folder. ValueError with the remedy."""
+    """Run a download command in `folder` and return the single file it creates.
+
+    Raises:
+        ValueError: If the command is not installed, fails or times out.
+    """
     client = "pip" if "pip" in command else command[0]
     if shutil.which(command[0]) is None:
         raise ValueError(f"{client} is not installed; install it (sudo apt-get install {client})")
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT, check=False
         )
     except subprocess.TimeoutExpired:
         raise ValueError(f"{client} timed out after {LIMIT:g} s; check the network") from None
     files = list(folder.iterdir())
-    if done.returncode or len(files) != 1:
-        raise ValueError(f"{client} could not fetch it ({_error_line(done.stderr)}); check the network")
+    if result.returncode or len(files) != 1:
+        raise ValueError(f"{client} download failed ({_find_error_line(result.stderr)}); check the network")
     return files[0]
 
 
-def _error_line(output: str) -> str:
-    """The line of a client's output that explains its failure: the first marked as an error, or else the last."""
+def _find_error_line(output: str) -> str:
+    """Return the first error line of a command's output, or else its last line."""
     lines = [line.strip() for line in output.splitlines() if line.strip()] or ["no output"]
     return next((line for line in lines if re.match(r"(npm )?err", line, re.IGNORECASE)), lines[-1])

@@ -1,4 +1,4 @@
-"""Fashion-MNIST, and the IDX file format."""
+"""Fashion-MNIST and the IDX file format."""
 
 from __future__ import annotations
 
@@ -20,44 +20,49 @@ REINSTALL_FASHION = "sudo apt-get install --reinstall dataset-fashion-mnist"
 
 
 def decode_idx(raw: bytes) -> npt.NDArray[np.uint8]:
-    """Decode an IDX file: two zero bytes, type 8 (bytes), the number of axes, big-endian sizes, the bytes.
+    """Decode an IDX file: two zero bytes, type code 8 (uint8), the number of axes, big-endian sizes, then the data.
 
-    ValueError says what is wrong with the file.
+    Raises:
+        ValueError: If the header or length is invalid.
     """
     if raw[:3] != b"\x00\x00\x08" or len(raw) < 4 + 4 * raw[3]:
-        raise ValueError("it is not an IDX file of bytes")
-    begin = 4 + 4 * raw[3]
-    sizes = tuple(int(size) for size in np.frombuffer(raw, ">u4", raw[3], 4))
-    if len(raw) - begin != math.prod(sizes):
-        raise ValueError(f"it has {len(raw) - begin} bytes of data instead of {math.prod(sizes)}")
-    return np.frombuffer(raw, np.uint8, offset=begin).reshape(sizes)
+        raise ValueError("not an IDX file of type uint8")
+    offset = 4 + 4 * raw[3]
+    shape = tuple(int(size) for size in np.frombuffer(raw, ">u4", raw[3], 4))
+    if len(raw) - offset != math.prod(shape):
+        raise ValueError(f"expected {math.prod(shape)} bytes of data, got {len(raw) - offset}")
+    return np.frombuffer(raw, np.uint8, offset=offset).reshape(shape)
 
 
-def read_idx(path: Path, remedy: str) -> npt.NDArray[np.uint8]:
-    """Read an IDX file, compressed or not; DataMissing, with the remedy, if it is damaged."""
+def read_idx(path: Path, hint: str) -> npt.NDArray[np.uint8]:
+    """Read an optionally gzipped IDX file.
+
+    Raises:
+        DatasetError: If the file is corrupt. `hint` is the command to reinstall it.
+    """
     raw = path.read_bytes()
     try:
         return decode_idx(gzip.decompress(raw) if path.suffix == ".gz" else raw)
     except (ValueError, EOFError, gzip.BadGzipFile, zlib.error) as error:
-        raise DataMissing(f"{path} is damaged: {error}; get it again with: {remedy}") from None
+        raise DataMissing(f"{path} is corrupt: {error}; reinstall it with: {hint}") from None
 
 
 def fashion_missing() -> str:
-    """What is not installed and how to get it."""
+    """Return an error message if Fashion-MNIST is not installed, otherwise an empty string."""
     missing = [path for path in FASHION_FILES if not path.exists()]
     return f"{missing[0]} is missing; get it with: sudo apt-get install dataset-fashion-mnist" if missing else ""
 
 
 def fashion_mnist() -> Data:
-    """Xiao, Rasul, Vollgraf: Fashion-MNIST, 2017; 60,000 and 10,000 images of 28 x 28."""
+    """Load Fashion-MNIST (Xiao, Rasul, Vollgraf 2017): 60,000 training and 10,000 test images of 28 x 28 pixels."""
     if missing := fashion_missing():
         raise DataMissing(missing)
-    # The published mean and deviation of the training set.
+    # Published mean and standard deviation of the training set.
     return images(FASHION_FILES, REINSTALL_FASHION, 0.2860, 0.3530)
 
 
-def images(files: Sequence[Path], remedy: str, mean: float, deviation: float) -> Data:
-    """Load training images and labels, then test images and labels; each file is decoded only once."""
-    arrays = [cached_array(f"{path.stem}-{stamp(path)}", lambda path=path: read_idx(path, remedy)) for path in files]  # type: ignore[misc]
+def images(files: Sequence[Path], hint: str, mean: float, std: float) -> Data:
+    """Load and cache four IDX files: training images, training labels, test images and test labels."""
+    arrays = [cached_array(f"{path.stem}-{stamp(path)}", lambda path=path: read_idx(path, hint)) for path in files]  # type: ignore[misc]
     train_images, train_labels, test_images, test_labels = arrays
-    return Data(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(deviation,))
+    return Data(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(std,))

@@ -1,4 +1,4 @@
-"""Data sets by name, and those of the user's own. Nothing is downloaded unless `get` is called."""
+"""Registry of built-in and custom datasets. Only `install_dataset` downloads data."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from testbed.workload.datasets.shakespeare import SHAKESPEARE, shakespeare
 DATASETS: dict[str, Source] = {
     "fashion-mnist": Source(
         Kind.IMAGE, (1, 28, 28), 10, 60_000, fashion_mnist, fashion_missing, rarest=6_000,
-        about="photographs of clothes, Xiao et al. 2017",
+        about="clothing images, Xiao et al. 2017",
     ),
     "mnist": Source(
         Kind.IMAGE, (1, 28, 28), 10, 60_000, mnist, MNIST.missing, rarest=5_421,
@@ -28,42 +28,43 @@ DATASETS: dict[str, Source] = {
     "digits": Source(Kind.IMAGE, (1, 8, 8), 10, 1_438, digits, rarest=127, about="small handwritten digits, UCI"),
     "cifar10": Source(
         Kind.IMAGE, (3, 32, 32), 10, 50_000, cifar10, CIFAR10.missing, rarest=5_000,
-        about="photographs, Krizhevsky 2009",
+        about="natural images, Krizhevsky 2009",
     ),
     "cifar100": Source(
         Kind.IMAGE, (3, 32, 32), 100, 50_000, cifar100, CIFAR100.missing, rarest=500,
-        about="photographs, Krizhevsky 2009",
+        about="natural images, Krizhevsky 2009",
     ),
     "shakespeare": Source(
         Kind.TEXT, (80,), 74, 43_315, shakespeare, SHAKESPEARE.missing, groups=1_094,
-        about="what each speaker of 38 plays says, after LEAF 2018",
+        about="38 plays grouped by speaker, following LEAF 2018",
     ),
     "tiny-shakespeare": Source(
         Kind.TEXT, (64,), 65, 250_948, tiny_shakespeare, TINY_SHAKESPEARE.missing,
-        about="a million characters of plays, Karpathy 2015",
+        about="one million characters of Shakespeare, Karpathy 2015",
     ),
-    "linear": Source(
-        Kind.TABLE, (20,), 0, 10_000, linear, groups=20, about="least squares whose optimum is known, made up"
-    ),
+    "linear": Source(Kind.TABLE, (20,), 0, 10_000, linear, groups=20, about="synthetic least squares"),
 }  # fmt: skip
 
-ORIGINS = {origin.name: origin for origin in (MNIST, CIFAR10, CIFAR100, SHAKESPEARE, TINY_SHAKESPEARE)}
-"""Those that `get` can fetch."""
+ORIGINS = {item.name: item for item in (MNIST, CIFAR10, CIFAR100, SHAKESPEARE, TINY_SHAKESPEARE)}
+"""Installers of the downloadable datasets, by name."""
 
 
 def source(name: str) -> Source:
-    """Properties of a data set; KeyError if the name is unknown.
+    """Return the metadata of a built-in dataset, or of a custom one such as `/path/data.py:load`.
 
-    `name` may also be a function of the user's own, `/path/mine.py:load`, which is called unless its data set is
-    already cached; CannotUse if it returns no data set.
+    A custom loader is called unless its dataset is already cached.
+
+    Raises:
+        KeyError: If the name is unknown.
+        CannotUse: If a custom loader does not return a valid dataset.
     """
     return own_source(name) if is_user_code(name) else DATASETS[name]
 
 
 def data_fault(name: str) -> str:
-    """What is wrong with a function of the user's own that should return a data set; empty if nothing is.
+    """Return an error message if a custom dataset is invalid, otherwise an empty string.
 
-    The cached arrays are refreshed first, so that every experiment starts from the current data.
+    The cache is refreshed first, so every experiment starts from the current data.
     """
     try:
         refresh_own(name)
@@ -73,32 +74,38 @@ def data_fault(name: str) -> str:
 
 
 def load(name: str) -> Data:
-    """Load the data set of that name. DataMissing, with the remedy, if it is not installed."""
+    """Load a dataset.
+
+    Raises:
+        DatasetError: If it is not installed.
+    """
     return source(name).read()
 
 
 def content(name: str) -> str:
-    """Digest of the arrays of a data set of the user's own; empty for those of the project."""
+    """Return the digest of a custom dataset's arrays, or an empty string for a built-in dataset."""
     return own_content(name) if is_user_code(name) else ""
 
 
 def refresh_dataset(name: str) -> None:
-    """Rebuild a custom dataset if a file that it was read from has changed."""
+    """Rebuild a custom dataset if any of its input files has changed."""
     if is_user_code(name):
         refresh_own(name)
 
 
 def get_installed_digest(name: str) -> str:
-    """Return the digest recorded when one of `ORIGINS` was installed; empty if there is none."""
+    """Return the digest recorded when a downloadable dataset was installed, or an empty string."""
     return str((load_facts(name) or {}).get("content", "")) if name in ORIGINS else ""
 
 
-def get(name: str, place: Path | None = None) -> None:
-    """Fetch one of ORIGINS, or read it from a folder or an archive; call a function of the user's own again.
+def get(name: str, path: Path | None = None) -> None:
+    """Download a dataset, install it from `path`, or rebuild a custom dataset.
 
-    Raises DataMissing or CannotUse, with the remedy.
+    Raises:
+        DatasetError: If the installation fails.
+        CannotUse: If a custom loader does not return a valid dataset.
     """
     if is_user_code(name):
         get_own(name)
     else:
-        ORIGINS[name].get(DATASETS[name].samples, place)
+        ORIGINS[name].get(DATASETS[name].samples, path)

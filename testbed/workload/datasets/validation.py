@@ -1,4 +1,4 @@
-"""Validation of the user's own data sets, given as a dict of arrays."""
+"""Validation and conversion of the arrays returned by a custom dataset loader."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ GROUPS = ("train_groups", "test_groups")
 
 
 FINITE = 1e30
-"""Limit for values, as the squares of larger ones overflow float32."""
+"""Exclusive upper bound on absolute values, as a guard against float32 overflow."""
 
 
 @dataclass(frozen=True)
 class Facts:
-    """Properties of a data set for `testbed.workload.datasets.base.Source` and `Data`, derived from its arrays."""
+    """Metadata inferred from a dataset's arrays. Field names are keys in the cache."""
 
     kind: Kind
     shape: tuple[int, ...]
@@ -32,175 +32,175 @@ class Facts:
     deviation: tuple[float, ...] = (1.0,)
 
 
-def check_arrays(given: object) -> tuple[dict[str, Array], Facts]:
-    """Return the arrays as they are stored, and their properties. ValueError with the fault and the remedy."""
-    arrays = _arrays(given)
-    for part in ("train", "test"):
-        _check_samples(part, arrays)
-    inputs, tested = arrays["train_inputs"], arrays["test_inputs"]
-    if inputs.shape[1:] != tested.shape[1:] or inputs.dtype != tested.dtype:
-        raise ValueError(f"train_inputs is {_shape(inputs)} and test_inputs {_shape(tested)}; make them match")
-    groups = _numbered(arrays) if "train_groups" in arrays else 0
-    facts = {"samples": len(inputs), "groups": groups}
+def check_arrays(result: object) -> tuple[dict[str, Array], Facts]:
+    """Validate a loader's result, and return the arrays in their storage format and their metadata.
+
+    Raises:
+        ValueError: If the result is not a valid dataset.
+    """
+    arrays = _to_arrays(result)
+    for split in ("train", "test"):
+        _check_samples(split, arrays)
+    inputs, test_inputs = arrays["train_inputs"], arrays["test_inputs"]
+    if inputs.shape[1:] != test_inputs.shape[1:] or inputs.dtype != test_inputs.dtype:
+        raise ValueError(f"train_inputs is {_describe(inputs)} but test_inputs is {_describe(test_inputs)}")
+    groups = _encode_groups(arrays) if "train_groups" in arrays else 0
+    counts = {"samples": len(inputs), "groups": groups}
     if inputs.dtype.kind == "f":
-        return _table(arrays, facts)
+        return _prepare_table(arrays, counts)
     if inputs.dtype.kind in "iu" and inputs.ndim == 2 and arrays["train_labels"].ndim == 2:
-        return _text(arrays, facts)
+        return _prepare_text(arrays, counts)
     if inputs.dtype == np.uint8 and inputs.ndim in (3, 4):
-        return _images(arrays, facts)
+        return _prepare_images(arrays, counts)
     raise ValueError(
-        f"train_inputs is {_shape(inputs)}; give images as uint8, samples x height x width or samples x channels x "
-        "height x width, features as floats, samples x features, or text as whole numbers and labels of the same shape"
+        f"train_inputs is {_describe(inputs)}; expected uint8 images (N x H x W or N x C x H x W), "
+        "float features (N x features), or integer text with labels of the same shape"
     )
 
 
-def _arrays(given: object) -> dict[str, Array]:
-    wanted = f"return a dict of {', '.join(PARTS)}"
-    if not isinstance(given, dict):
-        raise ValueError(f"returns {type_name(given)}, not a dict; {wanted}")
-    if absent := [part for part in PARTS if part not in given]:
-        raise ValueError(f"returns no {' and no '.join(absent)}; {wanted}")
-    if unknown := [str(key) for key in given if key not in PARTS + GROUPS]:
-        raise ValueError(f"returns unknown {', '.join(unknown)}; {wanted}, and optionally {' and '.join(GROUPS)}")
-    if "test_groups" in given and "train_groups" not in given:
-        raise ValueError("returns test_groups without train_groups; return both, or train_groups alone")
+def _to_arrays(result: object) -> dict[str, Array]:
+    hint = f"expected a dict with keys {', '.join(PARTS)}"
+    if not isinstance(result, dict):
+        raise ValueError(f"returns {type_name(result)}; {hint}")
+    if missing := [key for key in PARTS if key not in result]:
+        raise ValueError(f"missing {', '.join(missing)}; {hint}")
+    if unknown := [str(key) for key in result if key not in PARTS + GROUPS]:
+        raise ValueError(f"unexpected {', '.join(unknown)}; {hint}, and optionally {' and '.join(GROUPS)}")
+    if "test_groups" in result and "train_groups" not in result:
+        raise ValueError("test_groups requires train_groups; return both, or train_groups alone")
     arrays = {}
-    for part, value in given.items():
+    for key, value in result.items():
         try:
-            arrays[part] = np.asarray(value)
-        except Exception as error:  # conversion runs the object's own code, which may raise anything
-            raise ValueError(f"{part} is not an array ({error}); give samples of equal size") from None
-        if arrays[part].dtype.kind == "O":
-            arrays[part] = _with_type(part, arrays[part])
-        if part in GROUPS:
-            arrays[part] = arrays[part].ravel()
-        if arrays[part].dtype.kind not in ("iufU" if part in GROUPS else "iuf"):
-            raise ValueError(f"{part} holds {arrays[part].dtype}; give numbers{' or names' if part in GROUPS else ''}")
+            arrays[key] = np.asarray(value)
+        except Exception as error:  # conversion runs user code, which can raise any exception
+            raise ValueError(f"{key} is not an array ({error}); all samples must have the same shape") from None
+        if arrays[key].dtype.kind == "O":
+            arrays[key] = _infer_dtype(key, arrays[key])
+        if key in GROUPS:
+            arrays[key] = arrays[key].ravel()
+        if arrays[key].dtype.kind not in ("iufU" if key in GROUPS else "iuf"):
+            expected = "numbers or strings" if key in GROUPS else "numbers"
+            raise ValueError(f"{key} has dtype {arrays[key].dtype}; expected {expected}")
     return arrays
 
 
-def _with_type(part: str, objects: Array) -> Array:
-    """Convert an array of Python objects, as which pandas stores names, to one of strings or numbers."""
-    kinds = {type(one) for one in objects.flat}
-    if kinds == {str} or all(issubclass(kind, (int, float, np.number)) and kind is not bool for kind in kinds):
+def _infer_dtype(key: str, objects: Array) -> Array:
+    """Convert an object array, such as a pandas string column, to a string or numeric array."""
+    types = {type(item) for item in objects.flat}
+    if types == {str} or all(issubclass(cls, (int, float, np.number)) and cls is not bool for cls in types):
         return np.array(objects.tolist())
-    names = ", ".join(sorted(kind.__name__ for kind in kinds))
-    raise ValueError(f"{part} holds {names}; give {'names, or numbers,' if part in GROUPS else 'numbers'} without gaps")
+    names = ", ".join(sorted(cls.__name__ for cls in types))
+    expected = "only strings or only numbers" if key in GROUPS else "numbers"
+    raise ValueError(f"{key} contains {names}; expected {expected}, with no missing values")
 
 
-def _check_samples(part: str, arrays: dict[str, Array]) -> None:
-    inputs, labels = arrays[f"{part}_inputs"], arrays[f"{part}_labels"]
+def _check_samples(split: str, arrays: dict[str, Array]) -> None:
+    inputs, labels = arrays[f"{split}_inputs"], arrays[f"{split}_labels"]
     if inputs.ndim < 2 or inputs.size == 0:
-        raise ValueError(f"{part}_inputs is {_shape(inputs)}; give one sample or more, the first axis counting them")
+        raise ValueError(f"{split}_inputs is {_describe(inputs)}; expected at least one sample along axis 0")
     if labels.ndim == 0:
-        raise ValueError(f"{part}_labels is {_shape(labels)}; give one label for each sample")
-    for other in (f"{part}_labels", f"{part}_groups"):
-        if other in arrays and (count := len(arrays[other])) != len(inputs):
-            raise ValueError(f"{part}_inputs has {len(inputs)} samples and {other} {count}; give one for each")
+        raise ValueError(f"{split}_labels is {_describe(labels)}; expected one label per sample")
+    for key in (f"{split}_labels", f"{split}_groups"):
+        if key in arrays and (count := len(arrays[key])) != len(inputs):
+            raise ValueError(f"{split}_inputs has {len(inputs)} samples but {key} has {count}")
     if labels.ndim != 1 and labels.shape != inputs.shape:
-        how = "ravel()" if labels.size == len(labels) else "argmax(1), if they are one-hot"
-        raise ValueError(f"{part}_labels is {_shape(labels)}; give one label for each sample: {how}")
-    for name, array in ((f"{part}_inputs", inputs), (f"{part}_labels", labels)):
-        if array.dtype.kind == "f" and not (fine := np.abs(array) < FINITE).all():
-            row = int(np.argwhere(~fine)[0][0])
-            raise ValueError(
-                f"{name}[{row}] holds NaN, infinity or a value beyond 1e30; leave out that sample, or fill in the value"
-            )
+        hint = "ravel()" if labels.size == len(labels) else "argmax(1) for one-hot labels"
+        raise ValueError(f"{split}_labels is {_describe(labels)}; expected one label per sample, use {hint}")
+    for name, array in ((f"{split}_inputs", inputs), (f"{split}_labels", labels)):
+        if array.dtype.kind == "f" and not (valid := np.abs(array) < FINITE).all():
+            row = int(np.argwhere(~valid)[0][0])
+            raise ValueError(f"{name}[{row}] contains NaN, infinity or a value beyond 1e30; drop or impute it")
 
 
-def _numbered(arrays: dict[str, Array]) -> int:
-    """Replace the names of groups by numbers from 0, and return how many there are."""
-    for part in GROUPS:
-        if part in arrays and arrays[part].dtype.kind == "f" and (gaps := np.isnan(arrays[part])).any():
-            raise ValueError(f"{part}[{gaps.argmax()}] is NaN; give that sample a group, or leave it out")
+def _encode_groups(arrays: dict[str, Array]) -> int:
+    """Replace group names with zero-based IDs in place and return the number of groups."""
+    for key in GROUPS:
+        if key in arrays and arrays[key].dtype.kind == "f" and (missing := np.isnan(arrays[key])).any():
+            raise ValueError(f"{key}[{missing.argmax()}] is NaN; assign the sample to a group or drop it")
     names, arrays["train_groups"] = np.unique(arrays["train_groups"], return_inverse=True)
     if "test_groups" in arrays:
-        tested = arrays["test_groups"]
-        if (unknown := ~np.isin(tested, names)).any():
-            raise ValueError(
-                f"test_groups has {tested[unknown][0]}, which is not in train_groups; leave out such samples"
-            )
-        arrays["test_groups"] = np.searchsorted(names, tested)
-    for part in GROUPS:
-        if part in arrays:
-            arrays[part] = arrays[part].astype(np.int32)
+        test_groups = arrays["test_groups"]
+        if (unknown := ~np.isin(test_groups, names)).any():
+            raise ValueError(f"test group {test_groups[unknown][0]} is not in train_groups; drop its samples")
+        arrays["test_groups"] = np.searchsorted(names, test_groups)
+    for key in GROUPS:
+        if key in arrays:
+            arrays[key] = arrays[key].astype(np.int32)
     return len(names)
 
 
-def _table(arrays: dict[str, Array], facts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
+def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
     inputs = arrays["train_inputs"]
     if inputs.ndim != 2:
-        raise ValueError(
-            f"train_inputs is {_shape(inputs)}; give features as samples x features, or images as uint8 from 0 to 255"
-        )
-    for part in ("train_inputs", "test_inputs"):
-        arrays[part] = arrays[part].astype(np.float32)
+        raise ValueError(f"train_inputs is {_describe(inputs)}; expected N x features, or uint8 images (0 to 255)")
+    for key in ("train_inputs", "test_inputs"):
+        arrays[key] = arrays[key].astype(np.float32)
     if arrays["train_labels"].dtype.kind == "f":
-        for part in ("train_labels", "test_labels"):
-            if arrays[part].ndim != 1:
-                raise ValueError(f"{part} is {_shape(arrays[part])}; give one number for each sample")
-            arrays[part] = arrays[part].astype(np.float32)
-        return arrays, Facts(Kind.TABLE, inputs.shape[1:], 0, **facts)
-    classes, rarest = _classes(arrays)
-    return arrays, Facts(Kind.TABLE, inputs.shape[1:], classes, rarest=rarest, **facts)
+        for key in ("train_labels", "test_labels"):
+            if arrays[key].ndim != 1:
+                raise ValueError(f"{key} is {_describe(arrays[key])}; expected one target per sample")
+            arrays[key] = arrays[key].astype(np.float32)
+        return arrays, Facts(Kind.TABLE, inputs.shape[1:], 0, **counts)
+    classes, min_count = _prepare_labels(arrays)
+    return arrays, Facts(Kind.TABLE, inputs.shape[1:], classes, rarest=min_count, **counts)
 
 
-def _images(arrays: dict[str, Array], facts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
+def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
     images = arrays["train_inputs"]
     if images.ndim == 4 and images.shape[3] <= 4 < images.shape[1]:
-        raise ValueError(f"train_inputs is {_shape(images)}; put channels in front: images.transpose(0, 3, 1, 2)")
-    classes, rarest = _classes(arrays)
+        raise ValueError(f"train_inputs is {_describe(images)}; put channels first: transpose(0, 3, 1, 2)")
+    classes, min_count = _prepare_labels(arrays)
     shape = images.shape[1:] if images.ndim == 4 else (1, *images.shape[1:])
-    mean, deviation = _pixel_statistics(images.reshape(-1, shape[0], shape[1] * shape[2]))
-    return arrays, Facts(Kind.IMAGE, shape, classes, rarest=rarest, mean=mean, deviation=deviation, **facts)
+    mean, std = _compute_pixel_stats(images.reshape(-1, shape[0], shape[1] * shape[2]))
+    return arrays, Facts(Kind.IMAGE, shape, classes, rarest=min_count, mean=mean, deviation=std, **counts)
 
 
-def _text(arrays: dict[str, Array], facts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
-    for part in PARTS:
-        if arrays[part].ndim != 2 or arrays[part].dtype.kind == "f":
-            raise ValueError(f"{part} is {_shape(arrays[part])}; give the characters' numbers, samples x length")
-        if (least := int(arrays[part].min())) < 0:
-            raise ValueError(f"{part} holds {least}; number the characters from 0")
-    classes = 1 + max(int(arrays[part].max()) for part in PARTS)
-    for part in PARTS:
-        arrays[part] = arrays[part].astype(np.min_scalar_type(classes - 1))
-    return arrays, Facts(Kind.TEXT, arrays["train_inputs"].shape[1:], classes, **facts)
+def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
+    for key in PARTS:
+        if arrays[key].ndim != 2 or arrays[key].dtype.kind == "f":
+            raise ValueError(f"{key} is {_describe(arrays[key])}; expected integer character IDs (N x length)")
+        if (min_id := int(arrays[key].min())) < 0:
+            raise ValueError(f"{key} contains {min_id}; character IDs must be non-negative")
+    classes = 1 + max(int(arrays[key].max()) for key in PARTS)
+    for key in PARTS:
+        arrays[key] = arrays[key].astype(np.min_scalar_type(classes - 1))
+    return arrays, Facts(Kind.TEXT, arrays["train_inputs"].shape[1:], classes, **counts)
 
 
-def _classes(arrays: dict[str, Array]) -> tuple[int, int]:
-    """Number of classes, and of samples in the smallest one. Labels are converted to the smallest integer type."""
-    labels, tested = arrays["train_labels"], arrays["test_labels"]
-    remedy = "number the classes from 0, or give floats for regression on features"
-    for part, array in (("train_labels", labels), ("test_labels", tested)):
+def _prepare_labels(arrays: dict[str, Array]) -> tuple[int, int]:
+    """Downcast the labels in place, and return the number of classes and the size of the smallest class."""
+    labels, test_labels = arrays["train_labels"], arrays["test_labels"]
+    hint = "use consecutive class indices from 0, or floats for tabular regression"
+    for key, array in (("train_labels", labels), ("test_labels", test_labels)):
         if array.ndim != 1 or array.dtype.kind == "f":
-            raise ValueError(f"{part} is {_shape(array)}; give the number of its class for each sample")
+            raise ValueError(f"{key} is {_describe(array)}; expected one class index per sample")
         if array.min() < 0:
-            raise ValueError(f"{part} holds {array.min()}; {remedy}")
-    known = np.unique(labels)
-    if (gap := np.flatnonzero(known != np.arange(len(known)))).size:
-        raise ValueError(f"train_labels holds {known[-1]}, but no {gap[0]}; {remedy}")
-    if tested.max() >= len(known):
-        raise ValueError(f"test_labels holds {tested.max()}, which is not in train_labels; leave out such samples")
-    for part in ("train_labels", "test_labels"):
-        arrays[part] = arrays[part].astype(np.min_scalar_type(len(known) - 1))
-    return len(known), int(np.bincount(labels).min())
+            raise ValueError(f"{key} contains {array.min()}; {hint}")
+    classes = np.unique(labels)
+    if (gap := np.flatnonzero(classes != np.arange(len(classes)))).size:
+        raise ValueError(f"train_labels contains {classes[-1]} but not {gap[0]}; {hint}")
+    if test_labels.max() >= len(classes):
+        raise ValueError(f"test label {test_labels.max()} is not in train_labels; drop its samples")
+    for key in ("train_labels", "test_labels"):
+        arrays[key] = arrays[key].astype(np.min_scalar_type(len(classes) - 1))
+    return len(classes), int(np.bincount(labels).min())
 
 
-def _pixel_statistics(channels: Array) -> tuple[tuple[float, ...], tuple[float, ...]]:
-    """Mean and standard deviation of the bytes of each channel, as shares of 255; from images x channels x bytes.
+def _compute_pixel_stats(channels: Array) -> tuple[tuple[float, ...], tuple[float, ...]]:
+    """Return the per-channel mean and standard deviation of (N, C, H * W) uint8 pixels, scaled to [0, 1].
 
-    A channel that never changes has deviation 1, so that it can be divided by.
+    Constant channels get a standard deviation of 1 to avoid division by zero.
     """
     counts = np.zeros((channels.shape[1], 256))
-    for first in range(0, len(channels), 1000):  # in slices, as bincount converts bytes to 8-byte integers
+    for start in range(0, len(channels), 1000):  # in chunks, because bincount upcasts to int64
         for channel, count in enumerate(counts):
-            count += np.bincount(channels[first : first + 1000, channel].ravel(), minlength=256)
-    shares, values = counts / counts.sum(axis=1, keepdims=True), np.arange(256) / 255
-    means = shares @ values
-    deviations = np.sqrt((shares * (values - means[:, None]) ** 2).sum(axis=1))
-    return tuple(map(float, means)), tuple(float(deviation) or 1.0 for deviation in deviations)
+            count += np.bincount(channels[start : start + 1000, channel].ravel(), minlength=256)
+    probs, values = counts / counts.sum(axis=1, keepdims=True), np.arange(256) / 255
+    means = probs @ values
+    stds = np.sqrt((probs * (values - means[:, None]) ** 2).sum(axis=1))
+    return tuple(map(float, means)), tuple(float(std) or 1.0 for std in stds)
 
 
-def _shape(array: Array) -> str:
-    """Shape and type as text, like "60000 x 28 x 28 of uint8"."""
-    return f"{' x '.join(map(str, array.shape)) or 'one number'} of {array.dtype}"
+def _describe(array: Array) -> str:
+    """Format an array's shape and dtype, e.g. "60000 x 28 x 28 (uint8)"."""
+    return f"{' x '.join(map(str, array.shape)) or 'a scalar'} ({array.dtype})"

@@ -1,4 +1,4 @@
-"""The convolutional network of the first paper on federated averaging."""
+"""The CNN from the FedAvg paper."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from testbed.workload.datasets.base import Source
 
 
 def cnn(data: Source) -> nn.Module:
-    """Two convolutions of 5 x 5, each with 2 x 2 max pooling, and 512 units: 1,663,370 parameters on MNIST.
+    """Build a CNN with two 5 x 5 convolutions, each followed by 2 x 2 max pooling, and 512 hidden units.
 
-    McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017. The parameter
-    count is from the paper, and implies that the convolutions are padded.
+    From McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017. The paper's
+    count of 1,663,370 parameters on MNIST implies padded convolutions.
     """
     channels, height, width = data.shape
     return nn.Sequential(

@@ -1,4 +1,4 @@
-"""The language model of the first paper on federated averaging."""
+"""The character-level LSTM from the FedAvg paper."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ from testbed.workload.datasets.base import Source
 
 
 class Lstm(nn.Module):
-    """Stacked LSTM that scores the next character."""
+    """Stacked LSTM for next-character prediction."""
 
-    def __init__(self, characters: int) -> None:
+    def __init__(self, vocab_size: int) -> None:
         super().__init__()
-        self.embedding = nn.Embedding(characters, 8)
+        self.embedding = nn.Embedding(vocab_size, 8)
         self.memory = nn.LSTM(8, 256, num_layers=2, batch_first=True)
-        self.scores = nn.Linear(256, characters)
+        self.scores = nn.Linear(256, vocab_size)
 
-    def forward(self, text: torch.Tensor) -> torch.Tensor:
-        """(samples, length) of character numbers to (samples, length, characters)."""
-        remembered, _ = self.memory(self.embedding(text))
-        scores: torch.Tensor = self.scores(remembered)
-        return scores
+    def forward(self, tokens: torch.Tensor) -> torch.Tensor:
+        """Map token IDs (batch, seq_len) to logits (batch, seq_len, vocab_size)."""
+        hidden, _ = self.memory(self.embedding(tokens))
+        logits: torch.Tensor = self.scores(hidden)
+        return logits
 
 
 def lstm(data: Source) -> nn.Module:
-    """Two layers of 256 over embeddings of 8; McMahan et al.: Communication-Efficient Learning of Deep Networks from
-    Decentralized Data, 2017.
+    """Build a two-layer LSTM with 256 hidden units and 8-dimensional embeddings.
 
-    It has 265 parameters for each character and 798,720 more, so 822,570 for 90 characters. The paper's 866,578 fit 258
-    characters, peephole connections, and one bias where torch has two.
+    From McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017. The model has
+    265 * vocab_size + 798,720 parameters, or 822,570 for 90 characters. The paper's count of 866,578 is consistent with
+    258 characters, peephole connections and one bias per gate instead of PyTorch's two.
     """
     return Lstm(data.classes)

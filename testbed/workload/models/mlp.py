@@ -1,4 +1,4 @@
-"""The simplest models as torch modules, for other devices than the CPU. `testbed.workload.backends.numpy_mlp` has their formulas."""
+"""Softmax regression and the MLP as PyTorch modules. CPU runs use `testbed.workload.backends.numpy_mlp`."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from testbed.workload.datasets.base import Source
 
 
 def softmax(data: Source) -> nn.Module:
-    """Softmax regression: one linear layer; linear regression if labels are numbers."""
-    return _connected(data, HIDDEN["softmax"])
+    """Build a single linear layer, for softmax or linear regression."""
+    return _build_mlp(data, HIDDEN["softmax"])
 
 
 def mlp(data: Source) -> nn.Module:
-    """One hidden layer."""
-    return _connected(data, HIDDEN["mlp"])
+    """Build an MLP with one hidden layer."""
+    return _build_mlp(data, HIDDEN["mlp"])
 
 
-def _connected(data: Source, hidden: tuple[int, ...]) -> nn.Module:
+def _build_mlp(data: Source, hidden: tuple[int, ...]) -> nn.Module:
     widths = [math.prod(data.shape), *hidden, data.classes or 1]
     layers = [layer for pair in pairwise(widths) for layer in (nn.Linear(*pair), nn.ReLU())]
     return nn.Sequential(nn.Flatten(), *layers[:-1])

@@ -1,4 +1,4 @@
-"""Models by name, and those of the user's own. Torch is imported only when one is built."""
+"""Registry of built-in and custom models. PyTorch is imported only when a model is built."""
 
 from __future__ import annotations
 
@@ -15,40 +15,40 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Model:
-    """The function that builds a model, and the data sets that it can be trained on."""
+    """Factory and dataset requirements of a built-in model."""
 
     function: str
-    """`module:function` below `testbed.workload.models`; it takes a `Source` and returns a `torch.nn.Module`."""
+    """`module:function` in `testbed.workload.models` that maps a `DatasetInfo` to a `torch.nn.Module`."""
     takes: tuple[Kind, ...]
     about: str
     usual: str
-    """Name of the data set that it is usually trained on."""
+    """Dataset used to size the model when none is specified."""
     min_side: int = 1
-    """smallest height and width of an image, in pixels."""
+    """Minimum image height and width, in pixels."""
     regression: bool = False
-    """Whether it can predict numbers, not only classes."""
+    """Whether the model supports regression."""
     batch_norm: bool = False
-    """Whether it normalises over mini-batches."""
+    """Whether the model uses batch normalisation."""
 
-    def misfit(self, data: str, source: Source) -> str:
-        """Why it cannot be trained on that data set; empty if it can."""
-        if source.kind not in self.takes:
-            return f"takes {' and '.join(self.takes)}, and {data} is {source.kind}"
-        if not source.classes and not self.regression:
-            return f"predicts classes, and {data} has none"
-        if source.kind is Kind.IMAGE and min(source.shape[1:]) < self.min_side:
-            height, width = source.shape[1:]
-            return f"needs images of {self.min_side} x {self.min_side} or more, and {data} has {height} x {width}"
+    def misfit(self, data: str, info: Source) -> str:
+        """Return an error message if the dataset is unsupported, otherwise an empty string."""
+        if info.kind not in self.takes:
+            return f"expects {' or '.join(self.takes)}, but {data} contains {info.kind}"
+        if not info.classes and not self.regression:
+            return f"is a classifier, but {data} has no classes"
+        if info.kind is Kind.IMAGE and min(info.shape[1:]) < self.min_side:
+            height, width = info.shape[1:]
+            return f"needs images of at least {self.min_side} x {self.min_side}, but {data} has {height} x {width}"
         return ""
 
 
-_IMAGES, _ANY, _TEXT = (Kind.IMAGE,), (Kind.IMAGE, Kind.TABLE), (Kind.TEXT,)
+_IMAGES, _DENSE, _TEXT = (Kind.IMAGE,), (Kind.IMAGE, Kind.TABLE), (Kind.TEXT,)
 
 MODELS: dict[str, Model] = {
-    "softmax": Model("mlp:softmax", _ANY, "one linear layer", "mnist", regression=True),
-    "mlp": Model("mlp:mlp", _ANY, "one hidden layer of 64", "mnist", regression=True),
+    "softmax": Model("mlp:softmax", _DENSE, "one linear layer", "mnist", regression=True),
+    "mlp": Model("mlp:mlp", _DENSE, "one hidden layer of 64 units", "mnist", regression=True),
     "lenet": Model("lenet:lenet", _IMAGES, "LeNet-5, LeCun et al. 1998", "mnist", min_side=8),
-    "cnn": Model("cnn:cnn", _IMAGES, "of FedAvg, McMahan et al. 2017", "mnist", min_side=4),
+    "cnn": Model("cnn:cnn", _IMAGES, "FedAvg CNN, McMahan et al. 2017", "mnist", min_side=4),
     "resnet20": Model("resnet:resnet20", _IMAGES, "He et al. 2016, group norm", "cifar10", min_side=8),
     "resnet20-bn": Model(
         "resnet:resnet20_bn", _IMAGES, "He et al. 2016, batch norm", "cifar10", min_side=8, batch_norm=True
@@ -57,16 +57,17 @@ MODELS: dict[str, Model] = {
     "resnet18-bn": Model(
         "resnet:resnet18_bn", _IMAGES, "He et al. 2016, batch norm", "cifar10", min_side=8, batch_norm=True
     ),
-    "mobilenet": Model("mobilenet:mobilenet", _IMAGES, "Howard et al. 2017, half as wide", "cifar10", min_side=16),
-    "lstm": Model("lstm:lstm", _TEXT, "of FedAvg, McMahan et al. 2017", "shakespeare"),
+    "mobilenet": Model("mobilenet:mobilenet", _IMAGES, "Howard et al. 2017, width 0.5", "cifar10", min_side=16),
+    "lstm": Model("lstm:lstm", _TEXT, "FedAvg LSTM, McMahan et al. 2017", "shakespeare"),
     "transformer": Model("transformer:transformer", _TEXT, "a small GPT-2, Radford et al. 2019", "shakespeare"),
 }
 
 
 def build(name: str, data: Source) -> nn.Module:
-    """Build a model for a data set, initialised from torch's global generator.
+    """Build a built-in or custom model for a dataset, initialised from PyTorch's global RNG.
 
-    `name` is one of MODELS, or a function of the user's own; CannotUse if that does not return a module.
+    Raises:
+        CannotUse: If a custom factory fails or does not return a module.
     """
     if is_user_code(name):
         from testbed.workload.models.custom import built

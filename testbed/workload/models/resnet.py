@@ -1,9 +1,9 @@
 """Residual networks, He et al.: Deep Residual Learning for Image Recognition, 2016.
 
-Weights are initialised as in the paper, normal with variance 2 / fan (He et al. 2015). Where the paper uses batch norm,
-`resnet20` and `resnet18` use group norm (Wu, He 2018): batch statistics are not part of the vector that workers
-exchange, and differ between workers with different data. There are two groups, as in Reddi et al.: Adaptive Federated
-Optimization, 2021. `resnet20_bn` and `resnet18_bn` are the paper's own versions, with the same number of parameters.
+Weights use Kaiming normal initialisation with variance 2 / fan (He et al. 2015), as in the paper. `resnet20` and
+`resnet18` replace BatchNorm with GroupNorm (Wu, He 2018), because batch statistics are not exchanged and diverge on
+non-IID data. They use two groups, following Reddi et al.: Adaptive Federated Optimization, 2021. `resnet20_bn` and
+`resnet18_bn` are the original architectures and have the same parameter counts.
 """
 
 from __future__ import annotations
@@ -17,77 +17,80 @@ from torch import nn
 from testbed.workload.datasets.base import Source
 
 Norm: TypeAlias = Callable[[int], nn.Module]
-"""Returns a normalisation layer for a number of channels."""
+"""Factory for a normalisation layer, given the number of channels."""
 
 LARGE = 64
-"""side length in pixels from which images are first downsampled, as those of ImageNet are."""
+"""Minimum image size in pixels for which the downsampling ImageNet stem is used."""
 
 
-def _groups(channels: int) -> nn.Module:
+def _make_group_norm(channels: int) -> nn.Module:
     return nn.GroupNorm(2, channels)
 
 
 class Block(nn.Module):
-    """Residual block: two convolutions of 3 x 3 with a shortcut around them."""
+    """Residual block with two 3 x 3 convolutions."""
 
-    def __init__(self, before: int, channels: int, stride: int, norm: Norm, project: bool) -> None:
-        """Where the shape changes, the shortcut is a convolution of 1 x 1 if `project` (the paper's option B); else it
-        takes every other pixel, and pads the new channels with zeros (option A).
+    def __init__(self, in_planes: int, planes: int, stride: int, norm: Norm, project: bool) -> None:
+        """Build the block.
+
+        If the shape changes, the shortcut is a 1 x 1 convolution when `project` is true (option B in the paper).
+        Otherwise it subsamples the input and zero-pads the new channels (option A).
         """
         super().__init__()
         self.way = nn.Sequential(
-            nn.Conv2d(before, channels, 3, stride, 1, bias=False), norm(channels), nn.ReLU(),
-            nn.Conv2d(channels, channels, 3, 1, 1, bias=False), norm(channels),
+            nn.Conv2d(in_planes, planes, 3, stride, 1, bias=False), norm(planes), nn.ReLU(),
+            nn.Conv2d(planes, planes, 3, 1, 1, bias=False), norm(planes),
         )  # fmt: skip
         self.shortcut: nn.Module = nn.Identity()
-        if project and before != channels:
-            self.shortcut = nn.Sequential(nn.Conv2d(before, channels, 1, stride, bias=False), norm(channels))
-        elif before != channels:
-            self.shortcut = nn.Sequential(nn.MaxPool2d(1, stride), nn.ZeroPad3d((0, 0, 0, 0, 0, channels - before)))
+        if project and in_planes != planes:
+            self.shortcut = nn.Sequential(nn.Conv2d(in_planes, planes, 1, stride, bias=False), norm(planes))
+        elif in_planes != planes:
+            self.shortcut = nn.Sequential(nn.MaxPool2d(1, stride), nn.ZeroPad3d((0, 0, 0, 0, 0, planes - in_planes)))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
-        """Map feature maps to feature maps."""
+        """Apply the block."""
         return nn.functional.relu(self.way(x) + self.shortcut(x))
 
 
-def _resnet(stem: list[nn.Module], widths: list[int], blocks: int, norm: Norm, project: bool, out: int) -> nn.Module:
-    """A stem with `widths[0]` output channels, blocks of each width, global average pooling and a linear layer."""
-    layers, before = stem, widths[0]
-    for channels in widths:
+def _resnet(
+    stem: list[nn.Module], widths: list[int], blocks: int, norm: Norm, project: bool, num_classes: int
+) -> nn.Module:
+    """Assemble a stem with `widths[0]` output channels, one stage per width, average pooling and a classifier."""
+    layers, in_planes = stem, widths[0]
+    for planes in widths:
         for _ in range(blocks):
-            layers.append(Block(before, channels, 1 if before == channels else 2, norm, project))
-            before = channels
-    net = nn.Sequential(*layers, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(before, out))
+            layers.append(Block(in_planes, planes, 1 if in_planes == planes else 2, norm, project))
+            in_planes = planes
+    net = nn.Sequential(*layers, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(in_planes, num_classes))
     for module in net.modules():
         if isinstance(module, nn.Conv2d):
             nn.init.kaiming_normal_(module.weight, mode="fan_out", nonlinearity="relu")
     return net
 
 
-def resnet20(data: Source, norm: Norm = _groups) -> nn.Module:
-    """The paper's network for CIFAR-10: three blocks each of 16, 32 and 64 channels, 0.27 million parameters."""
+def resnet20(data: Source, norm: Norm = _make_group_norm) -> nn.Module:
+    """Build the CIFAR-10 ResNet-20: three blocks each of 16, 32 and 64 channels (0.27 million parameters)."""
     stem = [nn.Conv2d(data.shape[0], 16, 3, 1, 1, bias=False), norm(16), nn.ReLU()]
     return _resnet(stem, [16, 32, 64], 3, norm, False, data.classes)
 
 
-def resnet18(data: Source, norm: Norm = _groups) -> nn.Module:
-    """The paper's smallest network for ImageNet: two blocks each of 64, 128, 256 and 512 channels.
+def resnet18(data: Source, norm: Norm = _make_group_norm) -> nn.Module:
+    """Build ResNet-18: two blocks each of 64, 128, 256 and 512 channels.
 
-    Small images are not downsampled at first: a convolution of 3 x 3 replaces that of 7 x 7 with stride and pooling.
+    For small images, a 3 x 3 convolution replaces the strided 7 x 7 convolution and max pooling of the ImageNet stem.
     """
     if min(data.shape[1:]) < LARGE:
         stem = [nn.Conv2d(data.shape[0], 64, 3, 1, 1, bias=False), norm(64), nn.ReLU()]
     else:
-        first = nn.Conv2d(data.shape[0], 64, 7, 2, 3, bias=False)
-        stem = [first, norm(64), nn.ReLU(), nn.MaxPool2d(3, 2, 1)]
+        stem = [nn.Conv2d(data.shape[0], 64, 7, 2, 3, bias=False), norm(64), nn.ReLU(), nn.MaxPool2d(3, 2, 1)]
     return _resnet(stem, [64, 128, 256, 512], 2, norm, True, data.classes)
 
 
 def resnet20_bn(data: Source) -> nn.Module:
-    """`resnet20` with batch normalisation, as in the paper."""
+    """Build ResNet-20 with batch normalisation."""
     return resnet20(data, nn.BatchNorm2d)
 
 
 def resnet18_bn(data: Source) -> nn.Module:
-    """`resnet18` with batch normalisation, as in the paper."""
+    """Build ResNet-18 with batch normalisation."""
     return resnet18(data, nn.BatchNorm2d)

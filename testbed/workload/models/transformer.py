@@ -10,32 +10,32 @@ from testbed.workload.models.blas_ops import Linear, causal_attention, linear
 
 
 class Block(nn.Module):
-    """Causal self-attention, then a feed-forward layer; both with layer norm in front and a residual connection."""
+    """Pre-norm transformer block: causal self-attention and a feed-forward network, with residual connections."""
 
-    def __init__(self, width: int, heads: int) -> None:
+    def __init__(self, dim: int, heads: int) -> None:
         super().__init__()
         self.heads = heads
-        self.before_attention, self.before_layer = nn.LayerNorm(width), nn.LayerNorm(width)
-        self.asked = Linear(width, 3 * width)
-        """Query, key and value."""
-        self.attended = Linear(width, width)
-        self.layer = nn.Sequential(Linear(width, 4 * width), nn.GELU(), Linear(4 * width, width))
+        self.before_attention, self.before_layer = nn.LayerNorm(dim), nn.LayerNorm(dim)
+        self.asked = Linear(dim, 3 * dim)
+        """Packed query, key and value projection."""
+        self.attended = Linear(dim, dim)
+        self.layer = nn.Sequential(Linear(dim, 4 * dim), nn.GELU(), Linear(4 * dim, dim))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
-        """Map (samples, length, width) to the same shape."""
+        """Apply the block to a tensor of shape (batch, seq_len, dim)."""
         x = x + self.attended(causal_attention(self.asked(self.before_attention(x)), self.heads))
         return x + self.layer(self.before_layer(x))  # type: ignore[no-any-return]
 
 
 class Transformer(nn.Module):
-    """Transformer that scores the character after each position."""
+    """Decoder-only transformer for next-character prediction."""
 
-    def __init__(self, characters: int, length: int, width: int = 128, heads: int = 4, blocks: int = 4) -> None:
+    def __init__(self, vocab_size: int, seq_len: int, dim: int = 128, heads: int = 4, depth: int = 4) -> None:
         super().__init__()
-        self.embedding = nn.Embedding(characters, width)
-        self.position = nn.Parameter(torch.empty(length, width))
-        self.blocks = nn.Sequential(*(Block(width, heads) for _ in range(blocks)))
-        self.last = nn.LayerNorm(width)
+        self.embedding = nn.Embedding(vocab_size, dim)
+        self.position = nn.Parameter(torch.empty(seq_len, dim))
+        self.blocks = nn.Sequential(*(Block(dim, heads) for _ in range(depth)))
+        self.last = nn.LayerNorm(dim)
         for parameter in self.parameters():
             if parameter.dim() == 2:
                 nn.init.normal_(parameter, std=0.02)
@@ -43,16 +43,16 @@ class Transformer(nn.Module):
             if isinstance(module, nn.Linear):
                 nn.init.zeros_(module.bias)
 
-    def forward(self, text: torch.Tensor) -> torch.Tensor:
-        """(samples, length) of character numbers to (samples, length, characters)."""
-        x = self.embedding(text) + self.position[: text.shape[1]]
+    def forward(self, tokens: torch.Tensor) -> torch.Tensor:
+        """Map token IDs (batch, seq_len) to logits (batch, seq_len, vocab_size)."""
+        x = self.embedding(tokens) + self.position[: tokens.shape[1]]
         return linear(self.last(self.blocks(x)), self.embedding.weight)
 
 
 def transformer(data: Source) -> nn.Module:
-    """A small GPT: four blocks of four heads, 128 wide; 0.8 million parameters.
+    """Build a small GPT with 4 layers, 4 heads and an embedding size of 128 (0.8 million parameters).
 
-    Radford et al.: Language Models are Unsupervised Multitask Learners, 2019, whose weights are initialised with a
-    standard deviation of 0.02 and whose embedding is tied to the output layer. There is no dropout.
+    Following Radford et al.: Language Models are Unsupervised Multitask Learners, 2019, weights are initialised with a
+    standard deviation of 0.02 and the input and output embeddings are tied. There is no dropout.
     """
     return Transformer(data.classes, data.shape[0])

@@ -1,4 +1,4 @@
-"""Checks whether a data set can be split among workers, and counts the samples that each of them holds."""
+"""Partition feasibility checks and per-worker class counts."""
 
 from __future__ import annotations
 
@@ -14,79 +14,90 @@ from testbed.workload.partition.shards import worker_parts
 from testbed.workload.validation import after_holding_out
 
 
-def partition_fault(data: str, partition: Partition, holders: int, crowd: int = 1, validation: float = 0.0) -> str:
-    """Why a data set cannot be split like this among workers or sites, and the remedy.
+def partition_fault(
+    data: str, partition: Partition, num_parts: int, site_size: int = 1, validation: float = 0.0
+) -> str:
+    """Check that a dataset can be partitioned as requested.
 
-    Empty if it can, for any seed, except that sites with `natural` parts may still get too few samples, as groups can
-    be small. `crowd` is the largest number of workers that share a part, `validation` the share of samples held out.
+    A partition that passes is feasible for any seed, except that a `natural` partition by site can still leave a site
+    with too few samples if its groups are small.
+
+    Args:
+        data: Dataset name.
+        partition: Partitioning scheme.
+        num_parts: Number of workers, or of sites when partitioning by site.
+        site_size: Maximum number of workers that share a part.
+        validation: Fraction of samples held out.
+
+    Returns:
+        An error message, or an empty string if the partition is feasible.
     """
-    known = source(data)
-    if validation and not (known := after_holding_out(known, partition, validation)).samples:
-        return f"nearly every sample of {data} is the only one of its class or group; use more data."
-    if holders > known.samples:
-        return f"{data} has {known.samples} samples for {holders} workers, so some get none; use fewer workers."
-    least = known.samples // holders // (10 if isinstance(partition, dict) and "quantity" in partition else 2)
-    if crowd > max(1, least):
-        return f"a site of {crowd} workers may get fewer than {crowd} samples of {data}; use fewer workers."
+    info = source(data)
+    if validation and not (info := after_holding_out(info, partition, validation)).samples:
+        return f"{data} has too few samples per class or group for a validation split; use more data."
+    if num_parts > info.samples:
+        return f"{data} has only {info.samples} samples for {num_parts} workers; use fewer workers."
+    min_size = info.samples // num_parts // (10 if isinstance(partition, dict) and "quantity" in partition else 2)
+    if site_size > max(1, min_size):
+        return f"a site of {site_size} workers may get fewer than {site_size} samples of {data}; use fewer workers."
     if partition == "natural":
-        return _group_fault(data, known, holders)
+        return _check_groups(data, info, num_parts)
     if isinstance(partition, str):
         return ""
-    ((kind, amount),) = partition.items()
-    each = int(amount)
-    if kind != "quantity" and not known.rarest:
-        instead = 'write "natural", "iid"' if known.groups else 'write "iid"'
-        return f"{data} has no classes to split by{_class_hint(data, known)}; {instead} or {{quantity: 1.5}}."
-    if kind == "shards" and holders * each > known.samples:
-        fault = f"{holders} workers with {each} shards each need more than the {known.samples} samples of {data}"
-        return f"{fault}; write {known.samples // holders} or less."
-    return _class_fault(data, known, holders, each) if kind == "classes" else ""
+    ((kind, value),) = partition.items()
+    count = int(value)
+    if kind != "quantity" and not info.rarest:
+        hint = 'use "natural", "iid"' if info.groups else 'use "iid"'
+        return f"{data} has no classes to split by{_format_label_hint(data, info)}; {hint} or {{quantity: 1.5}}."
+    if kind == "shards" and num_parts * count > info.samples:
+        error = f"{num_parts} workers with {count} shards each need more than the {info.samples} samples of {data}"
+        return f"{error}; use at most {info.samples // num_parts}."
+    return _check_classes(data, info, num_parts, count) if kind == "classes" else ""
 
 
 def metric_fault(data: str, metric: str) -> str:
-    """Why a metric is undefined for models on a data set, and the remedy; empty if it is defined."""
-    if metric != "loss" and not (known := source(data)).classes:
-        fault = f"{data} has no classes, so there is no {metric}{_class_hint(data, known)}"
-        return f"{fault}; write a loss, like {{loss: 0.01}}."
+    """Return an error message if a metric is undefined on a dataset, otherwise an empty string."""
+    if metric != "loss" and not (info := source(data)).classes:
+        error = f"{data} has no classes, so {metric} is undefined{_format_label_hint(data, info)}"
+        return f"{error}; use a loss target such as {{loss: 0.01}}."
     return ""
 
 
-def _class_hint(data: str, known: Source) -> str:
-    """How to get classes in a table of the user's own, as text files are often read as floats throughout."""
-    if not is_user_code(data) or known.kind is not Kind.TABLE:
+def _format_label_hint(data: str, info: Source) -> str:
+    """Return a hint for custom tabular data, whose class labels are often parsed as floats by accident."""
+    if not is_user_code(data) or info.kind is not Kind.TABLE:
         return ""
-    return " (its labels are floats, which means regression; convert them with labels.astype(int) to get classes)"
+    return " (float labels imply regression; use labels.astype(int) for classification)"
 
 
-def _group_fault(data: str, known: Source, holders: int) -> str:
-    if not known.groups:
-        return f'{data} has no groups to split by; write "iid", or a mapping like {{dirichlet: 0.1}}.'
-    if holders > known.groups:
-        return f"{data} has {known.groups} groups, too few for {holders} workers; use fewer workers."
+def _check_groups(data: str, info: Source, num_parts: int) -> str:
+    if not info.groups:
+        return f'{data} has no groups to split by; use "iid" or a mapping such as {{dirichlet: 0.1}}.'
+    if num_parts > info.groups:
+        return f"{data} has {info.groups} groups, too few for {num_parts} workers; use fewer workers."
     return ""
 
 
-def _class_fault(data: str, known: Source, holders: int, each: int) -> str:
-    if each > known.classes:
-        return f"{data} has {known.classes} classes, not {each}; write {known.classes} or less."
-    if holders * each < known.classes:
-        fault = f"{holders} workers with {each} each cannot hold all {known.classes} classes of {data}"
-        return f"{fault}; write {-(-known.classes // holders)} or more."
-    if -(-holders * each // known.classes) > known.rarest:
-        return (
-            f"{data} has too few samples of a class for {holders} workers with {each} classes each; use fewer workers."
-        )
+def _check_classes(data: str, info: Source, num_parts: int, count: int) -> str:
+    if count > info.classes:
+        return f"{data} has {info.classes} classes, not {count}; use at most {info.classes}."
+    if num_parts * count < info.classes:
+        error = f"{num_parts} workers with {{classes: {count}}} cannot cover all {info.classes} classes of {data}"
+        return f"{error}; use at least {-(-info.classes // num_parts)}."
+    if -(-num_parts * count // info.classes) > info.rarest:
+        error = f"{data} has too few samples per class for {num_parts} workers with {count} classes each"
+        return f"{error}; use fewer workers."
     return ""
 
 
 def holdings(run: RunSpec) -> list[dict[str, Any]]:
-    """Count each worker's training samples by label, as rows of the table `classes`.
+    """Count each worker's training samples by label, as rows of the `classes` table.
 
-    If samples have no single class, the only label is 0.
+    Text and regression samples are all counted under label 0.
     """
-    data, known = load(run.workload.data), source(run.workload.data)
+    data, info = load(run.workload.data), source(run.workload.data)
     labels = labels_of(data)
-    count = 1 if known.kind is Kind.TEXT else max(1, known.classes)
+    count = 1 if info.kind is Kind.TEXT else max(1, info.classes)
     return [
         {"node": worker, "label": label, "samples": int(samples)}
         for worker, part in zip(run.network.workers, worker_parts(run.workload, data, run.sites, run.seed), strict=True)

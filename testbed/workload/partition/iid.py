@@ -1,4 +1,4 @@
-"""Random streams, the iid split, and the order of a worker's mini-batches. Pure functions of the seed."""
+"""Seeded RNG streams, IID partitioning and mini-batch sampling."""
 
 from __future__ import annotations
 
@@ -15,46 +15,45 @@ Indices: TypeAlias = npt.NDArray[np.int64]
 
 
 def jitter_stream(seed: int, rank: int) -> np.random.Generator:
-    """Random stream for the jitter of a worker's step times."""
+    """Return the RNG for a worker's step time jitter."""
     return stream(seed, Purpose.JITTER, rank)
 
 
-def node_stream(seed: int, number: int) -> np.random.Generator:
-    """Random stream that an algorithm uses on one node."""
-    return stream(seed, Purpose.NODE, number)
+def node_stream(seed: int, index: int) -> np.random.Generator:
+    """Return the RNG exposed to the algorithm as `node.rng`."""
+    return stream(seed, Purpose.NODE, index)
 
 
 def iid(labels: npt.NDArray[np.uint8], workers: int, seed: int) -> list[Indices]:
-    """Split samples randomly into parts whose sizes differ by one at most."""
+    """Split samples randomly into parts whose sizes differ by at most one."""
     return [np.sort(part) for part in np.array_split(stream(seed, Purpose.SPLIT).permutation(len(labels)), workers)]
 
 
 class Batches:
-    """A worker's endless stream of mini-batches: its samples, shuffled anew for each epoch.
+    """Infinite stream of a worker's sample indices, reshuffled every epoch.
 
-    Batch `k` is a function of seed, rank and `k` alone, so any process may compute it.
-    A batch at the end of an epoch is filled up from the next one.
+    Batch `k` depends only on the seed, the rank and `k`, so any process can compute it. Batches may span epochs.
     """
 
     def __init__(self, part: Indices, batch: int, seed: int, rank: int) -> None:
         self._part, self._batch, self._seed, self._rank = part, batch, seed, rank
-        self._epoch = lru_cache(maxsize=2)(self._shuffled)
+        self._get_epoch = lru_cache(maxsize=2)(self._shuffle)
 
-    def _shuffled(self, epoch: int) -> Indices:
+    def _shuffle(self, epoch: int) -> Indices:
         return stream(self._seed, Purpose.ORDER, self._rank, epoch).permutation(self._part)
 
-    def __getitem__(self, number: int) -> Indices:
-        """Sample numbers of batch `number`, from 0."""
-        return self.take(number * self._batch, self._batch)
+    def __getitem__(self, index: int) -> Indices:
+        """Return the sample indices of a batch."""
+        return self.take(index * self._batch, self._batch)
 
-    def take(self, first: int, need: int) -> Indices:
-        """The next `need` sample numbers of the stream after skipping `first`."""
+    def take(self, position: int, count: int) -> Indices:
+        """Return `count` sample indices, starting at `position` in the stream."""
         size = len(self._part)
-        taken: list[Indices] = []
-        while need:
-            epoch, offset = divmod(first, size)
-            piece = self._epoch(epoch)[offset : offset + need]
-            taken.append(piece)
-            need -= len(piece)
-            first += len(piece)
-        return np.concatenate(taken)
+        chunks: list[Indices] = []
+        while count:
+            epoch, offset = divmod(position, size)
+            chunk = self._get_epoch(epoch)[offset : offset + count]
+            chunks.append(chunk)
+            count -= len(chunk)
+            position += len(chunk)
+        return np.concatenate(chunks)

@@ -1,9 +1,9 @@
-"""Non-iid partitions: parts that differ between workers in their labels or their size. Pure functions of the seed.
+"""Deterministic non-IID partitions with label or quantity skew.
 
-Flower's and FedLab's partitioners are not used: they depend on whole frameworks (Hugging Face's `datasets`, other
-versions of torch), and expect data sets of their own types, where this module only needs an array of labels.
+The Flower and FedLab partitioners are not used because they require heavy dependencies (Hugging Face `datasets`, other
+PyTorch versions) and framework-specific dataset types. These functions need only a label array.
 
-Every sample belongs to exactly one worker, and every worker gets some if `testbed.workload.partition.class_counts` finds no fault.
+Every sample is assigned to exactly one worker. No part is empty if `class_counts.check_partition` passes.
 """
 
 from __future__ import annotations
@@ -23,70 +23,72 @@ Labels: TypeAlias = npt.NDArray[np.uint8]
 
 
 def dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> list[Indices]:
-    """Parts of equal size, whose shares of labels come from a Dirichlet distribution.
+    """Split samples into equal-sized parts with Dirichlet-distributed label proportions.
 
-    Hsu, Qi, Brown: Measuring the Effects of Non-Identical Data Distribution for Federated Visual
-    Classification, 2019. `alpha` is the concentration for each label, as in most later papers; 100 is nearly iid. Once
-    a label is used up, workers that still need some of it get other labels. So a few workers are more alike than the
-    distribution implies: with 0.1 and ten labels, each of ten workers mostly holds two to four, each of a thousand
-    one or two.
+    From Hsu, Qi, Brown: Measuring the Effects of Non-Identical Data Distribution for Federated Visual Classification,
+    2019. As in most later papers, `alpha` is the per-label concentration; 100 is nearly IID.
+
+    When a label is exhausted, workers draw from the remaining labels, which reduces the skew if there are few workers.
+    With alpha = 0.1 and ten labels, a worker typically has two to four dominant labels among 10 workers, and one or two
+    among 1,000.
     """
     rng = stream(seed, Purpose.SPLIT)
-    piles = _piles(labels, rng)
-    left = np.array([len(pile) for pile in piles])
-    shares = rng.dirichlet(alpha * left / left.mean(), workers)
-    wanted = np.array([len(part) for part in np.array_split(labels, workers)])
-    taken = np.zeros((workers, len(piles)), np.int64)
-    while left.any():  # each round ends with a label used up, or with every worker complete
-        weights = np.where(left > 0, shares, 0.0)
-        weights[weights.sum(axis=1) == 0] = left  # all labels that this worker prefers are used up
-        asked = rng.multinomial(wanted, weights / weights.sum(axis=1, keepdims=True))
-        for label in np.flatnonzero(asked.sum(axis=0) > left):
-            asked[:, label] = rng.multivariate_hypergeometric(asked[:, label], left[label])
-        taken, wanted, left = taken + asked, wanted - asked.sum(axis=1), left - asked.sum(axis=0)
-    return _dealt(piles, taken)
+    by_label = _group_by_label(labels, rng)
+    remaining = np.array([len(indices) for indices in by_label])
+    proportions = rng.dirichlet(alpha * remaining / remaining.mean(), workers)
+    demand = np.array([len(part) for part in np.array_split(labels, workers)])
+    counts = np.zeros((workers, len(by_label)), np.int64)
+    while remaining.any():  # each iteration exhausts a label or fills all parts
+        weights = np.where(remaining > 0, proportions, 0.0)
+        weights[weights.sum(axis=1) == 0] = remaining  # all of this worker's labels are exhausted
+        draws = rng.multinomial(demand, weights / weights.sum(axis=1, keepdims=True))
+        for label in np.flatnonzero(draws.sum(axis=0) > remaining):
+            draws[:, label] = rng.multivariate_hypergeometric(draws[:, label], remaining[label])
+        counts += draws
+        demand, remaining = demand - draws.sum(axis=1), remaining - draws.sum(axis=0)
+    return _distribute(by_label, counts)
 
 
-def shards(labels: Labels, workers: int, seed: int, each: float) -> list[Indices]:
-    """Sort samples by label, cut them into equal shards, and give every worker `each` random ones.
+def shards(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
+    """Sort samples by label, split them into equal shards and assign `per_worker` random shards to each worker.
 
     McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017.
     """
     rng = stream(seed, Purpose.SPLIT)
-    pieces = np.array_split(np.concatenate(_piles(labels, rng)), workers * int(each))
-    hands = rng.permutation(len(pieces)).reshape(workers, int(each))
-    return [np.sort(np.concatenate([pieces[number] for number in hand])) for hand in hands]
+    chunks = np.array_split(np.concatenate(_group_by_label(labels, rng)), workers * int(per_worker))
+    assignment = rng.permutation(len(chunks)).reshape(workers, int(per_worker))
+    return [np.sort(np.concatenate([chunks[index] for index in row])) for row in assignment]
 
 
-def classes(labels: Labels, workers: int, seed: int, each: float) -> list[Indices]:
-    """Give every worker exactly `each` labels; the samples of a label are shared evenly among its holders.
+def classes(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
+    """Assign `per_worker` labels to each worker, and divide each label's samples evenly among its owners.
 
-    Workers choose in turn among the labels with the fewest holders, so the numbers of holders differ by one at most.
-    One worker may thus get up to twice as many samples as another.
+    Workers take turns picking from the least-assigned labels, so owner counts differ by at most one. Part sizes can
+    therefore differ by up to a factor of two.
     """
     rng = stream(seed, Purpose.SPLIT)
-    piles = _piles(labels, rng)
-    holds = np.zeros((workers, len(piles)), np.int64)
+    by_label = _group_by_label(labels, rng)
+    assigned = np.zeros((workers, len(by_label)), np.int64)
     for worker in rng.permutation(workers):
-        holders = holds.sum(axis=0)
-        holds[worker, np.lexsort((rng.random(len(piles)), holders))[: int(each)]] = 1
-    taken = np.zeros_like(holds)
-    for label, pile in enumerate(piles):
-        holders = np.flatnonzero(holds[:, label])
-        taken[holders, label] = [len(part) for part in np.array_split(pile, len(holders))]
-    return _dealt(piles, taken)
+        owners = assigned.sum(axis=0)
+        assigned[worker, np.lexsort((rng.random(len(by_label)), owners))[: int(per_worker)]] = 1
+    counts = np.zeros_like(assigned)
+    for label, indices in enumerate(by_label):
+        owners = np.flatnonzero(assigned[:, label])
+        counts[owners, label] = [len(part) for part in np.array_split(indices, len(owners))]
+    return _distribute(by_label, counts)
 
 
 def quantity(labels: Labels, workers: int, seed: int, sigma: float) -> list[Indices]:
     """Split samples randomly into parts of lognormal size; `sigma` is the standard deviation of the logarithm.
 
-    Every worker gets at least a tenth of an even share, and at least one sample.
+    Every worker gets at least 10% of the mean part size, and at least one sample.
     """
     rng = stream(seed, Purpose.SPLIT)
-    least = max(1, len(labels) // (10 * workers))
-    reached = np.cumsum(rng.lognormal(0.0, sigma, workers))
-    ends = np.rint(reached / reached[-1] * (len(labels) - workers * least)).astype(np.int64)
-    ends += least * np.arange(1, workers + 1)
+    min_size = max(1, len(labels) // (10 * workers))
+    cumulative = np.cumsum(rng.lognormal(0.0, sigma, workers))
+    ends = np.rint(cumulative / cumulative[-1] * (len(labels) - workers * min_size)).astype(np.int64)
+    ends += min_size * np.arange(1, workers + 1)
     return [np.sort(part) for part in np.split(rng.permutation(len(labels)), ends[:-1])]
 
 
@@ -96,22 +98,22 @@ SKEWS: dict[str, Callable[[Labels, int, int, float], list[Indices]]] = {
 
 
 def split(partition: Partition, labels: Labels, workers: int, seed: int) -> list[Indices]:
-    """The sample numbers of each worker in rank order, sorted."""
+    """Return the sorted sample indices of each worker, in rank order."""
     if partition == "contiguous":
         return np.array_split(np.arange(len(labels)), workers)
     if isinstance(partition, str):
         return iid(labels, workers, seed)
-    ((kind, amount),) = partition.items()
-    return SKEWS[kind](labels, workers, seed, amount)
+    ((kind, value),) = partition.items()
+    return SKEWS[kind](labels, workers, seed, value)
 
 
-def _piles(labels: Labels, rng: np.random.Generator) -> list[Indices]:
-    """The samples of each label, shuffled."""
+def _group_by_label(labels: Labels, rng: np.random.Generator) -> list[Indices]:
+    """Return the shuffled sample indices of each label."""
     order = rng.permutation(len(labels))
     return [order[labels[order] == label] for label in np.unique(labels)]
 
 
-def _dealt(piles: list[Indices], taken: npt.NDArray[np.int64]) -> list[Indices]:
-    """Deal each worker `taken[worker, label]` samples of each pile."""
-    cut = [np.split(pile, np.cumsum(amounts)[:-1]) for pile, amounts in zip(piles, taken.T, strict=True)]
-    return [np.sort(np.concatenate(pieces)) for pieces in zip(*cut, strict=True)]
+def _distribute(by_label: list[Indices], counts: npt.NDArray[np.int64]) -> list[Indices]:
+    """Assign `counts[worker, label]` samples of each label to each worker."""
+    splits = [np.split(indices, np.cumsum(sizes)[:-1]) for indices, sizes in zip(by_label, counts.T, strict=True)]
+    return [np.sort(np.concatenate(chunks)) for chunks in zip(*splits, strict=True)]
