@@ -1,6 +1,6 @@
 """CIFAR-10 and CIFAR-100 (Krizhevsky: Learning Multiple Layers of Features from Tiny Images, 2009).
 
-Both are distributed in two formats. A binary record holds the label (coarse and fine for CIFAR-100) followed by the red,
+Both come in two formats. A binary record holds the label (coarse and fine for CIFAR-100) followed by the red,
 green and blue planes, each 1,024 bytes in row-major order. The Python format stores the same bytes as pickled arrays.
 """
 

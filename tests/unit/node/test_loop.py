@@ -1,4 +1,4 @@
-"""The event loop: exact timers, one clock reading a wake-up, and no event lost while callbacks are ready."""
+"""Tests for the event loop's timers, clock caching and I/O polling."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ def run(main: Coroutine[Any, Any, None]) -> None:
         loop.close()
 
 
-def test_sleeps_shorter_than_a_millisecond_are_not_rounded_up() -> None:
-    async def nap() -> None:
-        naps = []
+def test_submillisecond_sleep_is_not_rounded_up() -> None:
+    async def measure() -> None:
+        durations = []
         for _ in range(200):
-            began = time.monotonic()
+            start = time.monotonic()
             await asyncio.sleep(0.0001)
-            naps.append(time.monotonic() - began)
-        # Rounded up to milliseconds, not one of them could be shorter than that, however busy the machine is.
-        assert 0.0001 <= min(naps) < 0.001
+            durations.append(time.monotonic() - start)
+        # With millisecond rounding, even the shortest sleep would take at least 1 ms.
+        assert 0.0001 <= min(durations) < 0.001
 
-    run(nap())
+    run(measure())
 
 
-def test_the_clock_stands_still_between_two_wake_ups() -> None:
+def test_time_is_cached_between_wakeups() -> None:
     async def compute() -> None:
         loop = asyncio.get_running_loop()
         before = loop.time()
@@ -45,35 +45,35 @@ def test_the_clock_stands_still_between_two_wake_ups() -> None:
     run(compute())
 
 
-def test_a_task_that_never_waits_does_not_starve_the_sockets() -> None:
+def test_busy_task_does_not_starve_io() -> None:
     async def spin() -> None:
-        ours, theirs = socket.socketpair()
-        ours.setblocking(False)
-        theirs.send(b"x")
-        reading = asyncio.ensure_future(asyncio.get_running_loop().sock_recv(ours, 1))
+        reader, writer = socket.socketpair()
+        reader.setblocking(False)
+        writer.send(b"x")
+        task = asyncio.ensure_future(asyncio.get_running_loop().sock_recv(reader, 1))
         for _ in range(100):
             await asyncio.sleep(0)
-        assert reading.done() and reading.result() == b"x"
-        ours.close()
-        theirs.close()
+        assert task.done() and task.result() == b"x"
+        reader.close()
+        writer.close()
 
     run(spin())
 
 
-def test_readable_and_writable_ends_are_told_apart() -> None:
+def test_distinguishes_read_and_write_events() -> None:
     async def watch() -> None:
         loop = asyncio.get_running_loop()
-        read, write = os.pipe()
-        seen: list[str] = []
-        loop.add_writer(write, lambda: (seen.append("writable"), loop.remove_writer(write)))
+        read_fd, write_fd = os.pipe()
+        events: list[str] = []
+        loop.add_writer(write_fd, lambda: (events.append("writable"), loop.remove_writer(write_fd)))
         await asyncio.sleep(0.01)
-        assert seen == ["writable"]
-        loop.add_reader(read, lambda: seen.append(os.read(read, 8).decode()))
-        os.write(write, b"hello")
+        assert events == ["writable"]
+        loop.add_reader(read_fd, lambda: events.append(os.read(read_fd, 8).decode()))
+        os.write(write_fd, b"hello")
         await asyncio.sleep(0.01)
-        assert seen == ["writable", "hello"]
-        loop.remove_reader(read)
-        os.close(read)
-        os.close(write)
+        assert events == ["writable", "hello"]
+        loop.remove_reader(read_fd)
+        os.close(read_fd)
+        os.close(write_fd)
 
     run(watch())

@@ -1,4 +1,4 @@
-"""The optimisers against torch's own, and clipping and schedules against their definitions."""
+"""Tests for the optimisers, gradient clipping and learning rate schedules."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from testbed.spec.run import Workload
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 
-KINDS: list[tuple[dict[str, Any], Callable[[Any], torch.optim.Optimizer]]] = [
+CASES: list[tuple[dict[str, Any], Callable[[Any], torch.optim.Optimizer]]] = [
     ({}, lambda w: torch.optim.SGD(w, lr=0.1)),
     ({"momentum": 0.9}, lambda w: torch.optim.SGD(w, lr=0.1, momentum=0.9)),
     ({"momentum": 0.9, "optimiser": "nesterov"}, lambda w: torch.optim.SGD(w, lr=0.1, momentum=0.9, nesterov=True)),
@@ -23,52 +23,50 @@ KINDS: list[tuple[dict[str, Any], Callable[[Any], torch.optim.Optimizer]]] = [
 ]
 
 
-@pytest.mark.parametrize(("settings", "reference"), KINDS)
-def test_twenty_steps_end_where_torch_ends(
-    settings: dict[str, Any], reference: Callable[[Any], torch.optim.Optimizer]
-) -> None:
+@pytest.mark.parametrize(("settings", "reference"), CASES)
+def test_matches_torch(settings: dict[str, Any], reference: Callable[[Any], torch.optim.Optimizer]) -> None:
     rng = np.random.default_rng(1)
     start, centre = rng.normal(size=(2, 30)).astype(np.float32)
-    theirs = torch.tensor(start, requires_grad=True)
-    ours, optimiser = start.copy(), Optimiser(Workload("digits", "softmax", 1, 0.1, **settings))
-    torchs = reference([theirs])
+    expected = torch.tensor(start, requires_grad=True)
+    actual, optimiser = start.copy(), Optimiser(Workload("digits", "softmax", 1, 0.1, **settings))
+    torch_optimiser = reference([expected])
     for _ in range(20):
-        gradient = ours - centre
-        optimiser.step(ours, gradient, 0.1)
-        theirs.grad = theirs.detach() - torch.tensor(centre)
-        torchs.step()
-    np.testing.assert_allclose(ours, theirs.detach().numpy(), rtol=0, atol=2e-5)
-    assert np.abs(ours - start).max() > 0.5
+        gradient = actual - centre
+        optimiser.step(actual, gradient, 0.1)
+        expected.grad = expected.detach() - torch.tensor(centre)
+        torch_optimiser.step()
+    np.testing.assert_allclose(actual, expected.detach().numpy(), rtol=0, atol=2e-5)
+    assert np.abs(actual - start).max() > 0.5
 
 
-def test_a_state_that_is_handed_on_goes_on() -> None:
-    """As between two jobs of one worker, which different processes may take."""
-    load, gradient = Workload("digits", "softmax", 1, 0.1, optimiser="adam"), np.array([1.0, -2.0], np.float32)
-    whole, broken, moments = np.zeros(2, np.float32), np.zeros(2, np.float32), np.zeros(4, np.float32)
-    one = Optimiser(load)
+def test_resumes_from_saved_state() -> None:
+    """Consecutive jobs of a worker may run in different processes."""
+    workload, gradient = Workload("digits", "softmax", 1, 0.1, optimiser="adam"), np.array([1.0, -2.0], np.float32)
+    expected, resumed, moments = np.zeros(2, np.float32), np.zeros(2, np.float32), np.zeros(4, np.float32)
+    optimiser = Optimiser(workload)
     for step in range(6):
-        one.step(whole, gradient * (step + 1), 0.1)
-        Optimiser(load, moments, step).step(broken, gradient * (step + 1), 0.1)
-    np.testing.assert_array_equal(whole, broken)
+        optimiser.step(expected, gradient * (step + 1), 0.1)
+        Optimiser(workload, moments, step).step(resumed, gradient * (step + 1), 0.1)
+    np.testing.assert_array_equal(expected, resumed)
 
 
 @pytest.mark.parametrize("settings", [{}, {"momentum": 0.9}, {"optimiser": "adam"}])
-def test_a_trial_step_of_a_copy_can_be_taken_back(settings: dict[str, Any]) -> None:
+def test_copy_is_independent(settings: dict[str, Any]) -> None:
     gradient = np.array([1.0, -2.0], np.float32)
-    one = Optimiser(Workload("digits", "softmax", 1, 0.1, **settings))
-    other = one.copy()
+    optimiser = Optimiser(Workload("digits", "softmax", 1, 0.1, **settings))
+    reference = optimiser.copy()
     models = np.zeros((2, 2), np.float32)
     for step in range(3):
-        trial, expected = one.copy(), models[0].copy()
-        trial.step(expected, gradient * step, 0.1)
-        trial.step(np.ones(2, np.float32), 100 * gradient, 0.1)
-        one.step(models[0], gradient * step, 0.1)
-        other.step(models[1], gradient * step, 0.1)  # which has never been copied
+        clone, expected = optimiser.copy(), models[0].copy()
+        clone.step(expected, gradient * step, 0.1)
+        clone.step(np.ones(2, np.float32), 100 * gradient, 0.1)
+        optimiser.step(models[0], gradient * step, 0.1)
+        reference.step(models[1], gradient * step, 0.1)  # reference, not copied during the loop
         np.testing.assert_array_equal(models[0], expected)
     np.testing.assert_array_equal(*models)
 
 
-def test_a_long_gradient_is_shortened_to_the_limit_and_a_short_one_left_alone() -> None:
+def test_gradient_clipping() -> None:
     plain = Objective(Workload("digits", "softmax", 16, 0.1), 1, seed=1)
     gradient = plain.gradient(plain.initial, 0, 0)[0].copy()
     norm = float(np.linalg.norm(gradient))
@@ -77,10 +75,10 @@ def test_a_long_gradient_is_shortened_to_the_limit_and_a_short_one_left_alone() 
         np.testing.assert_allclose(clipped.gradient(plain.initial, 0, 0)[0], factor * gradient, rtol=0, atol=1e-6)
 
 
-def test_the_learning_rate_warms_up_and_follows_a_cosine() -> None:
-    warm = Workload("digits", "softmax", 16, 0.2, lr_warm_up=1000)
-    assert [warm.lr_at(samples) for samples in (0, 500, 1000, 5000)] == pytest.approx([0.02, 0.11, 0.2, 0.2])
+def test_warmup_and_cosine_schedule() -> None:
+    warmup = Workload("digits", "softmax", 16, 0.2, lr_warm_up=1000)
+    assert [warmup.lr_at(samples) for samples in (0, 500, 1000, 5000)] == pytest.approx([0.02, 0.11, 0.2, 0.2])
     cosine = Workload("digits", "softmax", 16, 0.2, lr_cosine=1000, lr_drops=((500, 0.5),))
-    # cos(pi/4) = 0.7071, cos(pi/2) = 0: (1 + cos) / 2 of 99 hundredths, and one hundredth that stays
+    # factor = 0.01 + 0.99 * (1 + cos) / 2, with cos(pi/4) = 0.7071 and cos(pi/2) = 0
     expected = [0.2, 0.2 * (0.01 + 0.99 * 0.8535534), 0.1 * 0.505, 0.1 * 0.01, 0.1 * 0.01]
     assert [cosine.lr_at(samples) for samples in (0, 250, 500, 1000, 9000)] == pytest.approx(expected, rel=1e-6)

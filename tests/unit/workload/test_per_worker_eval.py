@@ -1,4 +1,4 @@
-"""What a model is worth for each worker, against test sets that are put together by hand."""
+"""Tests for per-worker evaluation."""
 
 from __future__ import annotations
 
@@ -16,39 +16,40 @@ from testbed.workload.per_worker_eval import Strata
 from tests.support.result_factory import run_spec
 
 
-def no_data() -> Data:
+def fail_on_load() -> Data:
     raise AssertionError
 
 
-TWO_CLASSES = Source(Kind.TABLE, (1,), 2, 8, no_data, rarest=4)
+TWO_CLASSES = Source(Kind.TABLE, (1,), 2, 8, fail_on_load, rarest=4)
 
 
-def test_a_worker_s_worth_is_that_of_its_own_mixture() -> None:
-    """Class 0 is always right, class 1 in one of four: 1.0 and 0.25, and mixtures of them."""
+def test_scores_are_weighted_by_local_distribution() -> None:
+    """Accuracy is 1.0 on class 0 and 0.25 on class 1."""
     train = np.array([0, 0, 0, 0, 1, 1, 1, 1], np.uint8)
     test = np.array([0, 1, 1, 1, 1, 0], np.uint8)
     data = Data(np.zeros((8, 1)), train, np.zeros((6, 1)), test)
-    parts = [np.array([0, 1, 2]), np.array([3, 4]), np.array([5, 6, 7])]  # only 0, half and half, only 1
+    parts = [np.array([0, 1, 2]), np.array([3, 4]), np.array([5, 6, 7])]  # class 0, both classes, class 1
     strata = Strata("iid", TWO_CLASSES, data, parts)
-    hits, losses = np.array([1, 1, 0, 0, 0, 1.0]), np.array([0.1, 1, 2, 3, 4, 0.3])
-    found = strata.scores(strata.sums(losses[:4], hits[:4], 0) + strata.sums(losses[4:], hits[4:], 4))
-    assert found.accuracy == pytest.approx(3 / 6) and found.loss == pytest.approx(10.4 / 6)
-    assert [accuracy for _, accuracy in found.by_worker] == pytest.approx([1.0, 0.625, 0.25])
-    assert [loss for loss, _ in found.by_worker] == pytest.approx([0.2, 1.35, 2.5])
-    assert found.worst == pytest.approx(0.25)
+    correct, losses = np.array([1, 1, 0, 0, 0, 1.0]), np.array([0.1, 1, 2, 3, 4, 0.3])
+    scores = strata.scores(strata.sums(losses[:4], correct[:4], 0) + strata.sums(losses[4:], correct[4:], 4))
+    assert scores.accuracy == pytest.approx(3 / 6) and scores.loss == pytest.approx(10.4 / 6)
+    assert [accuracy for _, accuracy in scores.by_worker] == pytest.approx([1.0, 0.625, 0.25])
+    assert [loss for loss, _ in scores.by_worker] == pytest.approx([0.2, 1.35, 2.5])
+    assert scores.worst == pytest.approx(0.25)
 
 
-def test_where_data_is_split_by_who_it_comes_from_their_own_test_samples_count() -> None:
+def test_natural_partition_stratifies_by_group() -> None:
     groups = np.array([0, 0, 1, 1, 2, 2], np.int32)
     labels = np.zeros(6, np.uint8)
     data = Data(np.zeros((6, 1)), labels, np.zeros((3, 1)), labels[:3], groups, np.array([0, 1, 1], np.int32))
-    parts = [np.array([0, 1, 2, 3]), np.array([4, 5])]  # groups 0 and 1; group 2, which nobody tests
+    parts = [np.array([0, 1, 2, 3]), np.array([4, 5])]  # groups 0 and 1; group 2, which has no test samples
     strata = Strata("natural", TWO_CLASSES, data, parts)
-    found = strata.scores(strata.sums(np.zeros(3), np.array([1.0, 0.0, 1.0]), 0))
-    assert [accuracy for _, accuracy in found.by_worker] == pytest.approx([0.75, 2 / 3])  # the second: as all
+    scores = strata.scores(strata.sums(np.zeros(3), np.array([1.0, 0.0, 1.0]), 0))
+    # the second worker falls back to the full test set
+    assert [accuracy for _, accuracy in scores.by_worker] == pytest.approx([0.75, 2 / 3])
 
 
-def test_iid_workers_are_all_served_alike() -> None:
+def test_iid_workers_have_similar_scores() -> None:
     objective = Objective(Workload("digits", "softmax", 16, 0.5), 4, seed=1)
     model, _ = objective.train(objective.initial, 0, 0, 40)
     row = next(row for row in evaluate(objective, Snapshot("server", 1.0, 1, 0, model)) if row)
@@ -56,7 +57,7 @@ def test_iid_workers_are_all_served_alike() -> None:
     assert len(row.by_worker) == 4 and row.accuracy - 0.03 < row.worst <= row.accuracy + 0.01
 
 
-def test_numbers_have_a_loss_and_no_accuracy() -> None:
+def test_regression_has_no_accuracy() -> None:
     objective = Objective(Workload("linear", "softmax", 16, 0.1), 2, seed=1)
     optimum = np.ones(21, np.float32)
     optimum[20] = 0
@@ -64,8 +65,8 @@ def test_numbers_have_a_loss_and_no_accuracy() -> None:
     assert row.loss == pytest.approx(0, abs=1e-9) and (row.accuracy, row.worst) == (None, None)
 
 
-def test_the_newest_model_of_the_run_is_its_score() -> None:
-    """A replica by itself is none; perplexity is e to the loss."""
+def test_run_score_is_latest_mean_model() -> None:
+    """Individual replicas do not affect the score. Perplexity is exp(loss)."""
     run = run_spec("adpsgd", 1)
     evaluations = Evaluations(run)
     assert evaluations.score is None

@@ -1,4 +1,4 @@
-"""Splits and batch streams: nothing lost, nothing twice, nothing that depends on who asks."""
+"""Tests for IID partitioning, batch sampling and RNG streams."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from testbed.workload.partition.iid import Batches, iid, node_stream
 
 
 @given(st.integers(1, 300), st.integers(1, 12), st.integers(0, 2**32))
-def test_iid_is_a_partition_into_even_parts(samples: int, workers: int, seed: int) -> None:
+def test_iid_parts_are_balanced(samples: int, workers: int, seed: int) -> None:
     parts = iid(np.zeros(samples, np.uint8), workers, seed)
     assert sorted(np.concatenate(parts)) == list(range(samples))
     sizes = [len(part) for part in parts]
     assert max(sizes) - min(sizes) <= 1
 
 
-def test_iid_mixes_the_classes() -> None:
-    # 10,000 samples sorted by class: a part of 2,500 holds 250 of each class; 5 sigma are 70.
+def test_iid_mixes_classes() -> None:
+    # 10,000 samples sorted by class: each part of 2,500 expects 250 per class, and 5 sigma is 70.
     labels = np.repeat(np.arange(10, dtype=np.uint8), 1000)
     for part in iid(labels, 4, seed=3):
         counts = np.bincount(labels[part], minlength=10)
@@ -27,23 +27,23 @@ def test_iid_mixes_the_classes() -> None:
 
 
 @given(st.integers(1, 40), st.integers(1, 50), st.integers(1, 5))
-def test_an_epoch_shows_every_sample_once(size: int, batch: int, epochs: int) -> None:
+def test_epoch_covers_each_sample_once(size: int, batch: int, epochs: int) -> None:
     part = np.arange(100, 100 + size)
     batches = Batches(part, batch, seed=1, rank=0)
-    needed = -(-size * epochs // batch)
-    seen = np.concatenate([batches[k] for k in range(needed)])[: size * epochs]
+    num_batches = -(-size * epochs // batch)
+    seen = np.concatenate([batches[k] for k in range(num_batches)])[: size * epochs]
     for epoch in range(epochs):
         assert sorted(seen[epoch * size : (epoch + 1) * size]) == list(part)
 
 
-def test_a_batch_is_a_function_of_its_number() -> None:
-    one, other = (Batches(np.arange(50), 8, seed=1, rank=2) for _ in range(2))
-    forward = [one[k].tolist() for k in range(30)]
-    backward = [other[k].tolist() for k in reversed(range(30))]
+def test_batches_are_independent_of_access_order() -> None:
+    first, second = (Batches(np.arange(50), 8, seed=1, rank=2) for _ in range(2))
+    forward = [first[k].tolist() for k in range(30)]
+    backward = [second[k].tolist() for k in reversed(range(30))]
     assert forward == backward[::-1]
 
 
-def test_streams_of_other_places_and_purposes_differ() -> None:
+def test_rng_streams_are_distinct() -> None:
     draws = {
         float(rng.random())
         for rng in (

@@ -1,0 +1,115 @@
+"""Tests for character-level text datasets."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from testbed.spec.run import Workload
+from testbed.workload.datasets.base import Data, DataMissing, Kind
+from testbed.workload.datasets.char_lm import characters
+from testbed.workload.datasets.registry import DATASETS, data_fault, get, load, source
+from testbed.workload.partition.shards import worker_parts
+from testbed.workload.validation import held_out, with_fewer_texts, with_test_samples
+
+TEXT = "".join(chr(ord("a") + (index * index) % 23) for index in range(1000))
+
+
+def test_window_stride_and_test_split() -> None:
+    arrays = characters(TEXT)
+    # 900 training characters fit windows of 65 at 0, 4, ..., 832; 100 test characters fit one.
+    assert arrays["train_inputs"].shape == arrays["train_labels"].shape == (209, 64)
+    assert arrays["test_inputs"].shape == arrays["test_labels"].shape == (1, 64)
+    alphabet = "".join(sorted(set(TEXT)))
+    for split, index, start in (("train", 0, 0), ("train", 208, 832), ("test", 0, 900)):
+        inputs = "".join(alphabet[token] for token in arrays[f"{split}_inputs"][index])
+        targets = "".join(alphabet[token] for token in arrays[f"{split}_labels"][index])
+        assert (inputs, targets) == (TEXT[start : start + 64], TEXT[start + 1 : start + 65])
+
+
+def test_rejects_short_text() -> None:
+    assert len(characters("ab" * 320 + "a")["test_inputs"]) == 1  # the last 65 of 641 characters
+    with pytest.raises(ValueError, match="expected at least 641 characters, got 640"):
+        characters("ab" * 320)
+
+
+def test_install_rejects_wrong_text(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    (tmp_path / "corpus.txt").write_text(TEXT)
+    with pytest.raises(DataMissing, match="expected 250,948 training samples, got 209; get input"):
+        get("tiny-shakespeare", tmp_path / "corpus.txt")
+    (tmp_path / "corpus.txt").write_bytes(b"\xff" * 1000)
+    with pytest.raises(DataMissing, match="not valid UTF-8"):
+        get("tiny-shakespeare", tmp_path / "corpus.txt")
+
+
+def test_tiny_shakespeare_size_and_contiguous_partition() -> None:
+    if missing := DATASETS["tiny-shakespeare"].missing():
+        pytest.skip(missing)
+    data = load("tiny-shakespeare")
+    # 1,115,394 characters and a vocabulary of 65 give (1,003,854 - 65) // 4 + 1 training samples.
+    assert (*data.train_inputs.shape, int(data.train_inputs.max()) + 1) == (250_948, 64, 65)
+    assert data.test_inputs.shape == (111_539 // 64, 64)
+    workload = Workload("tiny-shakespeare", "transformer", 32, 0.1, partition="contiguous")
+    parts = worker_parts(workload, data, range(4), seed=1)
+    assert [(split[0], split[-1], len(split)) for split in parts] == [
+        (quarter * 62_737, quarter * 62_737 + 62_736, 62_737) for quarter in range(4)
+    ]
+    assert all(np.all(np.diff(split) == 1) for split in parts)
+
+
+def test_custom_text_is_reloaded_on_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    name = f"{tmp_path}/corpus.txt:characters"
+    for text, samples, classes in ((TEXT, 209, 12), ("é" + "ab" * 350, 142, 3)):
+        (tmp_path / "corpus.txt").write_text(text, encoding="utf-8")
+        info = source(name)
+        assert (info.kind, info.shape, info.samples, info.classes) == (Kind.TEXT, (64,), samples, classes)
+        assert load(name).train_inputs.shape == (samples, 64)
+
+
+@pytest.mark.parametrize(
+    ("file", "tokeniser", "message"),
+    [
+        ("corpus.txt", "words", "unsupported tokenisation; use"),
+        ("none.txt", "characters", "cannot be read (No such file or directory); use another text file"),
+        ("short.txt", "characters", "expected at least 641 characters, got 5; use another text file"),
+        ("bytes.txt", "characters", "not valid UTF-8; use another text file"),
+    ],
+)
+def test_rejects_invalid_custom_text(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, file: str, tokeniser: str, message: str
+) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    (tmp_path / "corpus.txt").write_text(TEXT)
+    (tmp_path / "short.txt").write_text("short")
+    (tmp_path / "bytes.txt").write_bytes(b"\xff" * 1000)
+    error = data_fault(f"{tmp_path}/{file}:{tokeniser}")
+    assert error.startswith(f"{tmp_path}/{file}") and message in error and "\n" not in error
+
+
+def test_stride_grows_for_long_text() -> None:
+    arrays = characters("ab" * 5_000_000)  # 9,000,000 training characters give a stride of 18
+    assert len(arrays["train_inputs"]) == (9_000_000 - 65) // 18 + 1
+
+
+def test_validation_split_is_contiguous_and_subsampled() -> None:
+    """Adjacent windows overlap, so a scattered split would leak training data."""
+    data = Data(**characters("ab" * 100_000))
+    trial = Workload("x", "transformer", 32, 0.1, validation=0.1)
+    indices = held_out(trial, data, 1001)
+    assert len(indices) == round(0.1 * len(data.train_inputs)) and np.all(np.diff(indices) == 1)
+    subset = with_fewer_texts(with_test_samples(data, indices))
+    assert len(indices) > 1000 == len(subset.test_inputs) == len(subset.test_labels)
+
+
+def test_download(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr("testbed.workload.datasets.char_lm.TINY", (tmp_path / "remote.txt").as_uri())
+    with pytest.raises(DataMissing, match=r"download failed .* check the network, or download input"):
+        get("tiny-shakespeare")
+    (tmp_path / "remote.txt").write_text("ab" * 557_697)  # same length as the original
+    get("tiny-shakespeare")
+    assert load("tiny-shakespeare").train_inputs.shape == (250_948, 64)
