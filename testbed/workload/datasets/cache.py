@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import numpy as np
 
 from testbed.atomic_write import replacing, write_whole
+from testbed.locks import lock_file
 from testbed.paths import cache_folder
 from testbed.workload.datasets.base import Array, DataMissing
 
@@ -99,15 +99,11 @@ def cache_fault(name: str, hint: str) -> str:
     return ""
 
 
-@contextmanager
-def build_lock(name: str) -> Iterator[None]:
-    """Lock a dataset so that only one process builds it at a time."""
+def build_lock(name: str) -> IO[bytes]:
+    """Lock a dataset so that only one process builds it at a time. Closing the returned file releases the lock."""
     folder = _get_dataset_dir(name)
     with writable_folder(folder):
-        lock = (folder / ".lock").open("w")
-    with lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
+        return lock_file(folder / ".lock")
 
 
 @contextmanager

@@ -1,3 +1,0 @@
-"""Alias for `testbed.node.striping`."""
-
-from testbed.node.striping import cut as cut
