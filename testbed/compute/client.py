@@ -80,9 +80,8 @@ class Spectator:
             return
         self._channel.slot.floats[Slot.TIME] = time
         self._channel.slot.integers[Slot.SAMPLES] = processed(self._slots)
-        self._channel.ring(
-            Job.REPLICAS, steps=self._run.evaluates_each_worker(self._run.horizon.time if final else time)
-        )
+        per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
+        self._channel.ring(Job.REPLICAS, steps=per_worker)
         self._channel.wait()
         self._channel.slot.integers[Slot.SHOWN] += 1
 

@@ -43,10 +43,8 @@ class InlineComputer:
                 if reset:
                     self._optimiser = Optimiser(self._objective.workload)
                 global_batch = batch * len(self._objective.parts)
-                rates = self._objective.workload.scheduled_lrs(steps, self._counter.samples, global_batch)
-                self._result = self._objective.train(
-                    model, self._rank, offset, steps, batch, self._optimiser, rates or lr
-                )
+                rates = self._objective.workload.scheduled_lrs(steps, self._counter.samples, global_batch) or lr
+                self._result = self._objective.train(model, self._rank, offset, steps, batch, self._optimiser, rates)
         except NotFinite as error:
             self._result = error
         self.cost = time.thread_time() - start

@@ -91,10 +91,8 @@ class LatestReplicas:
 
         If `final` is true, they are marked for individual evaluation.
         """
-        failed = self._run.failed_hosts(time)
-        snapshots = [
-            self._latest[name] for name in self._run.network.workers if name in self._latest and name not in failed
-        ]
+        workers, failed = self._run.network.workers, self._run.failed_hosts(time)
+        snapshots = [self._latest[name] for name in workers if name in self._latest and name not in failed]
         if not snapshots:
             return None
         names, versions = tuple(item.node for item in snapshots), tuple(item.version for item in snapshots)

@@ -65,22 +65,20 @@ def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
         AlgorithmLoadError: If a name is unknown or a file is invalid.
     """
     names = [name for name in requested if not is_path(name)]
-    builtin_names = algorithm_names()
+    available = algorithm_names()
     for name in names:
-        if name not in builtin_names:
-            raise NoSuchAlgorithm(
-                unknown(name, "an algorithm", builtin_names) + suggestion(name, Path(), builtin_names)
-            )
-    builtin = [_describe(name, AlgorithmChoice(name, name)) for name in names or builtin_names]
-    return builtin + [_describe_file(name, builtin_names) for name in requested if is_path(name)]
+        if name not in available:
+            raise NoSuchAlgorithm(unknown(name, "an algorithm", available) + suggestion(name, Path(), available))
+    builtin = [_describe(name, AlgorithmChoice(name, name)) for name in names or available]
+    return builtin + [_describe_file(name, available) for name in requested if is_path(name)]
 
 
-def _describe_file(name: str, builtin_names: Sequence[str]) -> AlgorithmDescription:
+def _describe_file(name: str, available: Sequence[str]) -> AlgorithmDescription:
     path = Path(name)
     try:
         return _describe(name, AlgorithmChoice(path.stem, path.stem, file=str(path.resolve())))
     except NoSuchAlgorithm as error:
-        if hint := suggestion(name, Path(), builtin_names):
+        if hint := suggestion(name, Path(), available):
             raise NoSuchAlgorithm(f"{error}.{hint}") from None
         raise
 
@@ -132,14 +130,9 @@ def _read_field_docs(hyper: type) -> dict[str, str]:
 def _parse_field_docs(class_def: ast.ClassDef) -> dict[str, str]:
     docs: dict[str, str] = {}
     for field, statement in zip(class_def.body, class_def.body[1:], strict=False):
-        if not isinstance(field, ast.AnnAssign) or not isinstance(field.target, ast.Name):
-            continue
-        if (
-            isinstance(statement, ast.Expr)
-            and isinstance(statement.value, ast.Constant)
-            and isinstance(statement.value.value, str)
-        ):
-            docs[field.target.id] = " ".join(statement.value.value.split())
+        match field, statement:
+            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(doc))):
+                docs[name] = " ".join(doc.split())
     return docs
 
 

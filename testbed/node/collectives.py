@@ -47,9 +47,7 @@ class Groups:
             raise ValueError(f"invalid group {list(group)}: members must be unique and include {self.name}")
         return list(group).index(self.name)
 
-    async def _run_collective(
-        self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, deadline: float | None
-    ) -> T:
+    async def _execute(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, deadline: float | None) -> T:
         return await self.waiting(operation(), f"collective {tag!r}", deadline)
 
     async def _send_and_receive(
@@ -70,7 +68,7 @@ class Groups:
     def mix(
         self, weights: Mapping[str, float], tag: str, vector: Vector, *, version: int = 0, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
-        return self._run_collective(partial(self._mix, dict(weights), tag, vector.copy(), version), tag, deadline)
+        return self._execute(partial(self._mix, dict(weights), tag, vector.copy(), version), tag, deadline)
 
     async def _mix(self, weights: dict[str, float], tag: str, vector: Vector, version: int) -> Vector:
         tag, mixed = f"{tag}\0mix", vector.copy()
@@ -95,7 +93,7 @@ class Groups:
     def reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, *, deadline: float | None = None
     ) -> Coroutine[Any, Any, Vector]:
-        return self._run_collective(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
+        return self._execute(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
 
     async def _reduce_scatter(
         self, group: Sequence[str], tag: str, vector: Vector, part_bytes: int | None = None
@@ -117,7 +115,7 @@ class Groups:
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
-        return self._run_collective(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
+        return self._execute(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
 
     async def _all_gather(self, group: Sequence[str], tag: str, part: Vector, part_bytes: int | None) -> Vector:
         return np.concatenate(await self._gather_parts(group, tag, part, part_bytes))
@@ -142,7 +140,7 @@ class Groups:
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, list[Vector]]:
         copies = [part.copy() for part in parts]
-        return self._run_collective(partial(self._all_to_all, group, tag, copies, payload_bytes), tag, deadline)
+        return self._execute(partial(self._all_to_all, group, tag, copies, payload_bytes), tag, deadline)
 
     async def _all_to_all(
         self, group: Sequence[str], tag: str, parts: Sequence[Vector], part_bytes: int | None
@@ -173,8 +171,8 @@ class Groups:
         vector = vector.copy()
         payload_bytes = payload_bytes if self._payload.has_shapes else None
         if bits is None:
-            return self._run_collective(partial(self._all_reduce, group, tag, vector, payload_bytes), tag, deadline)
-        return self._run_collective(
+            return self._execute(partial(self._all_reduce, group, tag, vector, payload_bytes), tag, deadline)
+        return self._execute(
             partial(self._quantised_all_reduce, group, tag, vector, bits, payload_bytes), tag, deadline
         )
 
@@ -193,9 +191,8 @@ class Groups:
         part_length = -(-length // len(group))
         part_bytes = count_packed_bytes(part_length, bits)
         await self._processing.compress("quantisation", 4 * length)
-        for message in await self._all_to_all(
-            group, tag, [packed(vector[chunk], bits) for chunk in chunks], part_bytes
-        ):
+        encoded = [packed(vector[chunk], bits) for chunk in chunks]
+        for message in await self._all_to_all(group, tag, encoded, part_bytes):
             total += unpacked(message, len(total), bits)
         await self._processing.compress("quantisation", 4 * part_length)
         sums = await self._gather_parts(group, tag, packed(total, bits), part_bytes)

@@ -35,7 +35,7 @@ class Exchanges:
     def __init__(self, name: str, indices: dict[str, int], post: Post) -> None:
         self._name, self._indices, self._post = name, indices, post
         self._get_vector: Callable[[], Vector] | None = None
-        self._on_receive: Callable[[Message], None] | None = None
+        self._on_recv: Callable[[Message], None] | None = None
         self._lock = asyncio.Lock()
         self._seq = 0
         self._partner = ""
@@ -60,11 +60,9 @@ class Exchanges:
         self._served = asyncio.Event()
         self._lost: dict[str, str] = {}
 
-    def register(
-        self, get_vector: Callable[[], Vector], on_receive: Callable[[Message], None], full_duplex: bool
-    ) -> None:
+    def register(self, get_vector: Callable[[], Vector], on_recv: Callable[[Message], None], full_duplex: bool) -> None:
         """Register the exchange callbacks and serve any queued requests."""
-        self._get_vector, self._on_receive, self._full_duplex = get_vector, on_receive, full_duplex
+        self._get_vector, self._on_recv, self._full_duplex = get_vector, on_recv, full_duplex
         self._speculated = "", 0
         self._drain_queue()
 
@@ -205,22 +203,22 @@ class Exchanges:
         if self._response is None or self._response.done():
             return
         if message is not None:
-            assert self._on_receive is not None
-            self._on_receive(message)
+            assert self._on_recv is not None
+            self._on_recv(message)
         self._response.set_result(message)
 
     def _reply(self, message: Message) -> None:
-        assert self._get_vector is not None and self._on_receive is not None
+        assert self._get_vector is not None and self._on_recv is not None
         sender, seq = message.sender, message.version
         speculated, self._speculated, self._last_seq[sender] = self._speculated, ("", 0), seq
         if speculated == (sender, seq):
-            self._on_receive(message)
+            self._on_recv(message)
             # Attach an empty vector to use the bulk connection. The confirmation must arrive between the speculative
             # reply and the next vector, and control messages can overtake vectors.
             self._post(sender, HOLDS, np.empty(0, np.float32), seq, {})
         else:
             vector = self._get_vector().copy()
-            self._on_receive(message)
+            self._on_recv(message)
             self._post(sender, ANSWER, vector, seq, {})
 
     def _drain_queue(self) -> None:

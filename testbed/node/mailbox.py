@@ -16,16 +16,16 @@ Others = Callable[[], Iterable[str]]
 
 @dataclass(eq=False)
 class _Waiter:
-    """Pending receive from `sender` or any of `candidates`. It fails if a peer in `required` is lost."""
+    """Pending receive from `sender` or any of `allowed`. It fails if a peer in `required` is lost."""
 
     sender: str | None
     version: int | None
     required: Others
-    candidates: Container[str] | None
+    allowed: Container[str] | None
     future: asyncio.Future[Message]
 
     def accepts(self, message: Message) -> bool:
-        return not self.future.done() and _matches(message, self.sender, self.version, self.candidates)
+        return not self.future.done() and _matches(message, self.sender, self.version, self.allowed)
 
 
 class Mailbox:
@@ -103,7 +103,7 @@ class Mailbox:
         return peer in waiter.required() and not any(_matches(message, peer, waiter.version) for message in queued)
 
     def take(
-        self, tag: str, sender: str | None, version: int | None = None, candidates: Container[str] | None = None
+        self, tag: str, sender: str | None, version: int | None = None, allowed: Container[str] | None = None
     ) -> Message | None:
         """Pop the oldest matching message, or return None.
 
@@ -111,7 +111,7 @@ class Mailbox:
             PeerLost: If no message matches and `sender` is lost.
         """
         for seq, message in self._unread[tag, sender].items():
-            if _matches(message, sender, version, candidates):
+            if _matches(message, sender, version, allowed):
                 self._remove(seq, message)
                 return message
         if sender is not None and sender in self.lost:
@@ -120,7 +120,7 @@ class Mailbox:
 
     async def wait(
         self, tag: str, sender: str | None, version: int | None = None, required: Others = tuple,
-        candidates: Container[str] | None = None,
+        allowed: Container[str] | None = None,
     ) -> Message:  # fmt: skip
         """Wait for the next matching message. Call this only after `take` has returned None.
 
@@ -128,7 +128,7 @@ class Mailbox:
             PeerLost: If `sender` or a peer in `required` is lost before its message arrives.
         """
         future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
-        waiter = _Waiter(sender, version, required, candidates, future)
+        waiter = _Waiter(sender, version, required, allowed, future)
         for peer in required() if self.lost else ():
             if peer in self.lost and self._is_unsatisfiable(tag, waiter, peer):
                 raise PeerLost(peer, self.lost[peer])
@@ -144,11 +144,9 @@ class Mailbox:
                 self._waiters[tag].remove(waiter)
 
 
-def _matches(
-    message: Message, sender: str | None, version: int | None, candidates: Container[str] | None = None
-) -> bool:
+def _matches(message: Message, sender: str | None, version: int | None, allowed: Container[str] | None = None) -> bool:
     return (
         sender in (None, message.sender)
         and version in (None, message.version)
-        and (candidates is None or message.sender in candidates)
+        and (allowed is None or message.sender in allowed)
     )

@@ -10,17 +10,15 @@ import os
 class RunEnd:
     """Shutdown timer of a node. Times are in seconds relative to `start` on the event loop's clock."""
 
-    def __init__(
-        self, start: float, horizon: float, crash_time: float = math.inf, control_fd: int | None = None
-    ) -> None:
-        """Start the timer. A single earlier stop time may be sent on `control_fd`."""
+    def __init__(self, start: float, horizon: float, crash_time: float = math.inf, stop_fd: int | None = None) -> None:
+        """Start the timer. A single earlier stop time may be sent on `stop_fd`."""
         self._loop = asyncio.get_running_loop()
         self._start, self._horizon, self._crash_time = start, horizon, crash_time
         self.reached: asyncio.Future[None] = self._loop.create_future()
         """Future resolved when the timer expires."""
         self._timer = self._schedule()
-        if control_fd is not None:
-            self._loop.add_reader(control_fd, self._read_stop_time, control_fd)
+        if stop_fd is not None:
+            self._loop.add_reader(stop_fd, self._read_stop_time, stop_fd)
 
     @property
     def remaining(self) -> float:
@@ -39,9 +37,9 @@ class RunEnd:
         if not self.reached.done():
             self.reached.set_result(None)
 
-    def _read_stop_time(self, control_fd: int) -> None:
-        self._loop.remove_reader(control_fd)
-        if line := os.read(control_fd, 4096):  # empty on EOF
+    def _read_stop_time(self, stop_fd: int) -> None:
+        self._loop.remove_reader(stop_fd)
+        if line := os.read(stop_fd, 4096):  # empty on EOF
             self._horizon = float(line)
             self._timer.cancel()
             self._timer = self._schedule()

@@ -69,7 +69,7 @@ def tensors(model: str, data: str) -> tuple[Tensor, ...]:
 
     Raises:
         KeyError: If the model or dataset is unknown.
-        CannotUse: If the model cannot be built.
+        UserCodeError: If the model cannot be built.
     """
     if model in HIDDEN:
         return dense_tensors(model, source(data))
@@ -87,11 +87,8 @@ def layout_path(model: str, data: str) -> Path:
     info = source(data)
     key = repr((model, info.kind, info.shape, info.classes, info.samples, info.groups)).encode()
     name = model.rpartition(":")[2]
-    return (
-        cache_folder()
-        / "layouts"
-        / f"{name}-{hashlib.sha256(key + text_of(_list_sources(model))).hexdigest()[:16]}.json"
-    )
+    digest = hashlib.sha256(key + text_of(_list_sources(model))).hexdigest()[:16]
+    return cache_folder() / "layouts" / f"{name}-{digest}.json"
 
 
 def _list_sources(model: str) -> list[Path]:

@@ -46,10 +46,8 @@ class _PooledConvolution:
 
     def _build_indices(self, in_channels: int, block_size: int) -> npt.NDArray[np.int64]:
         """Return the flat index of each weight in the unrolled matrix, with one row per output pixel."""
-        axes = map(
-            np.arange, (self._out_channels, in_channels, _KERNEL_SIZE, _KERNEL_SIZE, self._conv_size, self._conv_size)
-        )
-        out_channel, in_channel, dy, dx, y, x = np.meshgrid(*axes, indexing="ij")
+        shape = (self._out_channels, in_channels, _KERNEL_SIZE, _KERNEL_SIZE, self._conv_size, self._conv_size)
+        out_channel, in_channel, dy, dx, y, x = np.meshgrid(*map(np.arange, shape), indexing="ij")
         row, column = y + dy, x + dx
         block = row // block_size * self._tile_size + column // block_size
         in_index = (
@@ -105,9 +103,8 @@ class _PooledConvolution:
         """Return the gradient with respect to the input, given the result of `backward`."""
         size, height, width, batch_size = self._input_shape
         rows, columns = height - self._tile_size + 1, width - self._tile_size + 1
-        grad_tiles = (self._matrix.T @ grad_conv).reshape(
-            self._tile_size, self._tile_size, size, rows, columns, batch_size
-        )
+        shape = (self._tile_size, self._tile_size, size, rows, columns, batch_size)
+        grad_tiles = (self._matrix.T @ grad_conv).reshape(shape)
         grad_input = np.zeros(self._input_shape, np.float32)
         for dy, dx in np.ndindex(grad_tiles.shape[:2]):
             grad_input[:, dy : dy + rows, dx : dx + columns] += grad_tiles[dy, dx]
@@ -167,9 +164,8 @@ class LeNet:
         grad = np.ascontiguousarray(grad.T)
         grad /= np.float32(len(labels))
         layers, grads = self._unflatten(model), self._unflatten(self._gradient)
-        for x, (weight, _), (grad_weight, grad_bias) in zip(
-            activations[::-1], layers[:1:-1], grads[:1:-1], strict=True
-        ):
+        linear_layers = zip(activations[::-1], layers[:1:-1], grads[:1:-1], strict=True)
+        for x, (weight, _), (grad_weight, grad_bias) in linear_layers:
             np.dot(grad, x.T, out=grad_weight)
             np.sum(grad, axis=1, out=grad_bias)
             grad = weight.T @ grad

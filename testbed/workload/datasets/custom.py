@@ -31,7 +31,7 @@ def own_source(name: str) -> Source:
     The loader runs only if the dataset is not cached or its source has changed.
 
     Raises:
-        CannotUse: If the loader fails or returns an invalid dataset.
+        UserCodeError: If the loader fails or returns an invalid dataset.
     """
     key = _make_cache_key(name)
     if (record := _load_record(name)) is None:

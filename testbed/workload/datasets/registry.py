@@ -56,7 +56,7 @@ def source(name: str) -> Source:
 
     Raises:
         KeyError: If the name is unknown.
-        CannotUse: If a custom loader does not return a valid dataset.
+        UserCodeError: If a custom loader does not return a valid dataset.
     """
     return own_source(name) if is_user_code(name) else DATASETS[name]
 
@@ -103,7 +103,7 @@ def get(name: str, path: Path | None = None) -> None:
 
     Raises:
         DatasetError: If the installation fails.
-        CannotUse: If a custom loader does not return a valid dataset.
+        UserCodeError: If a custom loader does not return a valid dataset.
     """
     if is_user_code(name):
         get_own(name)

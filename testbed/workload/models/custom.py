@@ -19,7 +19,7 @@ def built(name: str, data: Source) -> nn.Module:
     """Build a model by calling a user-defined factory.
 
     Raises:
-        CannotUse: If the factory fails or does not return a module.
+        UserCodeError: If the factory fails or does not return a module.
     """
     model = call(name, "building the model", data)
     if not isinstance(model, nn.Module):
@@ -31,7 +31,7 @@ def check_trainable(name: str, net: nn.Module, data: Source) -> None:
     """Run a forward and backward pass on a dummy batch.
 
     Raises:
-        CannotUse: If the module is not trainable or not deterministic.
+        UserCodeError: If the module is not trainable or not deterministic.
     """
     reason = _check_parameters(net)
     if not reason:

@@ -67,7 +67,7 @@ def build(name: str, data: Source) -> nn.Module:
     """Build a built-in or custom model for a dataset, initialised from PyTorch's global RNG.
 
     Raises:
-        CannotUse: If a custom factory fails or does not return a module.
+        UserCodeError: If a custom factory fails or does not return a module.
     """
     if is_user_code(name):
         from testbed.workload.models.custom import built

@@ -21,7 +21,7 @@ from testbed.compute.spool import Spool, claim, take
 from testbed.engines.live.timing_fidelity import Punctuality
 from testbed.node.loop import RealTimeLoop
 from testbed.workload.objective import Objective
-from tests.live.small import small
+from tests.support.live_run import make_run
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +29,7 @@ def objective() -> Objective:
     import torch
 
     torch.set_num_threads(1)
-    result = Objective.of(small())
+    result = Objective.of(make_run())
     result.warm_up()
     return result
 

@@ -43,9 +43,9 @@ def test_evaluates_mean_and_each_replica() -> None:
 
 
 def test_single_row_for_mean_only_or_single_replica() -> None:
-    assert [row.node for row in evaluate_rows(make_replicas(OBJECTIVE.initial, OBJECTIVE.initial, per_worker=False))] == [
-        MEAN
-    ]
+    assert [
+        row.node for row in evaluate_rows(make_replicas(OBJECTIVE.initial, OBJECTIVE.initial, per_worker=False))
+    ] == [MEAN]
     (row,) = evaluate_rows(make_replicas(OBJECTIVE.initial))
     assert (row.node, row.version, row.distance) == ("w1", 7, None)
 
