@@ -32,5 +32,5 @@ def test_fingerprint_mismatch_is_reported() -> None:
     local = {DIGITS: "0de85eef82a6"}
     assert difference(local, local) == ""
     message = difference(local, {DIGITS: "c4342b1aa61d"})
-    assert message.startswith(f"{DIGITS} is c4342b1aa61d there and 0de85eef82a6 here; ")
-    assert "the same kind of processor" in message
+    assert message.startswith(f"{DIGITS} is c4342b1aa61d on the worker but 0de85eef82a6 locally; ")
+    assert "the same CPU type" in message

@@ -86,7 +86,7 @@ def test_reply_survives_cancellation(objective: Objective, slots: list[Slot]) ->
 
 def test_run_without_completed_steps_is_degraded(slots: list[Slot]) -> None:
     warnings = Punctuality().verdict(slots)["degraded"]
-    assert warnings == ["no worker had finished a step when the run was over: machine too slow, or run too short"]
+    assert warnings == ["no worker completed a step: the machine is too slow or the run is too short"]
     slots[0].integers[Slot.STEPS_DUE] = 1
     assert Punctuality().verdict(slots)["degraded"] == []
 

@@ -87,7 +87,7 @@ def test_reports_corrupt_array(loader_file: Path) -> None:
 
 
 def test_loader_error_includes_line_number(loader_file: Path) -> None:
-    message = f"{loader_file}:14: calling fails fails with ZeroDivisionError: division by zero; correct it"
+    message = f"{loader_file}:14: calling fails failed with ZeroDivisionError: division by zero"
     with pytest.raises(CannotUse, match=re.escape(message)):
         source(f"{loader_file}:fails")
 
@@ -146,7 +146,7 @@ WITH_NAN = np.where(np.arange(32).reshape(8, 4) == 9, np.nan, 1.0)
     [
         (
             [1, 2],
-            "returns an object of the type list; "
+            "returns an object of type list; "
             "expected a dict with keys train_inputs, train_labels, test_inputs, test_labels",
         ),
         (make_images(test_labels=None), "missing test_labels; expected a dict with keys"),

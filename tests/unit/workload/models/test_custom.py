@@ -98,15 +98,14 @@ def test_source_change_invalidates_layout(model_file: Path) -> None:
             ":random: the model draws random numbers, so runs would not be reproducible; set dropout to 0",
         ),
         ("empty", ":empty: the model has no parameters; add a trainable layer"),
-        ("nothing", ":nothing: returns nothing; expected a torch.nn.Module"),
+        ("nothing", ":nothing: returns None; expected a torch.nn.Module"),
         (
             "fails",
-            ":26: building the model fails with AttributeError: "
-            f"'{Source.__name__}' object has no attribute 'width'; correct it",
+            f":26: building the model failed with AttributeError: '{Source.__name__}' object has no attribute 'width'",
         ),
         (
             "Forward",
-            ":34: running the model fails with AttributeError: 'Forward' object has no attribute 'layers'; "
+            ":34: running the model failed with AttributeError: 'Forward' object has no attribute 'layers'; "
             'did you mean "layer"?',
         ),
         (
@@ -128,7 +127,7 @@ def test_subprocess_reports_same_error(model_file: Path) -> None:
     code += "print(check(*sys.argv[1:]), 'torch' in sys.modules)"
     command = [sys.executable, "-c", code, f"{model_file}:nothing", "digits"]
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    assert output == f"{model_file}:nothing: returns nothing; expected a torch.nn.Module False\n"
+    assert output == f"{model_file}:nothing: returns None; expected a torch.nn.Module False\n"
 
 
 @pytest.mark.parametrize(
@@ -151,5 +150,5 @@ def test_rejects_small_images() -> None:
 
 
 def test_rejects_missing_package(model_file: Path) -> None:
-    with pytest.raises(CannotUse, match="cannot find the module nowhere"):
+    with pytest.raises(CannotUse, match="no module named nowhere"):
         tensors("nowhere.models:net", "digits")
