@@ -137,7 +137,7 @@ def test_delay_increase_ends_slow_start_after_40_segments() -> None:
 
 
 @pytest.mark.parametrize(
-    ("round_trip", "bound"), [(0.016, 0.004), (0.032, 0.004), (0.080, 0.010), (0.128, 0.016), (0.300, 0.016)]
+    ("rtt", "bound"), [(0.016, 0.004), (0.032, 0.004), (0.080, 0.010), (0.128, 0.016), (0.300, 0.016)]
 )
 def test_hystart_threshold_is_clamped_eighth_of_rtt(rtt: float, bound: float) -> None:
     def exits_slow_start(delay: float) -> bool:
