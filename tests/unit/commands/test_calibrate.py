@@ -21,7 +21,7 @@ KERNEL = {"TESTBED_KERNEL": sys.executable}
     [
         ("softmax", "softmaxx", 'x.yaml:3: workload.model: "softmaxx" is not a model; did you mean "softmax"?'),
         ("10 Mbit/s", "10 ms", 'x.yaml:2: network.links.rate: "10 ms" is '),
-        ("[ssgd", "[./none.py", "x.yaml:5: algorithms[0]: there is no file none.py; check the path"),
+        ("[ssgd", "[./none.py", "x.yaml:5: algorithms[0]: no such file: none.py; check the path"),
     ],
 )
 def test_reports_invalid_file_in_one_line(tmp_path: Path, old: str, new: str, message: str) -> None:
@@ -46,19 +46,19 @@ def test_rejects_zero_jobs(tmp_path: Path) -> None:
 def test_requires_tuned_learning_rates(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(f"{EXPERIMENT}tune: {{lr: [0.1, 0.2]}}\n")
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", **KERNEL)
-    assert stderr == "the learning rates of x have not all been tried; run the experiment first\n"
+    assert stderr == "learning rate tuning of x is incomplete; run the experiment first\n"
 
 
 def test_requires_guest_kernel(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", TESTBED_KERNEL="/nowhere/linux")
-    assert stderr == "TESTBED_KERNEL names /nowhere/linux, which is no program. Correct it or unset it.\n"
+    assert stderr == "TESTBED_KERNEL: /nowhere/linux is not an executable file; correct or unset it\n"
 
 
 def test_rejects_unwritable_results_directory(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", "--results", "x.yaml", **KERNEL)
-    assert stderr.startswith("x.yaml is a file where a folder of results belongs; remove it, or use another --results")
+    assert stderr.startswith("x.yaml is not a directory; remove it, or use another --results")
 
 
 @pytest.mark.parametrize("path", ["x-sim/ssgd", "x/ssgd", "x-sim/calibration/sim/into-one"])
@@ -70,5 +70,5 @@ def test_rejects_conflicting_runs_on_either_engine(tmp_path: Path, path: str) ->
     folder.begin(run, {})
     folder.finish()
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", **KERNEL)
-    assert stderr.startswith(f"results/{path}/seed=1 holds a finished run with other settings (1 in all); ")
+    assert stderr.startswith(f"results/{path}/seed=1 contains a finished run with different settings (1 in total); ")
     assert stderr.count("\n") == 1

@@ -41,7 +41,7 @@ def test_engine_override_uses_separate_results(tmp_path: Path) -> None:
     result = command(tmp_path, "report", "x.yaml", "--engine", "sim")
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr == (
-        "results/x-sim does not exist, but results/x does: leave out --engine, "
+        "results/x-sim does not exist, but results/x does: omit --engine, "
         "or run it first: testbed run x.yaml --engine sim\n"
     )
 
@@ -101,21 +101,21 @@ def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
     ("arguments", "environment", "message"),
     [
         (["run", "x.yaml"], {}, 'x.yaml:3: workload.model: "softmaxx" is not a model'),
-        (["run", "none.yaml"], {}, "none.yaml: there is no such file; check the path."),
-        (["run", "god.yaml"], {}, 'god.yaml: there is no such file; did you mean "good.yaml"?'),
+        (["run", "none.yaml"], {}, "none.yaml: no such file; check the path."),
+        (["run", "god.yaml"], {}, 'god.yaml: no such file; did you mean "good.yaml"?'),
         (["rnu", "x.yaml"], {}, "No such command"),
         (
             ["run", "good.yaml", "--engine", "simm"],
             {},
-            '"simm" is not an engine; did you mean "sim"? Known: live, sim, virtual.',
+            '"simm" is not an engine; did you mean "sim"? Choices: live, sim, virtual.',
         ),
         (["algorithms", "fedavgg"], {}, '"fedavgg" is not an algorithm; did you mean "fedavg"?'),
         (["algorithms", "./none.py"], {}, "none.py; check the path"),
-        (["new", "algorithm", "My"], {}, '"My" cannot name an algorithm; use'),
-        (["new", "algorithm", "ssgd"], {}, "algorithms/ssgd.py exists already; take another name"),
-        (["new", "algorithm", "idea", "--folder", "good.yaml"], {}, "good.yaml cannot be written: File exists"),
+        (["new", "algorithm", "My"], {}, 'invalid algorithm name "My"; use'),
+        (["new", "algorithm", "ssgd"], {}, "algorithms/ssgd.py already exists; choose another name"),
+        (["new", "algorithm", "idea", "--folder", "good.yaml"], {}, "cannot write good.yaml: File exists"),
         (["report", "good.yaml"], {}, "does not exist; run it first"),
-        (["run", "good.yaml"], {"TESTBED_KERNEL": "/nowhere/linux"}, "TESTBED_KERNEL names /nowhere/linux"),
+        (["run", "good.yaml"], {"TESTBED_KERNEL": "/nowhere/linux"}, "TESTBED_KERNEL: /nowhere/linux"),
     ],
 )
 def test_invalid_input_exits_with_code_2(
@@ -134,7 +134,7 @@ def test_invalid_input_exits_with_code_2(
 def test_rejects_unwritable_results_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with (
-        pytest.raises(NoResultsFolder, match="Not a directory; use another --results folder"),
+        pytest.raises(NoResultsFolder, match="Not a directory; use another --results directory"),
         experiment_lock(tmp_path / "file" / "x"),
     ):
         pass
@@ -154,7 +154,7 @@ def test_rejects_models_exceeding_guest_memory(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(heavy)
     result = command(tmp_path, "check", "x.yaml")
     assert (result.returncode, result.stdout) == (2, "")
-    assert result.stderr.startswith("21 nodes with resnet18 need 939 MB for their models, and a guest has 500 MB;")
+    assert result.stderr.startswith("21 nodes with resnet18 need 939 MB for their models, but a guest has 500 MB;")
     assert command(tmp_path, "check", "x.yaml", "--engine", "sim").returncode == 0
 
 
@@ -172,7 +172,8 @@ def test_report_suggests_other_engine(tmp_path: Path) -> None:
     assert (result.returncode, result.stderr) == (2, f"{prefix}, or run it first: testbed run x.yaml\n")
     (tmp_path / "results" / "x" / "trials" / "lr=0.1" / "ssgd" / "seed=1001").mkdir(parents=True)
     stderr = command(tmp_path, "report", "x.yaml").stderr
-    assert stderr == f"{prefix.replace('does not exist', 'holds no run')}, or run it first: testbed run x.yaml\n"
+    prefix = prefix.replace("exist", "contain any runs")
+    assert stderr == f"{prefix}, or run it first: testbed run x.yaml\n"
 
 
 def test_report_rejects_unwritable_output(tmp_path: Path) -> None:

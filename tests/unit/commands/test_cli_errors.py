@@ -30,16 +30,15 @@ class Idea(Algorithm[Hyper]):
 '''
 DELAY = "delay: 10 ms}"
 """Anchor for appending keys to the network section on line 2."""
-ROLES_HINT = 'write it like "{monitor: w1}", or "{monitor: [w1, w2]}" for several.'
-HOSTS = "Known: server, w1, w2."
+HOSTS = "Choices: server, w1, w2."
 KEYS = (
-    "Known: algorithms, compute, energy, engine, failures, fidelity, horizon, matrix, name, network, programs, seeds, "
+    "Choices: algorithms, compute, energy, engine, failures, fidelity, horizon, matrix, name, network, programs, seeds, "
     "sim, torch, tune, workers, workload."
 )
-ALGORITHMS = f"Known: {', '.join(algorithm_names())}."
-ENGINES = "Known: live, sim, virtual."
-SETTINGS_HINT = 'write a name, or a name with its settings, like "fedavg: {local_steps: 10}".'
-NAME_HINT = 'use 30 characters or fewer: lowercase letters, digits and "_", beginning with a letter'
+ALGORITHMS = f"Choices: {', '.join(algorithm_names())}."
+ENGINES = "Choices: live, sim, virtual."
+SETTINGS_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
+NAME_HINT = 'use up to 30 lower-case letters, digits and "_", starting with a letter'
 
 
 @pytest.fixture
@@ -55,56 +54,56 @@ def folder(tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        (DELAY, f"{DELAY}, roles: w1", f'2: network.roles: "w1" is not a mapping of roles to hosts; {ROLES_HINT}'),
+        (DELAY, f"{DELAY}, roles: w1",
+         '2: network.roles: expected a mapping of roles to hosts such as {monitor: w1}, got "w1".'),
         (DELAY, f"{DELAY}, roles: {{monitor: }}",
-         f"2: network.roles.monitor: an empty value is not a host; {ROLES_HINT}"),
+         "2: network.roles.monitor: expected a host or a list of hosts such as [w1, w2], got an empty value."),
         (DELAY, f"{DELAY}, roles: {{gg: [w1, W2]}}",
          f'2: network.roles.gg[1]: "W2" is not a host of this network; did you mean "w2"? {HOSTS}'),
-        (DELAY, f"{DELAY}, roles: {{gg: [w1, w1]}}", '2: network.roles.gg[1]: "w1" is listed twice; keep one.'),
+        (DELAY, f"{DELAY}, roles: {{gg: [w1, w1]}}", '2: network.roles.gg[1]: duplicate host "w1".'),
         (DELAY, f"{DELAY}, roles: {{worker: w1}}",
-         "2: network.roles.worker: cannot be placed here; "
-         'list the hosts that train under the key "workers" of the network.'),
+         '2: network.roles.worker: reserved role name; list workers under "network.workers".'),
         (DELAY, f"{DELAY}, roles: {{class: w1}}",
-         '2: network.roles.class: "class" cannot name a role; write the name of its method, like "monitor".'),
+         '2: network.roles.class: invalid role "class"; use the name of an algorithm method, e.g. "monitor".'),
         (DELAY, f"{DELAY}, role: {{gg: w1}}", '2: network.role: "role" is not a known key; did you mean "roles"? '
-         "Known: events, forwarding, lan, links, name, "
+         "Choices: events, forwarding, lan, links, name, "
          "places, preset, roles, source, tcp, traffic, workers."),
         ("{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}",
          "{sites: {a: {hosts: [s, w1]}}, server: [s, w1]}",
-         "2: network.server: a list is not text; write one word."),
-        ("seeds: 1..3", "failures: {w1: }", '6: failures.w1: an empty value is not a duration. Write it like "20 ms".'),
+         "2: network.server: expected a string, got a list."),
+        ("seeds: 1..3", "failures: {w1: }", '6: failures.w1: expected a duration such as "20 ms", got an empty value.'),
         ("seeds: 1..3", "failures: {w1: 5 s, W2: 6 s}",
-         f'6: failures.W2: "W2" is not a host that takes part; did you mean "w2"? {HOSTS}'),
-        ("seeds: 1..3", "failures: {w1: -1 s}", '6: failures.w1: "-1 s" is negative. Write it like "20 ms".'),
-        ("seeds: 1..3", "failures:", '6: failures: has no value; write it like "failures: {w3: 30 s}".'),
+         f'6: failures.W2: "W2" is not a participating host; did you mean "w2"? {HOSTS}'),
+        ("seeds: 1..3", "failures: {w1: -1 s}", '6: failures.w1: must not be negative, got "-1 s".'),
+        ("seeds: 1..3", "failures:", '6: failures: missing value; use e.g. "failures: {w3: 30 s}".'),
         ("seeds: 1..3", "failure: {w1: 1 s}",
          f'6: failure: "failure" is not a known key; did you mean "failures"? {KEYS}'),
         ("seeds: 1..3", "momentum: 0.9",
-         '6: momentum: belongs in "workload"; move it there (in a matrix, write "workload.momentum").'),
-        ("seeds: 1..3", "sim: false", "6: sim: false is not a mapping; write it like {slow_start: false}."),
-        ("seeds: 1..3", 'sim: {slow_start: "no"}', '6: sim.slow_start: "no" is not a boolean; write true or false.'),
+         '6: momentum: belongs in "workload"; move it there (in a matrix, use "workload.momentum").'),
+        ("seeds: 1..3", "sim: false", "6: sim: expected a mapping such as {slow_start: false}, got false."),
+        ("seeds: 1..3", 'sim: {slow_start: "no"}', '6: sim.slow_start: expected true or false, got "no".'),
         ("seeds: 1..3", "simm: {}", f'6: simm: "simm" is not a known key; did you mean "sim"? {KEYS}'),
         ("seeds: 1..3", "engine: Sim", f'6: engine: "Sim" is not a valid value; did you mean "sim"? {ENGINES}'),
         ("seeds: 1..3", "engine: 3", f"6: engine: 3 is not a valid value. {ENGINES}"),
         ("seeds: 1..3", "engine: [sim]", f"6: engine: a list is not a valid value. {ENGINES}"),
-        ("seeds: 1..3", "engine:", '6: engine: has no value; write it like "engine: virtual".'),
-        ("[ssgd", "[./idee.py", '5: algorithms[0]: there is no file idee.py; check the path. Did you mean "idea.py"?'),
+        ("seeds: 1..3", "engine:", '6: engine: missing value; use e.g. "engine: virtual".'),
+        ("[ssgd", "[./idee.py", '5: algorithms[0]: no such file: idee.py; check the path. Did you mean "idea.py"?'),
         ("[ssgd", "[./idea",
-         '5: algorithms[0]: there is no file idea; check the path. For the file, write "./idea.py".'),
+         '5: algorithms[0]: no such file: idea; check the path. For the local file, use "./idea.py".'),
         ("[ssgd", "[idea",
-         f'5: algorithms[0]: "idea" is not an algorithm. {ALGORITHMS} For the file, write "./idea.py".'),
+         f'5: algorithms[0]: "idea" is not an algorithm. {ALGORITHMS} For the local file, use "./idea.py".'),
         ("[ssgd", "[fedavg.py",
-         "5: algorithms[0]: there is no file fedavg.py; check the path. "
-         'For the algorithm of the project, write "fedavg".'),
+         "5: algorithms[0]: no such file: fedavg.py; check the path. "
+         'For the built-in algorithm, use "fedavg".'),
         ("[ssgd", "[fedavgg", '5: algorithms[0]: "fedavgg" is not an algorithm; did you mean "fedavg"?'),
         ("[ssgd, {fedavg: {local_steps: 5}}]", "\n- fedavg {local_steps: 3}",
-         f"6: algorithms[0]: a colon is missing after the name; {SETTINGS_HINT}"),
+         f"6: algorithms[0]: missing colon after the name; {SETTINGS_HINT}"),
         ("[ssgd", "[{fedavg: , local_steps: 3}",
-         f"5: algorithms[0]: settings must be indented further than the name; {SETTINGS_HINT}"),
-        ("[ssgd", "[./sub", "5: algorithms[0]: sub is a folder; name a file in it."),
-        ("[ssgd", "[./broken.py", "5: algorithms[0]: broken.py:13: is not Python: invalid syntax; correct that line."),
+         f"5: algorithms[0]: hyperparameters must be indented below the name; {SETTINGS_HINT}"),
+        ("[ssgd", "[./sub", "5: algorithms[0]: sub is a directory; expected a Python file."),
+        ("[ssgd", "[./broken.py", "5: algorithms[0]: broken.py:13: syntax error: invalid syntax."),
         ("[ssgd", "[./idea.py: {bta: 1}",
-         '5: algorithms[0]["./idea.py"].bta: "bta" is not a hyper-parameter; did you mean "beta"? Known: beta.'),
+         '5: algorithms[0]["./idea.py"].bta: "bta" is not a hyperparameter; did you mean "beta"? Choices: beta.'),
     ],
 )  # fmt: skip
 def test_rejects_invalid_experiment_key(folder: Path, old: str, new: str, message: str) -> None:
@@ -136,15 +135,15 @@ def test_rejects_overlong_results_path(folder: Path, command: str) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["new", "algorithm", "MyIdea"], f'"MyIdea" cannot name an algorithm; {NAME_HINT}, like my_idea'),
-        (["new", "algorithm", "next-one.py"], f'"next-one.py" cannot name an algorithm; {NAME_HINT}, like next_one'),
-        (["new", "algorithm", "SSGD"], f'"SSGD" cannot name an algorithm; {NAME_HINT}, like my_idea'),
+        (["new", "algorithm", "MyIdea"], f'invalid algorithm name "MyIdea"; {NAME_HINT}, e.g. my_idea'),
+        (["new", "algorithm", "next-one.py"], f'invalid algorithm name "next-one.py"; {NAME_HINT}, e.g. next_one'),
+        (["new", "algorithm", "SSGD"], f'invalid algorithm name "SSGD"; {NAME_HINT}, e.g. my_idea'),
         (["new", "algorithm", "class"],
-         '"class" cannot name an algorithm, as it is a Python keyword; take "class_idea"'),
-        (["new", "algorithm", "idea"], "idea.py exists already; take another name, or another --folder"),
-        (["algorithms", "./idee.py"], 'there is no file idee.py; check the path. Did you mean "idea.py"?'),
-        (["algorithms", "./broken.py"], "broken.py:13: is not Python: invalid syntax; correct that line"),
-        (["algorithms", "sub/"], "sub is a folder; name a file in it"),
+         'invalid algorithm name "class": reserved Python keyword; use e.g. "class_idea"'),
+        (["new", "algorithm", "idea"], "idea.py already exists; choose another name or another --folder"),
+        (["algorithms", "./idee.py"], 'no such file: idee.py; check the path. Did you mean "idea.py"?'),
+        (["algorithms", "./broken.py"], "broken.py:13: syntax error: invalid syntax"),
+        (["algorithms", "sub/"], "sub is a directory; expected a Python file"),
     ],
 )  # fmt: skip
 def test_rejects_invalid_algorithm(folder: Path, arguments: list[str], message: str) -> None:

@@ -41,7 +41,7 @@ def test_default_engine_is_unavailable_without_kernel() -> None:
     result = run_doctor()
     assert (result.returncode, result.stderr) == (1, "")
     assert result.stdout.startswith("virtual  unavailable")
-    assert parse_hints(result.stdout)["the guests' kernel"] == "testbed kernel build"
+    assert parse_hints(result.stdout)["guest kernel"] == "testbed kernel build"
     assert "\x1b" not in result.stdout
 
 
@@ -60,8 +60,8 @@ def test_json_output() -> None:
     assert list(output["engines"]) == ["virtual", "sim", "live"]
     assert [output["engines"][name]["works"] for name in ("virtual", "sim")] == [False, True]
     checks = {check["what"]: check for check in output["engines"]["virtual"]["needs"]}
-    assert checks["the guests' kernel"] == {
-        "what": "the guests' kernel", "met": False, "found": "it is not built yet", "remedy": "testbed kernel build",
+    assert checks["guest kernel"] == {
+        "what": "guest kernel", "met": False, "found": "not built yet", "remedy": "testbed kernel build",
         "optional": False,
     }  # fmt: skip
     assert output["machine"]["cores"] == len(os.sched_getaffinity(0))
@@ -70,12 +70,12 @@ def test_json_output() -> None:
 def test_detects_invalid_kernel() -> None:
     output = run_doctor("virtual", TESTBED_KERNEL="/bin/true").stdout
     assert "true was built without CONFIG_" in output
-    assert parse_hints(output)["the guests' kernel"] == "unset TESTBED_KERNEL"
+    assert parse_hints(output)["guest kernel"] == "unset TESTBED_KERNEL"
 
 
 def test_detects_blocked_ptrace() -> None:
     output = run_doctor("virtual", wrapper=[*BLOCK_SYSCALL, PTRACE]).stdout
-    assert "guest's kernel runs its processes: Operation not permitted" in output
+    assert "for running guest processes: Operation not permitted" in output
     assert "ptrace" in parse_hints(output)
     assert "ptrace" not in parse_hints(run_doctor("virtual").stdout)
 
@@ -83,7 +83,7 @@ def test_detects_blocked_ptrace() -> None:
 def test_detects_blocked_network_namespaces() -> None:
     result = run_doctor("live", wrapper=[*BLOCK_SYSCALL, UNSHARE])
     assert result.returncode == 1
-    assert "the right to make networks: unshare failed: Operation not permitted" in result.stdout
+    assert "permission to create networks: unshare failed: Operation not permitted" in result.stdout
 
 
 def test_detects_noexec_temporary_directories(tmp_path: Path) -> None:
@@ -95,8 +95,8 @@ def test_detects_noexec_temporary_directories(tmp_path: Path) -> None:
     if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
         pytest.skip("mount namespaces are unavailable")
     output = run_doctor("virtual", wrapper=unshare, HOME="/tmp", TMPDIR="/tmp").stdout
-    assert "every temporary folder is mounted noexec" in output
-    assert parse_hints(output)["a folder that programs can run from"] == "export TMPDIR=/var/tmp"
+    assert "every temporary directory is mounted noexec" in output
+    assert parse_hints(output)["executable temporary directory"] == "export TMPDIR=/var/tmp"
 
 
 def test_detects_missing_and_outdated_packages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,18 +107,18 @@ def test_detects_missing_and_outdated_packages(monkeypatch: pytest.MonkeyPatch) 
         'older; python_version < "3"',
         'other; extra == "test"',
     ]
-    monkeypatch.setattr(dependencies, "_wanted", lambda: requirements)
+    monkeypatch.setattr(dependencies, "_read_requirements", lambda: requirements)
     check = dependencies.python_need()
     assert not check.met
     old, missing = check.found.split(", ")
-    assert old.startswith("rich is ") and old.endswith(" and should be >=999")
+    assert old.startswith("rich ") and old.endswith(" does not satisfy >=999")
     assert missing == "no-such-package is not installed"
 
 
 def test_free_memory_respects_cgroup_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     host_memory = resources.free_memory()
     assert host_memory is not None and host_memory > 50_000_000
-    monkeypatch.setattr(resources, "_GROUP", tmp_path)
+    monkeypatch.setattr(resources, "_CGROUP", tmp_path)
     (tmp_path / "memory.max").write_text("50000000\n")
     (tmp_path / "memory.current").write_text("20000000\n")
     assert resources.free_memory() == 30_000_000

@@ -17,7 +17,7 @@ def test_lists_models_with_default_datasets(capsys: pytest.CaptureFixture[str]) 
     assert list(by_name) == list(MODELS)
     assert by_name["cnn"] == {
         "name": "cnn", "data": "mnist", "parameters": 1_663_370, "bytes": 6_653_480, "takes": ["images"],
-        "about": "of FedAvg, McMahan et al. 2017",
+        "about": "FedAvg CNN, McMahan et al. 2017",
     }  # fmt: skip
     assert by_name["resnet18"]["data"] == "cifar10"
 

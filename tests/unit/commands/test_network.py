@@ -75,7 +75,7 @@ def test_check_reports_line_and_writes_nothing(tmp_path: Path) -> None:
 def test_rejects_unknown_network(tmp_path: Path) -> None:
     result = command(tmp_path, "network", "show", "aws31")
     assert result.returncode == 2
-    assert result.stderr.startswith('"aws31" is not a network in the topologies folder; did you mean "aws13"?')
+    assert result.stderr.startswith('"aws31" is not a built-in network; did you mean "aws13"?')
     assert not list(tmp_path.iterdir())
 
 
@@ -89,7 +89,7 @@ def test_resolves_relative_file_and_enforces_site_limit(tmp_path: Path) -> None:
     experiment.write_text(EXPERIMENT.replace(inline, "network: {use: gabriel/275/0, rate: 1 Gbit/s}"))
     result = command(tmp_path, "check", "sub/one.yaml")
     assert (result.returncode, result.stdout) == (2, "")
-    assert "275 sites, and the virtual engine carries 256" in result.stderr
+    assert "275 sites, but the virtual engine supports 256" in result.stderr
     assert "275 workers" in command(tmp_path, "check", "sub/one.yaml", "--engine", "sim").stdout
 
 
@@ -146,5 +146,5 @@ def test_mininet_interface_names_fit_ifnamsiz() -> None:
 
 
 def test_mininet_reports_missing_bandwidth() -> None:
-    with pytest.raises(SystemExit, match='rate: is missing: only the delays of "aws13" are known'):
+    with pytest.raises(SystemExit, match='bandwidth: missing for 78 of the 78 links of "aws13"'):
         build_topology("wan,aws13")

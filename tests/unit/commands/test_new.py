@@ -82,15 +82,15 @@ def test_class_name_does_not_shadow_imports(tmp_path: Path, name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "message"),
     [
-        ("MyIdea", '"MyIdea" cannot name an algorithm; use 30 characters or fewer: lowercase letters'),
-        ("my-idea", "cannot name an algorithm"),
-        ("1st", "cannot name an algorithm"),
-        ("", "cannot name an algorithm"),
-        ("lambda", '"lambda" cannot name an algorithm'),
-        ("\u00fcber", "cannot name an algorithm"),
-        ("../idea", "cannot name an algorithm"),
-        ("x" * 31, "cannot name an algorithm"),
-        ("fedavg", "algorithms/fedavg.py exists already; take another name"),
+        ("MyIdea", 'invalid algorithm name "MyIdea"; use up to 30 lower-case letters'),
+        ("my-idea", "invalid algorithm name"),
+        ("1st", "invalid algorithm name"),
+        ("", "invalid algorithm name"),
+        ("lambda", 'invalid algorithm name "lambda"'),
+        ("\u00fcber", "invalid algorithm name"),
+        ("../idea", "invalid algorithm name"),
+        ("x" * 31, "invalid algorithm name"),
+        ("fedavg", "algorithms/fedavg.py already exists; choose another name"),
     ],
 )
 def test_rejects_invalid_names(tmp_path: Path, name: str, message: str) -> None:
@@ -102,16 +102,16 @@ def test_rejects_invalid_names(tmp_path: Path, name: str, message: str) -> None:
 @pytest.mark.parametrize("existing", ["idea.py", "test_idea.py"])
 def test_does_not_overwrite_files(tmp_path: Path, existing: str) -> None:
     (tmp_path / existing).write_text("mine")
-    with pytest.raises(CannotStart, match=f"{existing} exists already; take another name, or another --folder"):
+    with pytest.raises(CannotStart, match=f"{existing} already exists; choose another name or another --folder"):
         start_algorithm("idea", tmp_path)
     assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(existing, "mine")]
 
 
 def test_rejects_unwritable_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(CannotStart, match="cannot be written: Not a directory; take another --folder"):
+    with pytest.raises(CannotStart, match="cannot write \\S+: Not a directory; choose another --folder"):
         start_algorithm("idea", tmp_path, tmp_path / "file" / "below")
-    with pytest.raises(CannotStart, match="cannot be written: File exists; take another --folder"):
+    with pytest.raises(CannotStart, match="cannot write \\S+: File exists; choose another --folder"):
         start_algorithm("idea", tmp_path, tmp_path / "file")
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
@@ -136,10 +136,10 @@ def test_new_experiment_falls_back_to_bundled_dataset(
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ([""], "the experiment needs the name of a file, like first.yaml"),
-        (["existing.yaml"], "existing.yaml exists already; take another name"),
-        (["existing.yaml/x"], "existing.yaml cannot be written"),
-        (["x", "--like", "quickstar"], '"quickstar" is not an experiment of the project; did you mean "quickstart"?'),
+        ([""], "expected a file name such as first.yaml"),
+        (["existing.yaml"], "existing.yaml already exists; choose another name"),
+        (["existing.yaml/x"], "cannot write existing.yaml"),
+        (["x", "--like", "quickstar"], '"quickstar" is not a built-in experiment; did you mean "quickstart"?'),
     ],
 )
 def test_new_experiment_rejects_invalid_arguments(arguments: list[str], message: str, tmp_path: Path) -> None:

@@ -34,24 +34,23 @@ TRIAL = "results/x/trials/lr=0.1/ssgd/seed=1001"
     ("line", "message"),
     [
         ("matrix: {engine: [sim, live]}",
-         "matrix.engine: cannot vary: all combinations run on one engine; "
-         "choose another on the command line: --engine sim."),
+         "matrix.engine: cannot be swept: all cells run on the same engine; select it with --engine."),
         ("matrix: {name: [a, b]}",
-         "matrix.name: cannot vary: all combinations share one folder; leave it out, each gets a name of its own."),
+         "matrix.name: cannot be swept: cells share one result directory and are named automatically."),
         ("matrix: {matrix: [1, 2]}",
-         "matrix.matrix: cannot vary: a matrix cannot contain another; write its fields here."),
-        ("matrix: {}", 'matrix: is empty; write it like "{network.links.rate: [5 Mbit/s, 50 Mbit/s]}".'),
-        ("matrix: {seeds: []}", "matrix.seeds: has no values; write them like [1, 2]."),
+         "matrix.matrix: cannot be swept: matrices cannot be nested; list all axes here."),
+        ("matrix: {}", "matrix: expected a mapping such as {workload.lr: [0.05, 0.1]}, got an empty mapping."),
+        ("matrix: {seeds: []}", "matrix.seeds: expected a list of values such as [1, 2], got an empty list."),
         (f"matrix: {{seeds: {{{'a' * 225}: 1}}}}",  # plus the "seeds=" prefix
-         "matrix: needs folder names of 231 bytes, and the maximum is 230; "
-         'name the values, like "{mixed: [1, 1, 2, 4]}".'),
-        ("tune: {lr: [0.1, 0.10000001]}", "tune.lr: 0.1 is listed twice; keep one."),
-        ("tune: {lr: [0.1]}", "tune.lr: has too few values: 1; write 2 or more."),
-        ("tune: {lr: [0.1, x]}", 'tune.lr[1]: "x" is not a number.'),
+         "matrix: directory name too long (231 bytes, maximum 230); "
+         'use short labels, e.g. "{mixed: [1, 1, 2, 4]}".'),
+        ("tune: {lr: [0.1, 0.10000001]}", "tune.lr: duplicate learning rate 0.1."),
+        ("tune: {lr: [0.1]}", "tune.lr: too few values: expected at least 2, got 1."),
+        ("tune: {lr: [0.1, x]}", 'tune.lr[1]: expected a number, got "x".'),
         ("workers: {container: {image: --privileged}}",
-         'workers.container.image: "--privileged" cannot name an image; write it like "wan-testbed".'),
+         'workers.container.image: expected an image path or a name such as "wan-testbed", got "--privileged".'),
         ("workers: {container: {image: a, memory: 1 kB}}",
-         "workers.container.memory: is less than a worker needs; write 300 MB or more."),
+         "workers.container.memory: a worker requires at least 300 MB."),
     ],
 )  # fmt: skip
 def test_reports_line_of_invalid_key(line: str, message: str, tmp_path: Path) -> None:
@@ -63,22 +62,20 @@ def test_reports_line_of_invalid_key(line: str, message: str, tmp_path: Path) ->
 
 def test_rejects_explicit_learning_rate_with_tuning(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(SMALL.replace("fedavg]", "{fedavg: {lr: 0.3}}]") + TUNE)
-    message = (
-        'x.yaml:4: algorithms[1]: has a learning rate of its own, which "tune" is to find; remove one of the two.\n'
-    )
+    message = 'x.yaml:4: algorithms[1]: a per-algorithm "lr" cannot be combined with "tune"; remove one.\n'
     assert expect_error(tmp_path, "run", "x.yaml") == message
 
 
 @pytest.mark.parametrize(
     ("claims", "message"),
     [
-        ("[]", "c.yaml:1: an empty list is not a mapping; write it like {claims: "),
-        ("claims: []", "c.yaml:1: there is neither a claim nor an ending; add one under `claims` or `endings`"),
+        ("[]", "c.yaml:1: expected a mapping such as {claims: "),
+        ("claims: []", "c.yaml:1: no claims found; add an entry under `claims` or `endings`"),
         (CLAIM.replace("1, 2", "2, 1"),
-         "c.yaml:1: claims[0].faster_than.fedavg: [2.0, 1.0] is in descending order; write the smaller"),
+         "c.yaml:1: claims[0].faster_than.fedavg: expected factors in ascending order, got [2.0, 1.0]"),
         (CLAIM, "results/x does not exist; run it first: testbed run x.yaml\n"),
         (CLAIM.replace("ssgd", "sgd"),
-         'c.yaml: "sgd" is not an algorithm of x.yaml; did you mean "ssgd"? Known: fedavg, ssgd.\n'),
+         'c.yaml: "sgd" is not an algorithm of x.yaml; did you mean "ssgd"? Choices: fedavg, ssgd.\n'),
     ],
 )  # fmt: skip
 def test_rejects_invalid_claims(claims: str, message: str, tmp_path: Path) -> None:
@@ -162,8 +159,8 @@ def test_gallery_requires_runs(tmp_path: Path) -> None:
 def test_corrupt_trial_blocks_learning_rate_selection(folder: Path) -> None:
     (folder / TRIAL / "metrics.parquet").write_text("rubbish")
     message = expect_error(folder, "report", "x.yaml")
-    assert message.startswith(f"{TRIAL}/metrics.parquet is damaged: ")
-    assert message.endswith("; run the experiment again to repeat that trial\n")
+    assert message.startswith(f"{TRIAL}/metrics.parquet is corrupt: ")
+    assert message.endswith("; rerun the experiment to repeat that trial\n")
     assert command(folder, "run", "x.yaml").returncode == 0
 
 
@@ -179,7 +176,7 @@ def test_claims_omits_discussion_with_engine_override(folder: Path) -> None:
 
 def test_claims_does_not_overwrite_other_files(folder: Path) -> None:
     (folder / "results" / "c.md").write_text("# My notes\n")
-    message = "results/c.md exists and was not written by this command; rename the file of claims\n"
+    message = "results/c.md exists and was not written by this command; rename the claims file\n"
     assert expect_error(folder, "claims", "c.yaml") == message
 
 
@@ -188,7 +185,7 @@ def test_claims_rejects_runs_without_evaluations(folder: Path) -> None:
         table = folder / run / "metrics.parquet"
         metrics = pq.read_table(table)
         pq.write_table(metrics.slice(0, 0), table)
-        assert expect_error(folder, "claims", "c.yaml").startswith(f"{run} has no evaluated model; remove that folder")
+        assert expect_error(folder, "claims", "c.yaml").startswith(f"{run} has no evaluations; remove the directory")
         pq.write_table(metrics, table)
 
 
@@ -203,13 +200,13 @@ def test_reports_unwritable_learning_rates_file(folder: Path) -> None:
     path = folder / "results" / "x" / "learning_rates.json"
     path.unlink()
     path.mkdir()
-    message = "results/x/learning_rates.json cannot be written: Is a directory; free that path\n"
+    message = "results/x/learning_rates.json cannot be written: Is a directory; make the path writable\n"
     assert expect_error(folder, "run", "x.yaml") == message
 
 
 def test_claims_writes_nothing_on_error(folder: Path) -> None:
     (folder / "results" / "c.md").mkdir()
-    message = "results/c.md is a folder where a file belongs; free that path\n"
+    message = "results/c.md is a directory; move or remove it\n"
     assert expect_error(folder, "claims", "c.yaml") == message
 
 
@@ -221,7 +218,7 @@ def test_claims_requires_figure(folder: Path) -> None:
 
 def test_claims_rejects_conflicting_runs(folder: Path) -> None:
     (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms"))
-    assert "holds a finished run with other settings" in expect_error(folder, "claims", "c.yaml")
+    assert "contains a finished run with different settings" in expect_error(folder, "claims", "c.yaml")
 
 
 def test_conflict_is_reported_before_stale_runs(folder: Path) -> None:
@@ -232,7 +229,7 @@ def test_conflict_is_reported_before_stale_runs(folder: Path) -> None:
         environment["code"]["the testbed's own code"] = "other"
         path.write_text(json.dumps(environment))
     message = expect_error(folder, "run", "x.yaml")
-    assert "holds a finished run with other settings" in message and message.count("\n") == 1
+    assert "contains a finished run with different settings" in message and message.count("\n") == 1
 
 
 def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -248,11 +245,11 @@ def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pyte
 def test_conflict_is_detected_before_trials(folder: Path) -> None:
     (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms") + TUNE)
     shutil.rmtree(folder / "results" / "x" / "trials")
-    assert "holds a finished run with other settings" in expect_error(folder, "run", "x.yaml")
+    assert "contains a finished run with different settings" in expect_error(folder, "run", "x.yaml")
 
 
 def test_claims_rejects_figure_for_different_target(folder: Path) -> None:
     tuned = SMALL.replace("lr: 0.1", "lr: 0.2")  # learning rate of the finished runs
     (folder / "x.yaml").write_text(re.sub(r"target: \d+ %", "target: 12 %", tuned))
-    message = "results/x/time_to_accuracy.png is for another target than x.yaml; redraw it with: testbed run x.yaml\n"
+    message = "results/x/time_to_accuracy.png uses a different target than x.yaml; redraw it with: testbed run x.yaml\n"
     assert expect_error(folder, "claims", "c.yaml") == message

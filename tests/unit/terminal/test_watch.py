@@ -131,7 +131,7 @@ def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     waiting, training, stopped = result.output.splitlines()
     assert waiting.startswith("waiting for a run to start in")
     assert training.startswith("demo: ssgd seed 1: training")
-    assert stopped.startswith("demo: ssgd seed 1: stopped") and stopped.endswith("the same command runs it again")
+    assert stopped.startswith("demo: ssgd seed 1: stopped") and stopped.endswith("repeat the command to rerun it")
     assert result.exit_code == 0
 
 

@@ -76,7 +76,7 @@ def get_status(address: str, path: str, **headers: str) -> int:
     """Return the status code for a raw path, which `urllib` would normalise."""
     connection = HTTPConnection(address.split("/")[2], timeout=60)
     connection.request("GET", path, headers=headers)
-    code = connection.getresponse().get_status
+    code = connection.getresponse().status
     connection.close()
     return code
 
@@ -150,7 +150,7 @@ def test_corrupt_file_does_not_hide_other_experiments(results: Path, base_url: s
     corrupt.write_text(corrupt.read_text().replace('"?"', "5"))
     page = unescape(read_loaded(base_url))
     assert page.count("ssgd reaches 80 % in 50.0 s") == 2
-    assert "power/energy.json is damaged or of another version; remove it" in page
+    assert "power/energy.json is corrupt or incompatible; remove it" in page
 
 
 def test_reloads_results_only_after_change(results: Path, base_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,7 +210,7 @@ def test_comparison_lists_differing_settings(results: Path, base_url: str) -> No
         folder.begin(replace(spec, workload=replace(spec.workload, batch=batch)), {})
     page = read(f"{base_url}compare?experiment=small&experiment=large")
     rows = re.findall(r'<tr><th scope="row">([\w.]+)</th><td>(\w+)</td><td>(\w+)</td></tr>', page)
-    assert rows == [("workload.batch", "16", "64")]
+    assert rows == [("workload.batch_size", "16", "64")]
 
 
 def test_does_not_serve_hidden_or_external_files(results: Path, base_url: str) -> None:
