@@ -11,7 +11,7 @@ from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.runner.experiment import Options
 from testbed.runner.studies import advice
-from testbed.runner.studies.advice import _settings, advise, experiment_in, name_of
+from testbed.runner.studies.advice import _list_variants, advise, experiment_in, name_of
 from testbed.spec.sweep import Sweep
 from tests.support.cli_cases import EXPERIMENT
 
@@ -26,7 +26,7 @@ from tests.support.cli_cases import EXPERIMENT
     ],
 )
 def test_variants_use_only_valid_local_steps(name: str, steps: list[int | None]) -> None:
-    assert [entry.get("local_steps") for entry in _settings({"use": name, "label": name})] == steps
+    assert [entry.get("local_steps") for entry in _list_variants({"use": name, "label": name})] == steps
 
 
 def test_first_stage_keeps_custom_algorithms_and_failures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
