@@ -109,9 +109,9 @@ def test_does_not_overwrite_files(tmp_path: Path, existing: str) -> None:
 
 def test_rejects_unwritable_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(CannotStart, match="cannot write \\S+: Not a directory; choose another --folder"):
+    with pytest.raises(CannotStart, match=r"cannot write \S+: Not a directory; choose another --folder"):
         start_algorithm("idea", tmp_path, tmp_path / "file" / "below")
-    with pytest.raises(CannotStart, match="cannot write \\S+: File exists; choose another --folder"):
+    with pytest.raises(CannotStart, match=r"cannot write \S+: File exists; choose another --folder"):
         start_algorithm("idea", tmp_path, tmp_path / "file")
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
