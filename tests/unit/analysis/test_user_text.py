@@ -63,7 +63,7 @@ def test_names_and_labels_accept_any_script(name: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["ü/x", ".ü", "ü" * 65, "\U00020000" * 64])
 def test_rejects_invalid_directory_names(name: str, tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("NAME", name))
-    with pytest.raises(SpecError, match="cannot name a folder"):
+    with pytest.raises(SpecError, match="invalid experiment name"):
         read_experiment(tmp_path / "x.yaml")
 
 

@@ -119,7 +119,7 @@ def test_overlapping_spans_local_messages_and_host_failure() -> None:
 def test_reports_corrupt_power_file(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     (tmp_path / "demo" / FILE).write_text('{"w0": {"computing": 1}}')
-    with pytest.raises(UserError, match=r"demo/energy\.json is damaged .*; remove it"):
+    with pytest.raises(UserError, match=r"demo/energy\.json is corrupt .*; remove it"):
         load_results(tmp_path, "demo")
 
 

@@ -38,8 +38,8 @@ def test_parses_target(text: str, default_metric: str, expected: tuple[str, floa
         ("75", "has no unit"),
         ("1", "has no unit"),
         ("los 1", 'did you mean "loss"'),
-        ("fast", 'like "80 %"'),
-        ("nan", 'like "80 %"'),
+        ("fast", 'such as "80%"'),
+        ("nan", 'such as "80%"'),
     ],
 )
 def test_rejects_invalid_target(text: str, message: str) -> None:
@@ -72,9 +72,9 @@ def test_accepts_decreasing_metric(tmp_path: Path) -> None:
 
 def test_invalid_target_writes_no_files(tmp_path: Path) -> None:
     three_against_three(tmp_path / "results")
-    for target, message in (("75", '75 has no unit, so it is not a percentage. Write it like "80 %".'),
+    for target, message in (("75", '75 has no unit; expected a percentage such as "80%".'),
                          ("", '--target is empty; pass a value such as 80%'),
-                         ("worst 70 %", "did not record test accuracy for the worker served worst")):  # fmt: skip
+                         ("worst 70 %", "did not record worst-worker test accuracy")):  # fmt: skip
         process = command(tmp_path, "report", "results/demo", "--target", target)
         assert process.returncode == 2 and message in " ".join(process.stderr.split())
     assert {path.name for path in (tmp_path / "results/demo").iterdir()} == {"fedavg", "ssgd"}

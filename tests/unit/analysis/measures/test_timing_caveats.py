@@ -47,7 +47,7 @@ def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     assert expected in " ".join(process.stdout.split())
     assert expected in (tmp_path / "results/x-sim/report.html").read_text()
     (tmp_path / "results/x-sim/scale_error.json").write_text('{"ssgd": 1}')
-    assert any("error of scaling is unknown" in line for line in warnings(load_results(tmp_path / "results", "x-sim")))
+    assert any("scaling error is unknown" in line for line in warnings(load_results(tmp_path / "results", "x-sim")))
 
 
 def test_no_warning_if_serialisation_dominates(tmp_path: Path) -> None:

@@ -145,7 +145,7 @@ def test_describes_builtin_algorithms(tmp_path: Path) -> None:
     assert comparison is not None
     list(write_report(comparison))
     page = (tmp_path / "demo" / "report.html").read_text("utf-8")
-    assert page.count("Several local steps per round, with a barrier after each round.") == 1
+    assert page.count("Federated averaging: local SGD with synchronous model averaging.") == 1
 
 
 def test_shows_fidelity_errors_and_versions(tmp_path: Path) -> None:

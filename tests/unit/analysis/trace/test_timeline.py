@@ -151,13 +151,13 @@ def test_command_selects_run_or_reports_error(run: RunFolder, tmp_path: Path) ->
     metadata = json.loads((tmp_path / "t.json").read_text())["otherData"]
     assert (metadata["algorithm"], metadata["seed"]) == ("ssgd", 7)
     (tmp_path / "t.json").unlink()
-    assert f"{tmp_path / 'demo-sim'} holds no" in str(trace(str(tmp_path / "study.yaml"), "--engine", "sim"))
+    assert f"{tmp_path / 'demo-sim'} contains no" in str(trace(str(tmp_path / "study.yaml"), "--engine", "sim"))
     (tmp_path / "copy (1).yaml").write_text("")
-    assert f"{tmp_path / 'copy-1'} holds no" in str(trace(str(tmp_path / "copy (1).yaml")))
+    assert f"{tmp_path / 'copy-1'} contains no" in str(trace(str(tmp_path / "copy (1).yaml")))
     for arguments, hint in {
         (str(tmp_path / "demo"), "--algorithm", "sgd"): 'did you mean "ssgd"?',
         (str(tmp_path / "demo"), "--seed", "3"): "use one of 1, 7",
-        (str(tmp_path),): f"like {tmp_path / 'demo'}",
+        (str(tmp_path),): f"try {tmp_path / 'demo'}",
         (str(tmp_path / "demo"), "--out", "x" * 300): "name too long",
     }.items():
         error = trace(*arguments)
