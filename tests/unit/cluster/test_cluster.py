@@ -83,7 +83,7 @@ def test_dry_run_reports_local_estimate(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     result = command(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run", "--cluster", "tcp://127.0.0.1:1")
     assert result.returncode == 0 and "6 runs, about " in result.stdout
-    assert result.stdout.endswith("that is on this machine; tcp://127.0.0.1:1 was not asked\n")
+    assert result.stdout.endswith("the estimate is for this machine; tcp://127.0.0.1:1 was not contacted\n")
 
 
 def test_built_in_run_has_no_bundles() -> None:

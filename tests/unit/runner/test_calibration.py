@@ -210,15 +210,15 @@ def test_table_highlights_large_errors() -> None:
     plain = io.StringIO()
     Console(file=plain, width=80).print(calibration_table(make_calibration(*rows)))
     plain_lines = [" ".join(line.split()) for line in plain.getvalue().splitlines()]
-    assert "demo: the sim engine against the virtual one, seed 1" in plain_lines
+    assert "demo: sim vs virtual engine, seed 1" in plain_lines
     expected = [
-        "ssgd time to 80 % 42.00 s 40.00 s +5.0 %", "w0: 1 step 7.00 s 10.00 s -30.0 %",
+        "ssgd time to 80 % 42.00 s 40.00 s +5.0%", "w0: 1 step 7.00 s 10.00 s -30.0%",
         "fedavg time to 80 % never never -", "w1: 0 steps never 7.00 s !",
-        "into-one w1: 2 messages 5.00 s 5.00 s +0.0 %",
+        "into-one w1: 2 messages 5.00 s 5.00 s +0.0%",
     ]  # fmt: skip
     assert [line for line in plain_lines if line in expected] == expected
     red = [line for line in lines if "\x1b[1;31m" in line]
-    assert ["-30.0 %" in red[0], "!" in red[1], len(red)] == [True, True, 2]
+    assert ["-30.0%" in red[0], "!" in red[1], len(red)] == [True, True, 2]
 
 
 def test_emulated_results_need_no_calibration(tmp_path: Path) -> None:
@@ -230,7 +230,7 @@ def test_caption_reports_calibration_status(tmp_path: Path) -> None:
     assert truth_in_words(pair[0]) == "Not calibrated against emulation; run testbed calibrate"
     write_calibration(tmp_path / "demo", compare_engines(pair, [], 1))
     assert truth_in_words(load_results(tmp_path, "demo")) == (
-        "Against emulation (seed 1): time to 80 % off by up to +5.0 %, workers' times off by up to -20.0 %"
+        "Compared with emulation (seed 1): time to 80 % off by up to +5.0%, worker times off by up to -20.0%"
     )
 
 
@@ -240,8 +240,8 @@ def test_caption_reports_events_on_one_engine_only(tmp_path: Path) -> None:
     probe = Compared("probe", "into-one", "w0", 1, 3.0, None)
     write_calibration(tmp_path / "demo", make_calibration(make_target("ssgd", None, 40.0), probe, settings=settings))
     assert truth_in_words(load_results(tmp_path, "demo")) == (
-        "Against emulation (seed 1): time to 80 % of ssgd only on the virtual engine, "
-        "bulk probes of into-one only on the sim engine"
+        "Compared with emulation (seed 1): time to 80 % of ssgd available only on the virtual engine, "
+        "bulk probes of into-one available only on the sim engine"
     )
 
 

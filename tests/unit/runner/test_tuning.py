@@ -72,7 +72,7 @@ def test_trials_use_validation_split(finished: Path) -> None:
         assert len(num_correct) and num_correct.to_numpy() == pytest.approx(num_correct.round().to_numpy(), abs=1e-6), (
             name
         )
-    expected = "learning rates tuned on 10 % of the training data, held out"
+    expected = "learning rates tuned on a held-out 10% of the training data"
     assert tuned_in_words(load_results(finished / "results", "x-sim")) == expected
     runs = trial_runs(read_experiment(finished / "x.yaml", "sim"))
     assert {run.workload.validation for run in runs} == {0.1}
@@ -92,7 +92,7 @@ def test_legacy_trials_are_reused_with_warning(finished: Path, tmp_path: Path) -
     assert result.returncode == 0 and "all runs of x-sim are already done" in result.stdout
     assert "x-sim: an earlier version tuned these learning rates on the test set" in result.stderr
     tune = tuned(read_experiment(tmp_path / "old" / "x.yaml", "sim"), tmp_path / "old" / "results").first.tune
-    assert tune is not None and "judged by the test samples" in judged(tune)
+    assert tune is not None and "evaluated on the test set" in judged(tune)
     (tmp_path / "old" / "results" / "x-sim" / "tuning.json").unlink()  # absent in version 0.1.0
     assert "TUNED ON THE TEST SET" in tuned_in_words(load_results(tmp_path / "old" / "results", "x-sim"))
 
@@ -109,7 +109,7 @@ def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("}", ", validation: 20 %}"))
     sweep = read_experiment(tmp_path / "x.yaml", "sim")
     assert {run.workload.validation for run in trial_runs(sweep)} == {0.2}
-    assert sweep.first.tune is not None and "judged by 20 % of the training data" in judged(sweep.first.tune)
+    assert sweep.first.tune is not None and "a held-out 20% of the training data" in judged(sweep.first.tune)
 
 
 def test_quick_claims_match_full_claims() -> None:

@@ -64,9 +64,7 @@ def test_only_finalists_advance(suite: Path) -> None:
     assert "all runs of small are already done" in command(suite, "run", "small.yaml").stdout
     assert not plan(read_experiment(suite / "small.yaml"), suite / "results", Options()).specs
     output = " ".join(command(suite, "check", "small.yaml").stdout.split())
-    assert (
-        "16 runs of ssgd, fedavg, allreduce over 4 seeds" in output and "12 trials of learning rates, which" in output
-    )
+    assert "16 runs of ssgd, fedavg, allreduce over 4 seeds" in output and "12 learning rate trials, which" in output
 
 
 def test_figures_describe_tuning(suite: Path) -> None:
@@ -74,7 +72,7 @@ def test_figures_describe_tuning(suite: Path) -> None:
     single = testbed.load(loaded.folder / "network=thin-links,training=short")
     for figure in (loaded.figure, single.figure):
         caption = " ".join(text.get_text() for text in figure.findobj(Text) if isinstance(text, Text))
-        assert "learning rates tuned on 10 % of the training data, held out" in " ".join(caption.split())
+        assert "learning rates tuned on a held-out 10% of the training data" in " ".join(caption.split())
 
 
 def test_page_lists_winners_with_explanation(suite: Path) -> None:
@@ -84,8 +82,8 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
     page = (suite / "atlas.md").read_text()
     fastest = pd.read_csv(suite / "small.csv").sort_values("time").groupby("network").first()
     highest = (fastest["lr"] == 0.3).sum()
-    assert "rates of 0.05 and 0.3 in each combination. Then the 2 fastest ran" in " ".join(page.split())
-    assert highest and f"In {highest} of 2, the fastest took 0.3" in " ".join(page.split())
+    assert "rates of 0.05 and 0.3 in each combination. The 2 fastest then ran" in " ".join(page.split())
+    assert highest and f"In {highest} of 2, the fastest used 0.3" in " ".join(page.split())
     row = next(line for line in page.split("## Thin links")[1].splitlines() if line.startswith("| short"))
     first, time, runner_up, explanation = (cell.strip() for cell in row.split("|")[2:6])
     times = pd.read_csv(suite / "small.csv").query("network == 'thin links'").set_index("algorithm")["time"]
@@ -127,11 +125,11 @@ SSGD = Spread(20.0, 19.0, 21.0)
 @pytest.mark.parametrize(
     ("time", "expected"),
     [
-        (Spread(10.0, 9.0, 11.0), "1st, 2x ahead of ssgd (10 s against 20 s)"),
-        (Spread(18.5, 18.0, 18.8), "perhaps as fast as ssgd (18.5 s against 20 s)"),  # evaluations are 2 s apart
-        (Spread(30.0, 29.0, 31.0), "2nd, 1.5x behind ssgd (30 s against 20 s)"),
-        (Spread(50.0, 49.0, 51.0), "behind all that are known, 2.5x behind ssgd (50 s against 20 s)"),
-        (None, "does not arrive; ssgd takes 20 s"),  # its runs have failed
+        (Spread(10.0, 9.0, 11.0), "1st, 2x ahead of ssgd (10 s vs 20 s)"),
+        (Spread(18.5, 18.0, 18.8), "no significant difference from ssgd (18.5 s vs 20 s)"),  # evaluations are 2 s apart
+        (Spread(30.0, 29.0, 31.0), "2nd, 1.5x behind ssgd (30 s vs 20 s)"),
+        (Spread(50.0, 49.0, 51.0), "behind all ranked algorithms, 2.5x behind ssgd (50 s vs 20 s)"),
+        (None, "misses the target; ssgd takes 20 s"),  # its runs have failed
     ],
 )
 def test_rank_follows_time_to_target(time: Spread | None, expected: str) -> None:
@@ -162,7 +160,7 @@ def test_add_ranks_custom_algorithm(suite: Path) -> None:
     result = command(suite, "atlas", "small.yaml", "--add", "my_idea")
     assert result.returncode == 0, result.stderr
     thin, thick = result.stdout.splitlines()[-2:]
-    assert thin.startswith("thin links, short: behind all that are known, ")
+    assert thin.startswith("thin links, short: behind all ranked algorithms, ")
     assert " behind fedavg (" in thin
     assert thick.startswith("thick links, short: ")
 
@@ -177,9 +175,9 @@ def test_add_ranks_custom_algorithm(suite: Path) -> None:
             ("small.yaml", "--engine", "virtual"),
             "small-virtual does not exist, but results/small does: omit",
         ),
-        (("small.yaml", "--add", ""), "--add names no algorithm; write it like my_idea"),
+        (("small.yaml", "--add", ""), "--add is empty; expected an algorithm such as my_idea"),
         (("empty.yaml", "--add", "ssgd"), "empty.csv holds no table; run empty.yaml and copy"),
-        (("small.yaml", "--engine", "virtual", "--add", "ssgd"), "runs of the file's own engine; leave out --engine"),
+        (("small.yaml", "--engine", "virtual", "--add", "ssgd"), "the engine in the experiment file; omit --engine"),
         (("alone.yaml",), "alone.yaml has no matrix; compare its algorithms with: testbed run alone.yaml"),
         (("larger.yaml", "--add", "ssgd"), "larger.csv lacks thin links, long; run larger.yaml and copy"),
     ],
