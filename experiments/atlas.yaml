@@ -1,39 +1,38 @@
 # Which algorithm reaches its target first on which network?
 #
-#   make atlas                     hours on two cores; finished runs are kept if it is interrupted
-#   testbed atlas --add my_idea    minutes: where would my_idea.py stand?
+#   make atlas                     takes hours on two cores; resumes if interrupted
+#   testbed atlas --add my_idea    takes minutes; ranks my_idea.py against the others
 #
-# Eight networks and three kinds of training. Messages weigh what ResNet-18 weighs (44.7 MB), and over home lines 2 MB. All
-# algorithms have their default settings, but for the learning rate. The five fastest in trials go on to the emulated
-# networks.
+# Eight networks and three training tasks. The payload is the size of ResNet-18 (44.7 MB), or 2 MB on residential links.
+# All hyperparameters except the learning rate are defaults. The five fastest algorithms in tuning advance to emulation.
 
-network: {preset: star, workers: 8, links: {rate: 10 Gbit/s, rtt: 1 ms}}
+network: {preset: star, workers: 8, links: {bandwidth: 10 Gbit/s, rtt: 1 ms}}
 
-workload: {data: fashion-mnist, model: softmax, batch: 32, lr: 0.05, payload: resnet18, scale: 1/150}
+workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.05, payload: resnet18, scale: 1/150}
 
 compute: {step: 200 ms, jitter: {lognormal: 0.1}}
 
 matrix:
   network:
-    equal LAN: {network.links.rate: 10 Gbit/s}
+    equal LAN: {network.links.bandwidth: 10 Gbit/s}
     unequal workers: {"compute.slowdown": [1, 1, 1, 2, 2, 3, 4, 5]}
-    slow WAN: {network.links: {rate: 155 Mbit/s, rtt: 60 ms}}
+    slow WAN: {network.links: {bandwidth: 155 Mbit/s, rtt: 60 ms}}
     slow WAN, unequal workers:
-      network.links: {rate: 155 Mbit/s, rtt: 60 ms}
+      network.links: {bandwidth: 155 Mbit/s, rtt: 60 ms}
       compute.slowdown: [1, 1, 1, 2, 2, 3, 4, 5]
     a moving slow link:
-      tune.seeds: [1001, 1002, 1003]    # each draws other links
+      tune.seeds: [1001, 1002, 1003]    # each seed slows down different links
       network:
         preset: mesh
         workers: 8
-        link: {rate: 1 Gbit/s, rtt: 1 ms}
+        link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
         events: [{every: 1 min, slow: [2, 100]}]
     ten regions: {network: aws10, "workload.scale": 1/150}
     home lines: {network: homes, "workload.payload": 2 MB, "workload.scale": 1/8}
     racks: {network: netmax-racks, "tune.seeds": [1001, 1002, 1003]}
   training:
     convex: {workload.model: softmax, horizon.target: 82 %}
-    convolutional: {workload.model: lenet, workload.batch: 16, horizon.target: 70 %, horizon.evaluate_every: 3 s}
+    convolutional: {workload.model: lenet, workload.batch_size: 16, horizon.target: 70 %, horizon.evaluate_every: 3 s}
     unlike data: {workload.model: mlp, workload.partition: {dirichlet: 0.3}, horizon.target: 80 %}
 
 algorithms:

@@ -1,8 +1,8 @@
-# What two papers say about themselves, what their readers may ask besides, and which of our experiments speak to it.
-# `testbed claims` holds them against each other; `make claims` runs the experiments first.
+# Claims of the NBSync and NetMax papers, follow-up questions, and the experiments that test them.
+# `testbed claims` evaluates existing results; `make claims` runs the experiments first.
 
 summary: |
-  **These experiments confirm neither paper's claim.** NBSync reaches its paper's factors only against baselines whose
+  **These experiments confirm neither paper's claim.** NBSync reaches the published speedups only against baselines whose
   local steps were not tuned. Its 1.69x over FedAsync is 1.17x when FedAsync takes 60 local steps instead of 10
   ([details](../docs/claims.md#limits)).
 
@@ -11,48 +11,46 @@ summary: |
   (`testbed run experiments/paper/nbsync-tuned.yaml`). It reaches NetMax's in 30 s, against 70 s for NetMax and 40 s for
   the winner, AD-PSGD (`testbed run experiments/paper/netmax-control.yaml`). The long training runs have no control.
 
-  NetMax does not reach its paper's factors: its epochs are 1.2 to 2.8 times
-  shorter than those of Prague, Allreduce-SGD and an AD-PSGD whose workers all wait, since a slow link holds up a
-  single pull and not a whole group. To the target less of that is left, because NetMax needs more epochs: it is 1.1
-  to 1.2 times faster in a minute of training, and 1.3 to 2.2 times in long training. An AD-PSGD whose passive workers
-  never wait is faster than NetMax throughout. If the plans of NetMax also count training steps, as this project
-  proposes, it comes close to its paper's factors.
+  NetMax does not reach the published speedups. Its epochs are 1.2 to 2.8 times shorter than those of Prague,
+  Allreduce-SGD and an AD-PSGD in which all workers block, because a slow link delays a single pull rather than a whole
+  group. The speedup in time to target is smaller because NetMax needs more epochs: 1.1 to 1.2x in a one-minute run and
+  1.3 to 2.2x in long runs. AD-PSGD with non-blocking passive workers is faster than NetMax throughout. With the
+  step-aware policy objective proposed by this project, NetMax comes close to the published speedups.
 
 claims:
-  - claim: "NBSync is 1.43 to 2.79 times faster than FedAvg, FedAsync, ESync and SSGD over a WAN between unequal workers"
+  - claim: "NBSync is 1.43 to 2.79 times faster than FedAvg, FedAsync, ESync and SSGD over a WAN with heterogeneous workers"
     source: "Zhou et al., IEEE Transactions on Services Computing 2023, 10.1109/TSC.2023.3304312"
     experiment: paper/nbsync.yaml
     where: {rate: 155 Mbit/s, slowdown: up to 5x}
     algorithm: nbsync
     faster_than: {ssgd: [1.43, 2.79], fedavg: [1.43, 2.79], fedasync: [1.43, 2.79], esync: [1.43, 2.79]}
     why: |
-      Nobody else computes while a model travels, which takes 4.7 s there and back, where the slowest worker takes 1 s
-      a step. That is where the gain comes from. It is as large where workers are equal (FedAvg takes 90 s, NBSync 53
-      s) and shrinks where they are very unequal (ESync 139 s, NBSync 110 s). At 500 Mbit/s, where a round trip takes
-      1.4 s, it ends: there FedAvg is as fast with equal workers, and ESync with very unequal ones. At 50 Mbit/s
-      hardly anybody else arrives at all. Against SSGD the factor is larger than the claim, as SSGD pays that way for
-      every single step. FedAvg and FedAsync take ten local steps a round throughout; 30 make FedAvg a tenth faster
-      (below). With 60, FedAsync cuts the speed-up to less than the claim, so "reproduced" holds for untuned
-      baselines only.
+      The gain comes from overlap: only NBSync computes while a model is in flight. An upload and download take 4.7 s,
+      compared with 1 s per step on the slowest worker. The gain is as large with homogeneous workers (FedAvg 90 s,
+      NBSync 53 s) and smaller with highly heterogeneous ones (ESync 139 s, NBSync 110 s). It disappears at 500 Mbit/s,
+      where the exchange takes 1.4 s: FedAvg matches NBSync with homogeneous workers, and ESync matches it with highly
+      heterogeneous ones. At 50 Mbit/s, the baselines rarely reach the target. The speedup over SSGD exceeds the claim
+      because SSGD communicates at every step. FedAvg and FedAsync take ten local steps per round throughout; 30 make
+      FedAvg 10% faster (see below). With 60, FedAsync reduces the speedup to less than the claim, so "reproduced"
+      applies to untuned baselines only.
 
-  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD where one link is slow at a time"
+  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link is slow at a time"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
     experiment: paper/netmax.yaml
     where: {network: "8 with a slow link"}
     algorithm: netmax
     faster_than: {prague: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9]}
     why: |
-      NetMax's workers do compute more, as they seldom wait. But to get to the target they need 2.1 times as many
-      samples as Prague's and 1.7 times as many as Allreduce-SGD's: a pulled model does not hold the puller's
-      gradient, which counts by half at worst. The paper's runs take hours and these a minute or two, in which the
-      slow link moves once. In runs four times as long NetMax's lead is larger (below).
+      NetMax's workers rarely block, so their throughput is higher. However, they need 2.1 times as many samples as
+      Prague and 1.7 times as many as Allreduce-SGD to reach the target: a pulled model does not contain the pulling
+      worker's gradient, whose weight is halved in the worst case. The paper's runs take hours, whereas these take a
+      minute or two and the slow link moves only once. NetMax's lead is larger in runs four times as long (see below).
 
-      AD-PSGD is ahead because half of its workers, the passive ones, never wait. Public implementations let them
-      wait, too. Such an AD-PSGD is as fast as NetMax here, and in longer training NetMax is 1.4 times faster. So who
-      compares the two has to say which AD-PSGD is meant. And NetMax's authors have published no code, so its planner
-      here is a reconstruction.
+      AD-PSGD wins because the passive half of its workers never blocks. In public implementations they do block. That
+      variant matches NetMax here, and NetMax is 1.4 times faster in longer runs, so a comparison must state which
+      variant it uses. NetMax has no published code, so its policy generator is a reconstruction.
 
-  - claim: "The same in long training, as in NetMax's paper"
+  - claim: "NetMax achieves these speedups in long runs, as in its paper"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766, whose abstract does not say whether it means the time per epoch"
     experiment: paper/netmax-epochs.yaml
     where: {network: mesh with a slow link}
@@ -60,104 +58,104 @@ claims:
     faster_than:
       {prague: [3.7, 3.7], prague-random: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
     why: |
-      A slow link holds up one pull of NetMax's, but a whole group of Prague's and the whole ring of Allreduce-SGD. So
-      their epochs take 1.9 and 2.6 times as long. To the target less of that is left, as NetMax needs ten epochs,
-      Prague seven and Allreduce-SGD eight: a pulled model holds less of what its worker has just learnt than an
-      average does.
+      A slow link delays one pull in NetMax, but a whole group in Prague and the whole ring in Allreduce-SGD, whose
+      epochs therefore take 1.9 and 2.6 times as long. The speedup in time to target is smaller because NetMax needs
+      ten epochs, Prague seven and Allreduce-SGD eight: pulling preserves less of a worker's recent progress than
+      averaging does.
 
-      It never overtakes the AD-PSGD whose passive workers do not wait. The one whose workers all pull and wait
-      (`adpsgd_pull`) is slower than NetMax, since it pulls over slow links as often as over others. With groups that
-      are formed at random, as the paper's may have been, Prague is eleven times slower per epoch.
+      NetMax never overtakes AD-PSGD with non-blocking passive workers. The variant with blocking pulls
+      (`adpsgd_pull`) is slower than NetMax because it uses slow links as often as fast ones. With random groups,
+      which the paper may have used, Prague is eleven times slower per epoch.
 
-      One worker alone reaches 91.0 % in as many epochs, and eight of NetMax's 89.4 %, so the target is 88.5 %.
+      In the same number of epochs, a single worker reaches 91.0% and eight NetMax workers 89.4%, so the target is 88.5%.
 
-      The paper's plan does not prefer fast links: its cost is the time until models agree, not until they have
-      learnt. On three servers, whose workers share ports, that makes NetMax slower than Prague, and no faster than
-      Allreduce-SGD (below).
+      The paper's policy does not favour fast links, because it minimises the time to consensus rather than the
+      training time. On three servers with shared ports, this makes NetMax slower than Prague and no faster than
+      Allreduce-SGD (see below).
 
-  - claim: "The same of NetMax with plans that count training steps, which is this project's own idea"
-    source: "Not from the paper, but held against its factors"
+  - claim: "NetMax achieves these speedups with the step-aware policy objective proposed by this project"
+    source: "Not from the paper, but compared with its speedups"
     experiment: paper/netmax-epochs.yaml
     where: {network: mesh with a slow link}
     algorithm: netmax-steps
     faster_than:
       {prague: [3.7, 3.7], prague-random: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
     why: |
-      This is about what the paper claims, but for Prague. A plan with `steps: 100` spends fewer pulls on slow links,
-      and leaves the slowest out. An epoch takes little more than half as long as with the paper's cost, while the
-      target needs as many epochs. Even so the AD-PSGD whose passive workers do not wait stays ahead.
+      The speedups roughly match the paper, except against Prague. With `steps: 100`, the policy pulls over slow links
+      less often and prunes the slowest. An epoch takes just over half as long as with the paper's objective, and the
+      number of epochs to target is unchanged. AD-PSGD with non-blocking passive workers is still faster.
 
-  - claim: "The same in thirty epochs, on the sim engine"
+  - claim: "NetMax achieves these speedups over thirty epochs on the sim engine"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
     experiment: paper/netmax-lengths.yaml
     where: {length: 30 epochs}
     algorithm: netmax
     faster_than: {prague: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
     why: |
-      In longer training NetMax is ahead of the three that wait. Its epochs are shorter than theirs, but it needs 14
-      of them, where Prague and Allreduce-SGD need 10 and 11. Twenty epochs are too few for it (below).
+      In longer runs NetMax beats the three blocking algorithms. Its epochs are shorter, but it needs 14 of them,
+      compared with 10 for Prague and 11 for Allreduce-SGD. A twenty-epoch schedule is too short for it (see below).
 
 studies:
   - question: "Why is Prague faster than Allreduce-SGD here, and slower in NetMax's paper?"
     experiment: paper/netmax-epochs.yaml
     answer: |
-      Because of how Prague forms its groups. Its better generator (`prague`) joins workers that are idle, and on
-      three servers lets one worker of each speak for the rest. Between servers it then sends 0.4 times as much as the
-      ring of Allreduce-SGD. With groups at random (`prague-random`) it is 1.5 times as much, workers wait 40 % of
-      their time for groups that wait for others, and an epoch takes 2.3 times as long as with Allreduce-SGD, or 4.1
-      times in the mesh. That is the paper's order, so its Prague may have been like this.
+      The cause is group formation. The better generator (`prague`) groups idle workers and, on three servers, uses
+      one representative per server. Its inter-server traffic is 0.4 times that of the Allreduce-SGD ring. With random
+      groups (`prague-random`) the ratio is 1.5, workers spend 40% of their time blocked on conflicting groups, and an
+      epoch takes 2.3 times as long as with Allreduce-SGD, or 4.1 times on the mesh. This matches the paper's ranking,
+      so the paper may have used random groups.
 
-      On three servers only `prague-random` is clearly slower than NetMax with the paper's cost. With plans that count
-      training steps (`netmax-steps`) it is as fast as Prague per epoch, and 1.9 times faster than Allreduce-SGD.
-  - question: "Does NetMax gain from a heavier model?"
+      On three servers, only `prague-random` is clearly slower than NetMax with the paper's objective. With the
+      step-aware objective (`netmax-steps`), NetMax matches Prague per epoch and is 1.9 times faster than Allreduce-SGD.
+  - question: "Does NetMax benefit from a larger model?"
     experiment: paper/netmax-vgg.yaml
     answer: |
-      Not against Prague. VGG-19 weighs 575 MB, which a link carries in 4.6 s, while a step takes 0.1 s. Prague's
-      generator then seldom finds two idle workers, and lets three steps of four pass without an exchange. So its
-      epochs take less than half as long as NetMax's, though its models drift apart. An epoch of Allreduce-SGD takes
-      1.8 times as long as one of NetMax, and one of the AD-PSGD that pulls and waits 1.3 times. Three epochs are too
-      few for most to arrive.
-  - question: "What of NetMax makes it fast, and what holds AD-PSGD up?"
+      Not against Prague. VGG-19 is 575 MB and takes 4.6 s to transfer, while a step takes 0.1 s. Prague's generator
+      then rarely finds two idle workers and skips the exchange in three out of four steps. Its epochs take less than
+      half as long as NetMax's, although its replicas drift apart. Relative to NetMax, an epoch takes 1.8 times as long
+      with Allreduce-SGD and 1.3 times as long with `adpsgd_pull`. Most algorithms do not reach the target in three
+      epochs.
+  - question: "Which component makes NetMax fast, and what slows down AD-PSGD?"
     experiment: paper/netmax-parts.yaml
     answer: |
-      The monitor: without it NetMax takes three times as long, and in one seed of five it does not arrive, as workers
-      go on pulling over the slow link and stand still for half a minute each time. Most of that gain is there with
-      uniform peers, too, because the plan also says how far to follow a pulled model. Leaving slow links out
-      (`netmax-pruned`, this project's own idea) does not help here.
+      The network monitor. Without it, NetMax takes three times as long and misses the target in one of five seeds,
+      because workers keep pulling over the slow link and stall for half a minute each time. Most of the gain remains
+      with uniform peer selection, because the policy also sets the mixing weight of a pulled model. Pruning slow
+      links (`netmax-pruned`, an extension by this project) does not help here.
 
-      AD-PSGD is 1.6 times slower once passive workers wait for exchanges (`adpsgd-paced`), and 1.3 times faster where
-      active ones do not wait either (`adpsgd-free`).
+      AD-PSGD is 1.6 times slower if passive workers block on exchanges (`adpsgd-paced`), and 1.3 times faster if
+      active workers do not block either (`adpsgd-free`).
   - question: "Does NetMax's lead grow in longer training?"
     experiment: paper/netmax-long.yaml
     answer: |
-      Yes. Until 83 % the slow link moves three times or more instead of once, and NetMax is 1.4 times faster than
-      Prague (range 1.3 to 1.9), 1.5 times faster than Allreduce-SGD (1.3 to 2.5) and 1.4 times faster than an
-      AD-PSGD whose passive workers wait for exchanges (1.2 to 1.7). Until 80 % it was 1.1, 1.2 and 0.9 times. It does
-      not grow to the paper's factors: here each pair of workers has a link of its own, and the ring of Allreduce-SGD
-      uses 8 of these 28, so a slow one can hold it up for two sevenths of the time and not for longer. AD-PSGD whose
-      passive workers never wait is 1.4 times faster than NetMax.
-  - question: "How long must training be before NetMax overtakes whom?"
+      Yes. With a target of 83%, the slow link moves at least three times instead of once. NetMax is then 1.4 times
+      faster than Prague (range 1.3 to 1.9), 1.5 times faster than Allreduce-SGD (1.3 to 2.5) and 1.4 times faster than
+      AD-PSGD with blocking passive workers (1.2 to 1.7). At 80%, the speedups were 1.1, 1.2 and 0.9. They stay below
+      the published values: each pair of workers has a dedicated link, and the Allreduce-SGD ring uses 8 of these 28,
+      so the slow link affects it only two sevenths of the time. AD-PSGD with non-blocking passive workers is 1.4 times
+      faster than NetMax.
+  - question: "How long must training be for NetMax to overtake the baselines?"
     experiment: paper/netmax-lengths.yaml
     answer: |
-      Thirty epochs are enough, and twenty are not. In thirty, NetMax comes within a point of what one worker reaches
-      after 305 s, before Prague (425 s), the AD-PSGD whose workers all pull and wait (470 s) and Allreduce-SGD (660
-      s). In ten and twenty only Prague and Allreduce-SGD come so far, since all workers learn from each of their
-      steps. In two and five nobody does. With plans that count training steps (`netmax-steps`) it takes 195 s, which
-      is 2.2, 2.4 and 3.4 times faster than these three. The AD-PSGD whose passive workers never wait needs thirty
-      epochs as well, and is ahead with 155 s. An epoch takes equally long in short and in long training.
-  - question: "What does NBSync gain from a bound on local steps, and from its workers' momentum?"
+      Thirty epochs are enough, but twenty are not. With thirty, NetMax comes within one percentage point of
+      single-worker accuracy after 305 s, ahead of Prague (425 s), `adpsgd_pull` (470 s) and Allreduce-SGD (660 s).
+      With ten or twenty, only Prague and Allreduce-SGD reach the target, because all workers benefit from each step.
+      With two or five, no algorithm does. The step-aware objective (`netmax-steps`) takes 195 s, which is 2.2, 2.4 and
+      3.4 times faster than those three. AD-PSGD with non-blocking passive workers also needs thirty epochs, and leads
+      with 155 s. The time per epoch does not depend on the length of training.
+  - question: "Does NBSync benefit from bounded local steps or from local momentum?"
     experiment: paper/nbsync-parts.yaml
     answer: |
-      A bound costs time here: with ten local steps a round NBSync takes 1.9 times as long, as workers wait again.
-      Counting changes per local step (`nbsync-normalised`) does not pay either. Nor does momentum: what a worker has
-      gathered carries on in the direction of a model that is gone, and NBSync does not arrive, not even if that is
-      reset whenever a global model arrives (`nbsync-reset`). FedAvg does gain from momentum, and from 30 local steps
-      instead of 10. Fastest of all is NBSync without momentum.
-  - question: "Do congestion control and the length of queues change the order?"
+      No. With at most ten local steps per round, workers block again and NBSync takes 1.9 times as long. Normalising
+      updates by the number of local steps (`nbsync-normalised`) does not help either. With momentum, the buffer is
+      stale once the global model replaces the local one, and NBSync misses the target even if the buffer is reset at
+      that point (`nbsync-reset`). FedAvg does benefit from momentum, and from 30 local steps instead of 10. NBSync
+      without momentum is the fastest overall.
+  - question: "Do congestion control and queue size change the ranking?"
     experiment: paper/transport.yaml
     answer: |
-      No. NBSync comes first all four times, then FedAsync, ESync, FedAvg and SSGD, though NBSync and FedAsync are
-      within what seeds differ by, but for CUBIC with long queues. The times do change: BBR fills a 100 ms link again
-      sooner after every pause, which makes FedAsync and ESync up to 1.4 times faster and lets SSGD arrive at all. A
-      queue of four times the bandwidth-delay product instead of a quarter helps NBSync under CUBIC (34 s instead of
-      42 s), and changes little for the others.
+      No. In all four settings the order is NBSync, FedAsync, ESync, FedAvg and SSGD, although the gap between the
+      first two is within seed variation except for CUBIC with long queues. The times do change. BBR saturates a 100 ms
+      link sooner after each idle period, which makes FedAsync and ESync up to 1.4 times faster and lets SSGD reach the
+      target. Increasing the queue from a quarter to four times the bandwidth-delay product helps NBSync under CUBIC
+      (34 s instead of 42 s) and has little effect on the others.

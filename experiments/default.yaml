@@ -1,4 +1,4 @@
-# Which of NBSync, NetMax, FedAvg, AD-PSGD and SSGD reaches 75 % first with heterogeneous links and workers and non-IID
+# Which of NBSync, NetMax, FedAvg, AD-PSGD and SSGD reaches 75% first with heterogeneous links and workers and non-IID
 # data?
 #
 #   testbed run experiments/default.yaml
@@ -10,7 +10,7 @@ workers: {container: installed}    # a container for each worker; needs no daemo
 workload:
   data: fashion-mnist
   model: softmax
-  batch: 32
+  batch_size: 32
   lr: 0.02                   # for algorithms that do not set their own
   partition: {classes: 4}    # each worker holds four of the ten classes
   payload: 200 kB            # the size of a model on the network

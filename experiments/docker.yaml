@@ -4,21 +4,21 @@
 #   sudo .venv/bin/testbed run experiments/docker.yaml
 #
 # Small enough for two cores, and not tuned. The links only limit bandwidth, so that any kernel can run it. If yours has
-# netem (`testbed doctor live`), add latency: {rate: 8 Mbit/s, rtt: 40 ms}.
+# netem (`testbed doctor live`), add latency: {bandwidth: 8 Mbit/s, rtt: 40 ms}.
 
 network:
   preset: star
   workers: 4
   links:
-    - {rate: 20 Mbit/s, rtt: 0 ms}
-    - {rate: 10 Mbit/s, rtt: 0 ms}
-    - {rate: 8 Mbit/s, rtt: 0 ms}
-    - {rate: 4 Mbit/s, rtt: 0 ms}
+    - {bandwidth: 20 Mbit/s, rtt: 0 ms}
+    - {bandwidth: 10 Mbit/s, rtt: 0 ms}
+    - {bandwidth: 8 Mbit/s, rtt: 0 ms}
+    - {bandwidth: 4 Mbit/s, rtt: 0 ms}
 
 workers:
   container: {image: wan-testbed, cpus: 0.5, memory: 1 GB}
 
-workload: {data: digits, model: softmax, batch: 32, lr: 0.1, partition: {classes: 5}, payload: 30 kB}
+workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1, partition: {classes: 5}, payload: 30 kB}
 
 compute:
   step: 100 ms

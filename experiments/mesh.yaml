@@ -1,11 +1,11 @@
-# Ten regions of a cloud, a server in one of them: does fewer, longer rounds pay on a mesh of thin links?
+# Do fewer, longer rounds help on a low-bandwidth mesh of ten cloud regions with one parameter server?
 #
 #   testbed run experiments/mesh.yaml
-#   testbed calibrate experiments/mesh.yaml     how far the sim engine is off on this network
+#   testbed calibrate experiments/mesh.yaml     measures the error of the sim engine on this network
 
-network: aws10-hundredth    # topologies/aws10-hundredth.yaml: measured round trips, a hundredth of the rates
+network: aws10-hundredth    # topologies/aws10-hundredth.yaml: measured RTTs, 1% of the measured bandwidth
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 40 ms

@@ -1,13 +1,13 @@
-# Unequal workers behind thin links: the regime that NBSync was made for.
+# Heterogeneous workers on low-bandwidth links, the regime that NBSync was designed for.
 #
 #   testbed run experiments/nbsync-regime.yaml
 
 network:
   preset: star
   workers: 8
-  links: {rate: 10 Mbit/s, rtt: 100 ms}
+  links: {bandwidth: 10 Mbit/s, rtt: 100 ms}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 40 ms

@@ -1,18 +1,18 @@
-# Where NBSync's delay of one round makes the global model swing, with a period of six rounds: compare the losses of
+# NBSync's one-round staleness can make the global model oscillate with a period of six rounds. Compare the losses of
 # nbsync-5 and fedavg-5 in metrics.parquet, and their accuracies in the figure.
 #
 #   testbed run experiments/nbsync-swings.yaml
 #
-# A model W goes to W_r - s W_{r-1} in NBSync and to (1 - s) W_r in FedAvg, with s the share of the way to the optimum
-# that local steps go (W counted from there). Where s is near 1 the first swings and the second is there. Five steps
-# with a large learning rate are enough; with two at most the swings die out.
+# Let W be the offset from the optimum and s the fraction of it that local training removes. The next model is W_r - s
+# W_{r-1} in NBSync and (1 - s) W_r in FedAvg. For s near 1, NBSync oscillates while FedAvg converges immediately. Five
+# steps at a large learning rate trigger this; with at most two, the oscillation decays.
 
 network:
   preset: star
   workers: 4
-  links: {rate: 100 Mbit/s, rtt: 2 s}
+  links: {bandwidth: 100 Mbit/s, rtt: 2 s}
 
-workload: {data: digits, model: softmax, batch: 128, lr: 1.0}
+workload: {data: digits, model: softmax, batch_size: 128, lr: 1.0}
 
 compute: {step: 40 ms}
 

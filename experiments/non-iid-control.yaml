@@ -1,10 +1,10 @@
-# The other half of non-iid.yaml: the same in all but the data, of which every site holds a random share.
+# Control for non-iid.yaml: the same experiment with IID data.
 #
 #   testbed run experiments/non-iid-control.yaml
 
-network: {preset: star, workers: 10, links: {rate: 20 Mbit/s, rtt: 60 ms}}
+network: {preset: star, workers: 10, links: {bandwidth: 20 Mbit/s, rtt: 60 ms}}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1, partition: iid}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1, partition: iid}
 
 compute: {step: 40 ms, jitter: {lognormal: 0.1}}
 

@@ -1,15 +1,15 @@
-# What do local steps cost when every site has its own kind of data?
+# How much does non-IID data slow down training with local steps?
 #
 #   testbed run experiments/non-iid.yaml
-#   testbed run experiments/non-iid-control.yaml      the same with iid data
+#   testbed run experiments/non-iid-control.yaml      the same experiment with IID data
 #
-# Ten sites hold equal amounts, but mostly of a few classes each (partition.png shows which). In 50 local steps their
-# models drift apart, and FedAvg's mean of them suffers: 80 % after 26 s instead of 8 s, 84.3 % at the end instead of
-# 86.7 %. SSGD averages every gradient and hardly notices: 32 s both times, 83.2 % and 83.7 %.
+# Ten sites hold equally many samples with skewed labels (see partition.png). With 50 local steps, client drift delays
+# FedAvg's time to 80% from 8 s to 26 s and lowers its final accuracy from 86.7% to 84.3%. SSGD averages every gradient
+# and is barely affected: 32 s in both cases, and 83.2% instead of 83.7%.
 
-network: {preset: star, workers: 10, links: {rate: 20 Mbit/s, rtt: 60 ms}}
+network: {preset: star, workers: 10, links: {bandwidth: 20 Mbit/s, rtt: 60 ms}}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1, partition: {dirichlet: 0.1}}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1, partition: {dirichlet: 0.1}}
 
 compute: {step: 40 ms, jitter: {lognormal: 0.1}}
 

@@ -1,22 +1,22 @@
-# Small enough for any machine to carry in real time: do the virtual and the live engine say the same?
+# Do the virtual and live engines agree? This experiment is small enough to run in real time on any machine.
 #
 #   testbed run experiments/real-time.yaml                  a few seconds
-#   testbed run --engine live experiments/real-time.yaml    as long as it says: 40 s for each algorithm
-#   python benchmarks/agreement.py                          both, side by side
+#   testbed run --engine live experiments/real-time.yaml    40 s per algorithm
+#   python benchmarks/agreement.py                          runs and compares both
 #
-# Nothing here hangs by a hair: TCP keeps its window in a pause, and queues hold a whole message. Otherwise a packet that
-# is a millisecond late can decide how long messages take for the rest of a run, in real time and in virtual time alike.
+# The setup is insensitive to timing noise: TCP keeps its window while idle, and queues hold an entire message.
+# Otherwise, one packet delayed by a millisecond could change transfer times for the rest of the run, on either engine.
 
 network:
   preset: star
   workers: 3
   links:
-    - {rate: 8 Mbit/s, rtt: 20 ms, queue: 100 kB}
-    - {rate: 4 Mbit/s, rtt: 50 ms, queue: 100 kB}
-    - {rate: 4 Mbit/s, rtt: 100 ms, queue: 100 kB}
+    - {bandwidth: 8 Mbit/s, rtt: 20 ms, queue: 100 kB}
+    - {bandwidth: 4 Mbit/s, rtt: 50 ms, queue: 100 kB}
+    - {bandwidth: 4 Mbit/s, rtt: 100 ms, queue: 100 kB}
   tcp: {slow_start_after_idle: false}
 
-workload: {data: digits, model: mlp, batch: 32, lr: 0.2, payload: 60 kB}
+workload: {data: digits, model: mlp, batch_size: 32, lr: 0.2, payload: 60 kB}
 
 compute:
   step: 200 ms

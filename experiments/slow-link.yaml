@@ -1,17 +1,17 @@
-# Eight equal workers, and one of the eight links up to a hundred times slower, another one every five minutes.
+# Eight homogeneous workers on a star. Every five minutes, a new random link becomes up to 100 times slower.
 #
 #   testbed run experiments/slow-link.yaml
 #
-# The seed says which link is slow when and by how much; every algorithm meets the same.
+# The seed determines the slowdown schedule, which is the same for every algorithm.
 
 network:
   preset: star
   workers: 8
-  links: {rate: 5 Mbit/s, rtt: 4 ms}
+  links: {bandwidth: 5 Mbit/s, rtt: 4 ms}
   events:
     - {every: 5 min, slow: [2, 100]}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 2 s

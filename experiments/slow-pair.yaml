@@ -1,18 +1,18 @@
-# NetMax's own set-up: eight peers, each pair with a link of its own, and one of the 28 links up to a hundred times
-# slower, another one every five minutes. A pull takes about twice as long as a step.
+# The setup of the NetMax paper: eight peers in a full mesh. Every five minutes, a new one of the 28 links becomes up to
+# 100 times slower. A pull takes about twice as long as a step.
 #
 #   testbed run experiments/slow-pair.yaml
 #
-# slow-link.yaml is the harder case: there all that a worker sends and gets goes over the slow link.
+# slow-link.yaml is harder, because all traffic of the affected worker crosses the slow link.
 
 network:
   preset: mesh
   workers: 8
-  link: {rate: 2 Mbit/s, rtt: 4 ms}
+  link: {bandwidth: 2 Mbit/s, rtt: 4 ms}
   events:
     - {every: 5 min, slow: [2, 100]}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 500 ms
@@ -23,7 +23,7 @@ algorithms:
   - adpsgd
   - prague
   - netmax: {period: 20}
-  - {use: netmax, label: netmax-prune, period: 20, prune: true}    # this project's own addition to it
+  - {use: netmax, label: netmax-prune, period: 20, prune: true}    # an extension by this project
 
 seeds: 1..3
 

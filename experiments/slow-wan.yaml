@@ -1,15 +1,15 @@
-# Eight equal workers behind thin links: who needs the network least?
+# Which algorithm is the most communication-efficient? Eight homogeneous workers on low-bandwidth links.
 #
 #   testbed run experiments/slow-wan.yaml
 #
-# A model of 0.2 MB takes 0.16 s at 10 Mbit/s and a round trip 0.1 s, where a step takes 40 ms.
+# Sending the 0.2 MB model takes 0.16 s at 10 Mbit/s and the RTT is 0.1 s, while a step takes 40 ms.
 
 network:
   preset: star
   workers: 8
-  links: {rate: 10 Mbit/s, rtt: 100 ms}
+  links: {bandwidth: 10 Mbit/s, rtt: 100 ms}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 40 ms

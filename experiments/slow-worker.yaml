@@ -1,16 +1,16 @@
-# Eight sites on a fast network whose workers compute at speeds of 1 to 10: who is held up by the slowest?
+# Which algorithms tolerate stragglers? Eight workers on a fast network, with step times that differ by up to 10x.
 #
 #   testbed run experiments/slow-worker.yaml
 #
-# Barriers at every step (SSGD, Allreduce-SGD) go at the pace of the slowest worker; ESync fits its local steps to it,
-# and what is asynchronous does not wait at all.
+# With a barrier at every step, SSGD and Allreduce-SGD run at the speed of the slowest worker. ESync adapts the number
+# of local steps to the straggler, and asynchronous methods do not wait for it.
 
 network:
   preset: star
   workers: 8
-  links: {rate: 1 Gbit/s, rtt: 4 ms}
+  links: {bandwidth: 1 Gbit/s, rtt: 4 ms}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 100 ms

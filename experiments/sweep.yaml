@@ -1,15 +1,15 @@
-# Two algorithms on six networks and kinds of workers, in a minute or two on the sim engine.
+# Sweep of two algorithms over bandwidth and worker heterogeneity (six cells). Takes 1 to 2 min on the sim engine.
 #
 #   testbed run experiments/sweep.yaml
 
-network: {preset: star, workers: 4, links: {rate: 10 Mbit/s, rtt: 40 ms}}
-workload: {data: fashion-mnist, model: softmax, batch: 32, lr: 0.02}
+network: {preset: star, workers: 4, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}
+workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.02}
 compute: {step: 40 ms}
 matrix:
-  network.links.rate: [1 Mbit/s, 10 Mbit/s, 100 Mbit/s]
-  compute.slowdown: {equal: 1, mixed: [1, 1, 2, 4]}     # names for values that are no single word
+  network.links.bandwidth: [1 Mbit/s, 10 Mbit/s, 100 Mbit/s]
+  compute.slowdown: {equal: 1, mixed: [1, 1, 2, 4]}     # non-scalar values need labels
 algorithms: [ssgd, {fedavg: {local_steps: 10}}]
-tune: {lr: [0.005, 0.02, 0.08], seeds: [1001]}          # every algorithm tries these first, and takes what suits it best
+tune: {lr: [0.005, 0.02, 0.08], seeds: [1001]}          # selects the best learning rate for each algorithm
 seeds: 1..3
 horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80 %}
 engine: sim

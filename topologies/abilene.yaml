@@ -1,14 +1,14 @@
-# Abilene, the backbone that joined American universities until 2007: eleven cities, fourteen links.
+# Abilene, the US research backbone until 2007: eleven cities and fourteen links.
 #
-# Any other of the 700 networks of the package topohub is had in the same way, in an experiment too:
+# Any of topohub's 700 networks can be used in the same way, including directly in an experiment:
 #
-#   network: {topohub: sndlib/polska, rate: 1 Gbit/s, workers: 8}
+#   network: {topohub: sndlib/polska, bandwidth: 1 Gbit/s, workers: 8}
 #
-# Delays follow from the links' lengths, 4.9 us per km. The rate is made up, a hundredth of the real 10 Gbit/s.
+# Delays are derived from link lengths at 4.9 us per km. The bandwidth is 1% of the real 10 Gbit/s.
 #
-# Source: the Internet Topology Zoo (topology-zoo.org), as the package topohub (MIT licence) has it.
+# Source: the Internet Topology Zoo (topology-zoo.org), via the topohub package (MIT licence).
 
 topohub: topozoo/Abilene
 source: Internet Topology Zoo, topohub (MIT)
-rate: 100 Mbit/s
-lan: {rate: 1 Gbit/s, delay: 50 us}
+bandwidth: 100 Mbit/s
+lan: {bandwidth: 1 Gbit/s, delay: 50 us}

@@ -1,14 +1,14 @@
-# aws10 with a hundredth of the measured rates: 2.8 to 11.6 Mbit/s.
+# aws10 with 1% of the measured bandwidth: 2.8 to 11.6 Mbit/s.
 #
-# That loads a link with a model of 0.4 MB as the full rate is loaded by one of 40 MB.
-# The source, and what its numbers mean, stand in aws10.yaml.
+# A 0.4 MB model loads these links as much as a 40 MB model loads the original ones.
+# See aws10.yaml for the source and interpretation of the data.
 
 matrix: aws10.csv
-slow: 100    # rates are divided by this
-source: DS3Lab/DT-FM (MIT), rates divided by 100
-lan: {rate: 1 Gbit/s, delay: 50 us}
+slow: 100    # bandwidth divisor
+source: DS3Lab/DT-FM (MIT), bandwidth divided by 100
+lan: {bandwidth: 1 Gbit/s, delay: 50 us}
 
-# Ranks follow this order; the server is beside the first worker.
+# Ranks follow this order; the server is colocated with the first worker.
 workers:
   {virginia: 1, ohio: 1, oregon: 1, ireland: 1, london: 1, frankfurt: 1, tokyo: 1, seoul: 1, singapore: 1, sydney: 1}
 

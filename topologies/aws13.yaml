@@ -1,17 +1,17 @@
-# Thirteen regions of AWS, all 78 pairs joined: measured one-way delays, which differ a little by direction.
+# Full mesh of thirteen AWS regions (78 links) with measured, slightly asymmetric one-way delays.
 #
-# Nobody measured what the links carry, so an experiment has to say it:
+# The source has no bandwidth data, so the experiment must specify it:
 #
-#   network: {use: aws13, rate: 100 Mbit/s}                                            a worker at every region
-#   network: {use: aws13, rate: 100 Mbit/s, workers: {london: 2, tokyo: 1}, server: tokyo}
+#   network: {use: aws13, bandwidth: 100 Mbit/s}                                            one worker per region
+#   network: {use: aws13, bandwidth: 100 Mbit/s, workers: {london: 2, tokyo: 1}, server: tokyo}
 #
 # Source: cometbft/cometbft (Apache-2.0 licence), test/e2e/pkg/latency/aws-latencies.csv at 8b85a3b.
 
 matrix: aws13.csv
 source: cometbft/cometbft (Apache-2.0)
-lan: {rate: 10 Gbit/s, delay: 50 us}
+lan: {bandwidth: 10 Gbit/s, delay: 50 us}
 
-# Latitude and longitude of the places after which AWS names its regions, for drawings.
+# Latitude and longitude of each region's nominal location, for maps.
 places:
   {virginia: [38.9, -77.4], canada: [45.5, -73.6], california: [37.4, -122.0], london: [51.5, -0.1],
   oregon: [45.8, -119.7], ireland: [53.3, -6.3], frankfurt: [50.1, 8.7], sao-paulo: [-23.5, -46.6],

@@ -1,17 +1,17 @@
-# Eight homes and phones around a server: much less goes up than comes down.
+# Eight residential and mobile clients on asymmetric links to a server.
 #
-# Typical tariffs of the 2020s and typical delays to a server in the same country. No measurement stands behind them.
+# Typical consumer bandwidths of the 2020s and typical domestic latencies; not based on measurements.
 
 preset: star
-source: typical tariffs, no measurement
+source: typical values, not measured
 links:
-  # `up` leads towards the server. What is written once holds for both directions.
-  - {delay: 3 ms, up: {rate: 500 Mbit/s}, down: {rate: 1 Gbit/s}}                  # w1: fibre
-  - {delay: 4 ms, up: {rate: 100 Mbit/s}, down: {rate: 300 Mbit/s}}                # w2: fibre
-  - {delay: 10 ms, up: {rate: 50 Mbit/s}, down: {rate: 500 Mbit/s}}                # w3: cable
-  - {delay: 10 ms, up: {rate: 40 Mbit/s}, down: {rate: 100 Mbit/s}}                # w4: VDSL
-  - {delay: 12 ms, up: {rate: 10 Mbit/s}, down: {rate: 50 Mbit/s}}                 # w5: VDSL, further from the exchange
-  - {delay: 20 ms, up: {rate: 1 Mbit/s}, down: {rate: 16 Mbit/s}}                  # w6: ADSL
-  - {delay: 25 ms, jitter: 5 ms, up: {rate: 15 Mbit/s}, down: {rate: 50 Mbit/s}}   # w7: LTE
-  - {delay: 30 ms, jitter: 8 ms, up: {rate: 5 Mbit/s}, down: {rate: 20 Mbit/s}}    # w8: LTE, at the edge of a cell
-lan: {rate: 1 Gbit/s, delay: 50 us}
+  # `up` is towards the server. Keys outside `up` and `down` apply to both directions.
+  - {delay: 3 ms, up: {bandwidth: 500 Mbit/s}, down: {bandwidth: 1 Gbit/s}}                  # w1: fibre
+  - {delay: 4 ms, up: {bandwidth: 100 Mbit/s}, down: {bandwidth: 300 Mbit/s}}                # w2: fibre
+  - {delay: 10 ms, up: {bandwidth: 50 Mbit/s}, down: {bandwidth: 500 Mbit/s}}                # w3: cable
+  - {delay: 10 ms, up: {bandwidth: 40 Mbit/s}, down: {bandwidth: 100 Mbit/s}}                # w4: VDSL
+  - {delay: 12 ms, up: {bandwidth: 10 Mbit/s}, down: {bandwidth: 50 Mbit/s}}                 # w5: VDSL, long line
+  - {delay: 20 ms, up: {bandwidth: 1 Mbit/s}, down: {bandwidth: 16 Mbit/s}}                  # w6: ADSL
+  - {delay: 25 ms, jitter: 5 ms, up: {bandwidth: 15 Mbit/s}, down: {bandwidth: 50 Mbit/s}}   # w7: LTE
+  - {delay: 30 ms, jitter: 8 ms, up: {bandwidth: 5 Mbit/s}, down: {bandwidth: 20 Mbit/s}}    # w8: LTE, cell edge
+lan: {bandwidth: 1 Gbit/s, delay: 50 us}

@@ -1,15 +1,15 @@
-# Ten regions of IBM Cloud, all 45 pairs joined: mean round-trip times of September 2024.
+# Full mesh of ten IBM Cloud regions (45 links) with mean RTTs from September 2024.
 #
-# Nobody measured what the links carry, so an experiment has to say it:
+# The source has no bandwidth data, so the experiment must specify it:
 #
-#   network: {use: ibm10, rate: 100 Mbit/s}
+#   network: {use: ibm10, bandwidth: 100 Mbit/s}
 #
 # Source: IBM Cloud's documentation of its virtual private clouds (ibm-cloud-docs/vpc), page on network latency,
 # 31 August to 29 September 2024. Its measurements are cited as facts; the page states no licence for them.
 
 matrix: ibm10.csv
 source: IBM Cloud Docs, VPC network latency
-lan: {rate: 10 Gbit/s, delay: 50 us}
+lan: {bandwidth: 10 Gbit/s, delay: 50 us}
 
 places:
   {dallas: [32.8, -96.8], toronto: [43.7, -79.4], washington: [38.9, -77.0], frankfurt: [50.1, 8.7],

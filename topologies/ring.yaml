@@ -1,8 +1,8 @@
-# Eight sites in a ring: what is far apart passes every link between.
+# Ring of eight sites. Traffic between distant sites takes multiple hops.
 #
-# Made up, no measurement: a tenth of a gigabit, and 10 ms from site to site.
+# Synthetic: 100 Mbit/s and a one-way delay of 10 ms per link.
 
 preset: ring
 workers: 8
-link: {rate: 100 Mbit/s, delay: 10 ms}
-lan: {rate: 1 Gbit/s, delay: 50 us}
+link: {bandwidth: 100 Mbit/s, delay: 10 ms}
+lan: {bandwidth: 1 Gbit/s, delay: 50 us}

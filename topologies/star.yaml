@@ -1,9 +1,9 @@
-# Four sites around a server, each with a tenth of a gigabit and a continent's delay.
+# Four sites around a parameter server, with 100 Mbit/s links and continental latency.
 #
-#   network: star                                  in an experiment takes it as it is;
-#   network: {use: star, tcp: {congestion: bbr}}   takes it with other connections.
+#   network: star                                  use it unchanged
+#   network: {use: star, tcp: {congestion: bbr}}   override the TCP settings
 
 preset: star
 workers: 4
-links: {rate: 100 Mbit/s, delay: 25 ms}    # one-way; every link alike
-lan: {rate: 1 Gbit/s, delay: 50 us}        # between a host and its site's router
+links: {bandwidth: 100 Mbit/s, delay: 25 ms}    # one-way delay; applies to all links
+lan: {bandwidth: 1 Gbit/s, delay: 50 us}        # between a host and its site's router

@@ -5,9 +5,9 @@
 # Its times depend on neither the links nor the engine, so two sets of workers cover all networks with eight workers. The
 # learning rate is the middle one of the atlas's three, and the horizon exceeds the time of its slowest winner.
 
-network: {preset: star, workers: 8, links: {rate: 10 Gbit/s, rtt: 1 ms}}
+network: {preset: star, workers: 8, links: {bandwidth: 10 Gbit/s, rtt: 1 ms}}
 
-workload: {data: fashion-mnist, model: softmax, batch: 32, lr: 0.2}
+workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.2}
 
 compute: {step: 200 ms, jitter: {lognormal: 0.1}}
 

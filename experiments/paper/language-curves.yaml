@@ -1,9 +1,9 @@
-# What does DiLoCo lose by talking less? Four workers train a small transformer on the characters of Shakespeare's plays,
-# on links so fast that only the number of steps counts: with its messages, a step takes a second.
+# How does DiLoCo's model quality depend on the synchronisation interval? Four workers train a small character-level
+# transformer on Tiny Shakespeare. Communication time is negligible, and each step takes one second in total.
 #
-#   testbed report experiments/paper/language-curves.yaml      compares the runs that come with the project
+#   testbed report experiments/paper/language-curves.yaml      compares the bundled results
 #   testbed data get tiny-shakespeare
-#   testbed run experiments/paper/language-curves.yaml --results again      five hours on two cores
+#   testbed run experiments/paper/language-curves.yaml --results rerun      five hours on two cores
 #
 # Published for the same model and settings, after 3,000 steps: a test loss of 1.531 (data-parallel), 1.534 (DiLoCo, 50
 # local steps), 1.594 (250), 1.670 (500), with a range of 0.017 over three seeds. From torch_diloco/results in
@@ -12,21 +12,21 @@
 network:
   preset: mesh
   workers: 4
-  link: {rate: 100 Gbit/s, rtt: 100 us}
+  link: {bandwidth: 100 Gbit/s, rtt: 100 us}
 
 workload:
   data: tiny-shakespeare
   model: transformer
-  partition: contiguous    # a quarter of the text for each
-  batch: 32
-  optimiser: adamw
+  partition: contiguous    # a quarter of the text per worker
+  batch_size: 32
+  optimizer: adamw
   lr: 0.002
-  lr_warm_up: 6400         # 50 steps of four workers, from a tenth of the rate on; published curves start at a fiftieth
+  lr_warm_up: 6400         # 50 steps of four workers, starting at 10% of lr; the published runs start at 2%
   weight_decay: 0.1
 
-compute: {step: 999 ms}    # so that at 100 s the 100th step is over and averaged, and not half a millisecond later
+compute: {step: 999 ms}    # lets step 100 and its averaging finish before the evaluation at 100 s
 
-algorithms:                # settings as published for this model; nothing is tuned
+algorithms:                # published hyperparameters for this model; no tuning
   - {use: diloco, label: diloco-50, local_steps: 50}
   - allreduce: {chunks: 1}
   - {use: diloco, label: diloco-250, local_steps: 250}

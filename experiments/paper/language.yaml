@@ -1,22 +1,22 @@
-# Which method trains a language model first over a wide-area network? Four sites with a link of 1 Gbit/s each. A small
-# transformer learns, and weighs as much as one of 150 million parameters: an all-reduce takes seven steps' time.
+# Which method trains a language model fastest over a WAN? Four sites with 1 Gbit/s links train a small transformer
+# whose payload matches a 150M-parameter model, so an all-reduce takes as long as seven steps.
 #
 #   testbed data get tiny-shakespeare
 #   testbed run experiments/paper/language.yaml             more than four hours on two cores
 #
-# language-curves.yaml has the same training without a network.
+# language-curves.yaml runs the same task with negligible communication time.
 
 network:
   preset: star
   workers: 4
-  links: {rate: 1 Gbit/s, rtt: 20 ms}    # 40 ms from worker to worker
+  links: {bandwidth: 1 Gbit/s, rtt: 20 ms}    # 40 ms from worker to worker
 
 workload:
   data: tiny-shakespeare
   model: transformer
-  partition: contiguous    # a quarter of the text for each
-  batch: 32
-  optimiser: adamw
+  partition: contiguous    # a quarter of the text per worker
+  batch_size: 32
+  optimizer: adamw
   lr: 0.002
   lr_warm_up: 6400         # 50 steps of four workers
   weight_decay: 0.1
@@ -25,7 +25,7 @@ workload:
 
 compute: {step: 1 s}
 
-algorithms:                # nothing is tuned: settings are the papers', and the learning rate is AdamW's for this model
+algorithms:                # no tuning: published hyperparameters, and this model's AdamW learning rate
   - allreduce: {chunks: 1}
   - {use: diloco, label: diloco-50, local_steps: 50}
   - {use: diloco, label: eager-50, local_steps: 50, eager: true}
@@ -33,7 +33,7 @@ algorithms:                # nothing is tuned: settings are the papers', and the
   - decoupled_diloco
   - sparseloco
   - noloco
-  - async_diloco: {synchronous_rounds: 5}    # from scratch it needs some
+  - async_diloco: {synchronous_rounds: 5}    # required when training from scratch
   - halos
   - demo: {lr: 0.0004}
   - powersgd

@@ -4,9 +4,9 @@
 #
 # One point of that sweep (500 local steps, 5 Gbit/s, 100 ms between workers, CUBIC), also with stock Linux limits.
 
-network: {preset: star, workers: 4, links: {rate: 5 Gbit/s, rtt: 50 ms, queue: 100 ms}}
+network: {preset: star, workers: 4, links: {bandwidth: 5 Gbit/s, rtt: 50 ms, queue: 100 ms}}
 
-workload: {data: digits, model: softmax, batch: 8, lr: 0.02, payload: 123.4 MB}
+workload: {data: digits, model: softmax, batch_size: 8, lr: 0.02, payload: 123.4 MB}
 
 compute: {step: 25.2 ms}
 

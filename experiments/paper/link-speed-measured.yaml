@@ -1,20 +1,20 @@
-# Do synchronisations take as long here as between four real machines? The set-up of github.com/Adnan082/diloco-measured
-# (Apache-2.0): 30.8 million parameters, and links that are limited in their rate alone.
+# Do emulated synchronisation times match those measured on four real machines? This reproduces the setup of
+# github.com/Adnan082/diloco-measured (Apache-2.0): 30.8M parameters and links that limit only bandwidth.
 #
 #   testbed run experiments/paper/link-speed-measured.yaml
 
 network:
   preset: star
   workers: 4
-  links: {rate: 1 Gbit/s, rtt: 0 ms, queue: 50 ms}
+  links: {bandwidth: 1 Gbit/s, rtt: 0 ms, queue: 50 ms}
 
-workload: {data: fashion-mnist, model: softmax, batch: 8, lr: 0.02, payload: 123.4 MB}
+workload: {data: fashion-mnist, model: softmax, batch_size: 8, lr: 0.02, payload: 123.4 MB}
 
 compute: {step: 25.2 ms}
 
 matrix:
   network.links.discipline: [fifo, fq_codel]
-  network.links.rate: [50 Mbit/s, 200 Mbit/s, 1 Gbit/s, 5 Gbit/s]
+  network.links.bandwidth: [50 Mbit/s, 200 Mbit/s, 1 Gbit/s, 5 Gbit/s]
 
 algorithms: [{diloco: {local_steps: 32}}]
 

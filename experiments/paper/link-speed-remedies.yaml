@@ -1,15 +1,15 @@
-# What helps where a long way and a few losses keep TCP from filling fast links? The set-up of link-speed.yaml with 100 ms
-# between workers, with and without losses of 0.1 %: TCP that does not start slowly after each pause, several connections
-# that share each vector, another congestion control, 4 bits a number, and workers that train on while they send.
+# What helps when latency and packet loss prevent TCP from saturating fast links? This uses the setup of link-speed.yaml
+# with a 100 ms RTT between workers, with and without 0.1% packet loss. It compares disabling slow start after idle,
+# parallel streams, BBR, 4-bit quantisation and overlapping communication with computation.
 #
 #   testbed run experiments/paper/link-speed-remedies.yaml
 
 network:
   preset: star
   workers: 4
-  links: {rate: 1 Gbit/s, rtt: 50 ms, queue: 100 ms}
+  links: {bandwidth: 1 Gbit/s, rtt: 50 ms, queue: 100 ms}
 
-workload: {data: fashion-mnist, model: softmax, batch: 8, lr: 0.02, payload: 123.4 MB}
+workload: {data: fashion-mnist, model: softmax, batch_size: 8, lr: 0.02, payload: 123.4 MB}
 
 compute: {step: 25.2 ms}
 
@@ -21,7 +21,7 @@ matrix:
     4 streams: {streams: 4}
     16 streams: {streams: 16}
     bbr: {congestion: bbr}
-  network.links.rate: [200 Mbit/s, 1 Gbit/s, 5 Gbit/s]
+  network.links.bandwidth: [200 Mbit/s, 1 Gbit/s, 5 Gbit/s]
 
 algorithms:
   - {use: diloco, label: diloco-500, local_steps: 500}

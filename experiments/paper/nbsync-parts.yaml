@@ -1,14 +1,14 @@
-# NBSync's own parts: a bound on the local steps of a round, and what becomes of a worker's momentum when a global model
-# arrives. Without momentum, and with the usual 0.9. Beside it FedAvg with more local steps than nbsync.yaml gives it.
+# Ablation of NBSync: bounding the local steps per round, and handling local momentum (0 or 0.9) when a global model
+# arrives. Also includes FedAvg with more local steps than in nbsync.yaml.
 #
 #   testbed run experiments/paper/nbsync-parts.yaml
 
 network:
   preset: star
   workers: 8
-  links: {rate: 155 Mbit/s, rtt: 30 ms}
+  links: {bandwidth: 155 Mbit/s, rtt: 30 ms}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1, payload: resnet18, scale: 1/70}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1, payload: resnet18, scale: 1/70}
 
 compute:
   step: 200 ms

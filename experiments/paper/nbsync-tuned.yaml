@@ -1,13 +1,13 @@
-# How much of NBSync's speed-up remains against a tuned FedAsync?
+# How much of NBSync's speedup remains against a tuned FedAsync?
 #
 #   testbed run experiments/paper/nbsync-tuned.yaml
 #
 # This is the headline cell of nbsync.yaml, where FedAsync takes 10 local steps. Here it takes 60. That value was chosen
 # after the study, not by a search with an equal budget for both algorithms.
 
-network: {preset: star, workers: 8, links: {rate: 155 Mbit/s, rtt: 30 ms}}
+network: {preset: star, workers: 8, links: {bandwidth: 155 Mbit/s, rtt: 30 ms}}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1, payload: resnet18, scale: 1/70}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1, payload: resnet18, scale: 1/70}
 
 compute: {step: 200 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0.1}}
 

@@ -1,21 +1,22 @@
-# NBSync's claim: 1.43 to 2.79 times faster than FedAvg, FedAsync, ESync and SSGD, where workers compute unequally fast
-# behind a WAN. The matrix shows where the gain comes from, and where it ends.
+# NBSync's claim: 1.43 to 2.79 times faster than FedAvg, FedAsync, ESync and SSGD with heterogeneous workers on a WAN.
+# The sweep shows the source and the limits of the speedup.
 #
 #   testbed run experiments/paper/nbsync.yaml
 #
 # Source: Zhou et al., "NBSync: Parallelism of Local Computing and Global Synchronization for Fast Distributed Machine
-# Learning in WANs", IEEE Transactions on Services Computing 2023, 10.1109/TSC.2023.3304312. Its text is not open: the claim
-# is the abstract's, rates, speeds and the task are ours. 155 Mbit/s is what ESync, by the same group, has between its sites.
+# Learning in WANs", IEEE Transactions on Services Computing 2023, 10.1109/TSC.2023.3304312. The paper is not open
+# access, so the claim comes from the abstract, and we chose the bandwidths, worker speeds and task. 155 Mbit/s is the
+# inter-site bandwidth in the same group's ESync paper.
 
 network:
   preset: star
   workers: 8
-  links: {rate: 155 Mbit/s, rtt: 30 ms}
+  links: {bandwidth: 155 Mbit/s, rtt: 30 ms}
 
 workload:
   data: fashion-mnist
   model: mlp
-  batch: 32
+  batch_size: 32
   lr: 0.1
   payload: resnet18       # 44.7 MB: one way takes 2.3 s
   scale: 1/70
@@ -26,7 +27,7 @@ compute:
   jitter: {lognormal: 0.1}
 
 matrix:
-  network.links.rate: [50 Mbit/s, 155 Mbit/s, 500 Mbit/s]
+  network.links.bandwidth: [50 Mbit/s, 155 Mbit/s, 500 Mbit/s]
   compute.slowdown:
     equal: 1
     up to 5x: [1, 1, 1, 2, 2, 3, 4, 5]

@@ -5,9 +5,9 @@
 # The control gets the same learning-rate trials as the algorithms there. Its times depend on neither the links nor the
 # engine.
 
-network: {preset: mesh, workers: 8, link: {rate: 1 Gbit/s, rtt: 1 ms}}
+network: {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 
-workload: {data: fashion-mnist, model: softmax, batch: 32, lr: 0.02}
+workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.02}
 
 compute: {step: 200 ms, jitter: {lognormal: 0.1}}
 

@@ -1,19 +1,17 @@
-# Is NetMax faster where its paper measured: in long training, by the time of an epoch? The learning rate drops twice, after
-# ten and fifteen epochs. One link of a full mesh is slow, another one every minute; or workers share the ports of three
-# servers.
+# Is NetMax faster per epoch in long runs, as measured in its paper? The learning rate decays after 10 and 15 epochs.
+# The networks are a full mesh with a different slow link every minute, and three servers with shared ports.
 #
 #   testbed run experiments/paper/netmax-epochs.yaml
 #
-# LeNet learns, and messages weigh what ResNet-18 weighs. One worker alone reaches 91 % in twenty epochs. `netmax-steps` plans
-# with this project's own cost, which counts training steps, too. `prague-random` forms its groups without knowing the
-# servers or who is idle.
+# The model is LeNet with the payload of ResNet-18. A single worker reaches 91% in 20 epochs. `netmax-steps` uses this
+# project's step-aware policy objective. `prague-random` forms groups regardless of placement and idleness.
 
-network: {preset: mesh, workers: 8, link: {rate: 1 Gbit/s, rtt: 1 ms}}
+network: {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 
 workload:
   data: fashion-mnist
   model: lenet
-  batch: 128
+  batch_size: 128
   lr: 0.1
   momentum: 0.9
   lr_warm_up: 120000
@@ -28,17 +26,17 @@ compute:
 matrix:
   network:
     mesh with a slow link:
-      {preset: mesh, workers: 8, link: {rate: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slow: [2, 100]}]}
+      {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slow: [2, 100]}]}
     three servers:
       sites:
         switch: {hosts: [s1]}
-        server1: {hosts: [w1, w2, w3], lan: {rate: 4 Gbit/s, delay: 50 us}}
-        server2: {hosts: [w4, w5, w6], lan: {rate: 4 Gbit/s, delay: 50 us}}
-        server3: {hosts: [w7, w8], lan: {rate: 4 Gbit/s, delay: 50 us}}
+        server1: {hosts: [w1, w2, w3], lan: {bandwidth: 4 Gbit/s, delay: 50 us}}
+        server2: {hosts: [w4, w5, w6], lan: {bandwidth: 4 Gbit/s, delay: 50 us}}
+        server3: {hosts: [w7, w8], lan: {bandwidth: 4 Gbit/s, delay: 50 us}}
       links:
-        - {between: [switch, server1], rate: 1 Gbit/s, delay: 250 us}
-        - {between: [switch, server2], rate: 1 Gbit/s, delay: 250 us}
-        - {between: [switch, server3], rate: 1 Gbit/s, delay: 250 us}
+        - {between: [switch, server1], bandwidth: 1 Gbit/s, delay: 250 us}
+        - {between: [switch, server2], bandwidth: 1 Gbit/s, delay: 250 us}
+        - {between: [switch, server3], bandwidth: 1 Gbit/s, delay: 250 us}
       server: s1
 
 algorithms:

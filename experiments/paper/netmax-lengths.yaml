@@ -1,16 +1,17 @@
-# How long must training be before NetMax overtakes whom? The learning rate drops after half and three quarters of it, and
-# the target is a point less than one worker alone reaches in as many epochs: 85.9, 87.3, 88.2 and 88.7 % (20 and 30).
+# How long must training be for NetMax to overtake the baselines? The learning rate decays at 50% and 75% of the run.
+# Each target is one percentage point below the single-worker accuracy after the same number of epochs: 85.9%, 87.3%,
+# 88.2% and 88.7% (for both 20 and 30 epochs).
 #
 #   testbed run experiments/paper/netmax-lengths.yaml
 
 network:
   preset: mesh
   workers: 8
-  link: {rate: 1 Gbit/s, rtt: 1 ms}
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
     - {every: 1 min, slow: [2, 100]}
 
-workload: {data: fashion-mnist, model: mlp, batch: 128, lr: 0.1, momentum: 0.9, payload: resnet18, scale: 1/200}
+workload: {data: fashion-mnist, model: mlp, batch_size: 128, lr: 0.1, momentum: 0.9, payload: resnet18, scale: 1/200}
 
 compute:
   step: 100 ms

@@ -1,16 +1,16 @@
-# Does a slow link that moves tell more in longer training? The network of netmax.yaml, where 80 % takes a minute or two and
-# the slow link has moved once; the last three per cent take ten times as long.
+# Does a moving slow link matter more in longer runs? In netmax.yaml, reaching 80% takes a minute or two and the slow
+# link moves once. The next three percentage points take ten times as long.
 #
 #   testbed run experiments/paper/netmax-long.yaml
 
 network:
   preset: mesh
   workers: 8
-  link: {rate: 1 Gbit/s, rtt: 1 ms}
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
     - {every: 1 min, slow: [2, 100]}
 
-workload: {data: fashion-mnist, model: softmax, batch: 32, lr: 0.02, payload: resnet18, scale: 1/1000}
+workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.02, payload: resnet18, scale: 1/1000}
 
 compute:
   step: 200 ms

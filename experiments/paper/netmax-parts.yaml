@@ -1,16 +1,16 @@
-# What of NetMax makes it fast where one link is slow: its monitor, its choice of peers, or how far it follows them? And what
-# becomes of AD-PSGD when its passive workers wait for exchanges, too, as in public implementations, or when nobody does?
+# Ablation of NetMax with one slow link: network monitor, peer selection and mixing weights. Also compares AD-PSGD with
+# blocking passive workers, as in public implementations, and with no blocking at all.
 #
 #   testbed run experiments/paper/netmax-parts.yaml
 
 network:
   preset: mesh
   workers: 8
-  link: {rate: 1 Gbit/s, rtt: 1 ms}
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
     - {every: 1 min, slow: [2, 100]}
 
-workload: {data: fashion-mnist, model: softmax, batch: 32, lr: 0.02, payload: resnet18, scale: 1/1000}
+workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.02, payload: resnet18, scale: 1/1000}
 
 compute:
   step: 200 ms

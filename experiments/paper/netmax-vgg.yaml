@@ -1,15 +1,15 @@
-# The time of an epoch where messages weigh what VGG-19 weighs: 575 MB, 13 times as much as ResNet-18. Three epochs.
+# Time per epoch, over three epochs, with the payload of VGG-19 (575 MB, 13 times that of ResNet-18).
 #
 #   testbed run experiments/paper/netmax-vgg.yaml
 
 network:
   preset: mesh
   workers: 8
-  link: {rate: 1 Gbit/s, rtt: 1 ms}
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
     - {every: 5 min, slow: [2, 100]}
 
-workload: {data: fashion-mnist, model: mlp, batch: 128, lr: 0.1, momentum: 0.9, payload: 575 MB, scale: 1/2000}
+workload: {data: fashion-mnist, model: mlp, batch_size: 128, lr: 0.1, momentum: 0.9, payload: 575 MB, scale: 1/2000}
 
 compute:
   step: 100 ms

@@ -1,14 +1,14 @@
-# Do congestion control and the length of queues decide which algorithm wins? Nothing is scaled here: a small model on slower
-# links, whose bandwidth-delay product is 250 kB. One rate for all, and no tuning.
+# Do congestion control and queue size change the ranking? A small, unscaled model runs over links with a
+# bandwidth-delay product of 250 kB. All algorithms use the same untuned learning rate.
 #
 #   testbed run experiments/paper/transport.yaml
 
 network:
   preset: star
   workers: 8
-  links: {rate: 20 Mbit/s, rtt: 100 ms}
+  links: {bandwidth: 20 Mbit/s, rtt: 100 ms}
 
-workload: {data: fashion-mnist, model: mlp, batch: 32, lr: 0.1}
+workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 
 compute:
   step: 100 ms

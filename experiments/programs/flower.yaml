@@ -1,11 +1,11 @@
-# Flower's own FedAvg with a client at each of four sites: do more local steps between its rounds pay?
+# Do more local steps per round help? Flower's FedAvg implementation with one client at each of four sites.
 network:
   preset: star
   links:
-    - {rate: 50 Mbit/s, rtt: 20 ms}
-    - {rate: 20 Mbit/s, rtt: 40 ms}
-    - {rate: 20 Mbit/s, rtt: 60 ms}
-    - {rate: 10 Mbit/s, rtt: 80 ms}
+    - {bandwidth: 50 Mbit/s, rtt: 20 ms}
+    - {bandwidth: 20 Mbit/s, rtt: 40 ms}
+    - {bandwidth: 20 Mbit/s, rtt: 60 ms}
+    - {bandwidth: 10 Mbit/s, rtt: 80 ms}
   workers: 4
 programs:
   flower-2-steps:

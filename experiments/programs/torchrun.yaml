@@ -1,14 +1,14 @@
-# Four sites train with torchrun: is DDP faster, or averaging the models after every ten steps? Beside both, the testbed's
-# own all-reduce.
+# Is DDP or local SGD with ten local steps faster across four sites? Both run under torchrun, with the built-in
+# all-reduce as a baseline.
 network:
   preset: star
   links:
-    - {rate: 50 Mbit/s, rtt: 20 ms}
-    - {rate: 20 Mbit/s, rtt: 40 ms}
-    - {rate: 20 Mbit/s, rtt: 60 ms}
-    - {rate: 10 Mbit/s, rtt: 80 ms}
+    - {bandwidth: 50 Mbit/s, rtt: 20 ms}
+    - {bandwidth: 20 Mbit/s, rtt: 40 ms}
+    - {bandwidth: 20 Mbit/s, rtt: 60 ms}
+    - {bandwidth: 10 Mbit/s, rtt: 80 ms}
   workers: 4
-workload: {data: digits, model: mlp, batch: 32, lr: 0.1}
+workload: {data: digits, model: mlp, batch_size: 32, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [allreduce]
 programs:

@@ -1,16 +1,16 @@
-# The claim of ../paper/nbsync.yaml in a minute or two: its one combination, fewer seeds and rates, a simulated network.
+# Quick version of ../paper/nbsync.yaml (1 to 2 min): one cell, fewer seeds and learning rates, and the sim engine.
 #
 #   testbed run experiments/quick/nbsync-quick.yaml
 
 network:
   preset: star
   workers: 8
-  links: {rate: 155 Mbit/s, rtt: 30 ms}
+  links: {bandwidth: 155 Mbit/s, rtt: 30 ms}
 
 workload:
   data: fashion-mnist
   model: mlp
-  batch: 32
+  batch_size: 32
   lr: 0.1
   payload: resnet18       # 44.7 MB: one way takes 2.3 s
   scale: 1/70

@@ -1,18 +1,18 @@
-# The claim of ../paper/netmax.yaml in a minute or two: its one combination, fewer seeds and rates, a simulated network.
+# Quick version of ../paper/netmax.yaml (1 to 2 min): one cell, fewer seeds and learning rates, and the sim engine.
 #
 #   testbed run experiments/quick/netmax-quick.yaml
 
 network:
   preset: mesh
   workers: 8
-  link: {rate: 1 Gbit/s, rtt: 1 ms}
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
     - {every: 1 min, slow: [2, 100]}
 
 workload:
   data: fashion-mnist
   model: softmax
-  batch: 32
+  batch_size: 32
   lr: 0.02
   payload: resnet18
   scale: 1/1000

@@ -1,29 +1,29 @@
-# Which algorithm reaches 75 % first with heterogeneous links and non-IID data?
+# Which algorithm reaches 75% first with heterogeneous links and non-IID data?
 #
 #   testbed run experiments/template.yaml
 #
 # Every quantity has a unit: bit/s to Gbit/s; us, ms, s, min, h; B, kB, KiB, MB, GB; %.
 
 network:
-  preset: star        # the server in the middle and one site per worker; `testbed network list` has other networks
+  preset: star        # the parameter server at the hub and one site per worker; see `testbed network list`
   workers: 4
   links:              # one per worker, or a single mapping for all
     # Optional: `loss: 0.1 %`, `jitter: 1 ms`, `queue: 64 kB`, `discipline: fq_codel`, `up: {...}`, `down: {...}`.
-    - {rate: 100 Mbit/s, rtt: 20 ms}
-    - {rate: 50 Mbit/s, rtt: 40 ms}
-    - {rate: 20 Mbit/s, rtt: 80 ms}
-    - {rate: 10 Mbit/s, rtt: 120 ms}
+    - {bandwidth: 100 Mbit/s, rtt: 20 ms}
+    - {bandwidth: 50 Mbit/s, rtt: 40 ms}
+    - {bandwidth: 20 Mbit/s, rtt: 80 ms}
+    - {bandwidth: 10 Mbit/s, rtt: 120 ms}
   tcp: {congestion: cubic}    # or bbr, reno
-  # events: [{every: 30 s, slow: [2, 100]}]           # links that change
-  # traffic: [{between: [w1, w2], rate: 5 Mbit/s}]    # background traffic
+  # events: [{every: 30 s, slow: [2, 100]}]                # link changes during the run
+  # traffic: [{between: [w1, w2], bandwidth: 5 Mbit/s}]    # background traffic
 
 workload:
   data: fashion-mnist # see `testbed data list`, or a custom dataset: ./mine.py:load
   model: mlp          # see `testbed models`, or a custom model: ./mine.py:net
-  batch: 32
+  batch_size: 32
   lr: 0.1
   partition: {classes: 5}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
-  # optimiser: adamw  # or sgd, nesterov, adam
+  # optimizer: adamw  # or sgd, nesterov, adam
   # payload: resnet18 # send messages as large as those of another model
 
 compute:
@@ -50,5 +50,5 @@ horizon:
 
 engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a flow-level simulation
 # workers: {container: installed}    # a container for each worker
-# failures: {w3: 30 s}               # processes that die during the run
+# failures: {w3: 30 s}               # hosts that crash during the run
 # energy: {computing: 10 W, waiting: 3 W}
