@@ -48,7 +48,7 @@ def test_huge_values_are_rejected(algorithm: AlgorithmDescription, tmp_path: Pat
     assert find_unbounded(algorithm, tmp_path) == [], "add an upper bound, such as Le(1_000_000)"
 
 
-def test_a_missing_bound_is_detected(tmp_path: Path) -> None:
+def test_detects_missing_bound(tmp_path: Path) -> None:
     source = (Path(__file__).parents[3] / "algorithms" / "divshare.py").read_text()
     (tmp_path / "mine.py").write_text(source.replace(", Le(1024)", ""))
     assert find_unbounded(describe_algorithms([str(tmp_path / "mine.py")])[-1], tmp_path) == ["fragments"]

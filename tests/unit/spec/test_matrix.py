@@ -1,4 +1,4 @@
-"""A file that stands for many: every combination once, with the value in its place and faults at its line."""
+"""Tests for matrix expansion."""
 
 from __future__ import annotations
 
@@ -19,39 +19,39 @@ matrix:
 """
 
 
-def test_every_combination_is_there_once() -> None:
-    found = cells(parse(FILE, "x.yaml"))
-    assert [cell.name for cell in found] == [
+def test_expands_cartesian_product() -> None:
+    result = cells(parse(FILE, "x.yaml"))
+    assert [cell.name for cell in result] == [
         "rate=5-Mbit-s,slowdown=equal", "rate=5-Mbit-s,slowdown=mixed",
         "rate=50-Mbit-s,slowdown=equal", "rate=50-Mbit-s,slowdown=mixed",
     ]  # fmt: skip
-    assert found[1].values == {"rate": "5 Mbit/s", "slowdown": "mixed"}
-    assert found[1].document.value == {
+    assert result[1].values == {"rate": "5 Mbit/s", "slowdown": "mixed"}
+    assert result[1].document.value == {
         "network": {"preset": "star", "links": {"rate": "5 Mbit/s", "delay": "1 ms"}},
         "compute": {"step": "10 ms", "slowdown": [1, 2]},
     }
-    assert found[2].document.value["network"]["links"]["rate"] == "50 Mbit/s"  # and the first cells are as they were
+    assert result[2].document.value["network"]["links"]["rate"] == "50 Mbit/s"
 
 
-def test_a_value_is_to_blame_at_the_line_where_the_matrix_has_it() -> None:
+def test_overrides_keep_matrix_line_numbers() -> None:
     mixed = cells(parse(FILE, "x.yaml"))[1].document
     assert mixed.line(("compute", "slowdown", 1)) == 8
     assert mixed.line(("network", "links", "rate")) == 5
     assert mixed.line(("network", "links", "delay")) == 2
 
 
-def test_without_a_matrix_there_is_one() -> None:
+def test_no_matrix_gives_single_cell() -> None:
     document = parse("a: 1", "x.yaml")
     assert [(cell.name, cell.document) for cell in cells(document)] == [("", document)]
 
 
-def test_items_of_a_list_can_be_named() -> None:
-    (one, other) = cells(parse("a: [{b: 1}, {b: 2}]\nmatrix: {'a[1].b': [3, 4]}", "x.yaml"))
-    assert one.document.value == {"a": [{"b": 1}, {"b": 3}]}
-    assert other.document.value == {"a": [{"b": 1}, {"b": 4}]}
+def test_path_can_index_list() -> None:
+    (first, second) = cells(parse("a: [{b: 1}, {b: 2}]\nmatrix: {'a[1].b': [3, 4]}", "x.yaml"))
+    assert first.document.value == {"a": [{"b": 1}, {"b": 3}]}
+    assert second.document.value == {"a": [{"b": 1}, {"b": 4}]}
 
 
-def test_fields_can_change_together() -> None:
+def test_named_axis_sets_multiple_fields() -> None:
     text = """
 a: {b: 1, c: 2}
 matrix:
@@ -69,7 +69,7 @@ matrix:
 
 
 @pytest.mark.parametrize(
-    ("matrix", "said"),
+    ("matrix", "expected"),
     [
         ("[1, 2]", "matrix: is not a mapping; write it like"),
         ("{a.b: 3}", 'matrix["a.b"]: 3 is not a list of values; write it like [1, 2].'),
@@ -85,8 +85,8 @@ matrix:
         (f"{{a: {list(range(11))}, b: {list(range(100))}}}", "expands to 1,100 experiments; the maximum is 1,000."),
     ],
 )
-def test_a_matrix_that_says_nothing_is_refused(matrix: str, said: str) -> None:
-    with pytest.raises(SpecError) as refused:
+def test_rejects_invalid_matrix(matrix: str, expected: str) -> None:
+    with pytest.raises(SpecError) as excinfo:
         cells(parse(f"a: [{{b: 1}}]\nword: aws10\nmatrix: {matrix}", "x.yaml"))
-    assert str(refused.value).startswith("x.yaml:3: ")
-    assert said in str(refused.value)
+    assert str(excinfo.value).startswith("x.yaml:3: ")
+    assert expected in str(excinfo.value)

@@ -1,4 +1,4 @@
-"""The `energy` section: what each host uses, from the file, a profile or a published device, and what is refused."""
+"""Tests for the `energy` section."""
 
 from __future__ import annotations
 
@@ -31,28 +31,28 @@ def with_energy(energy: str) -> str:
         ("./laptop.yaml", {"w1": Power(30, 8), "w2": Power(30, 8)}),
     ],
 )
-def test_who_uses_what(tmp_path: Path, energy: str, power: dict[str, Power]) -> None:
+def test_assigns_power_models_to_hosts(tmp_path: Path, energy: str, power: dict[str, Power]) -> None:
     (tmp_path / "laptop.yaml").write_text("device: Laptop\nenergy: {computing: 30 W, waiting: 8 W}\n")
     assert load(tmp_path, with_energy(energy)).power == power
 
 
-def test_the_device_that_gives_the_steps_gives_its_power_too(tmp_path: Path) -> None:
+def test_defaults_to_power_of_step_profile(tmp_path: Path) -> None:
     text = "device: Laptop\nmodel: mlp\nstep: {base: 1 ms, sample: 1 ms}\n"
     (tmp_path / "fast.yaml").write_text(text)
     (tmp_path / "known.yaml").write_text(f"{text}energy: {{computing: 30 W, waiting: 8 W}}\n")
     assert load(tmp_path, FILE.replace("40 ms", "./fast.yaml")).power == {}
-    known = FILE.replace("40 ms", "./known.yaml")
-    assert load(tmp_path, known).power["w2"] == Power(30, 8)
-    assert load(tmp_path, f"{known}energy: raspberry-pi-4\n").power["w2"] == PI
+    metered = FILE.replace("40 ms", "./known.yaml")
+    assert load(tmp_path, metered).power["w2"] == Power(30, 8)
+    assert load(tmp_path, f"{metered}energy: raspberry-pi-4\n").power["w2"] == PI
 
 
-def test_runs_do_not_depend_on_it(tmp_path: Path) -> None:
-    plain, known = (expand(load(tmp_path, text)) for text in (FILE, with_energy("raspberry-pi-4")))
-    assert [write_spec_yaml(run) for run in plain] == [write_spec_yaml(run) for run in known]
+def test_does_not_affect_run_specs(tmp_path: Path) -> None:
+    plain, metered = (expand(load(tmp_path, text)) for text in (FILE, with_energy("raspberry-pi-4")))
+    assert [write_spec_yaml(run) for run in plain] == [write_spec_yaml(run) for run in metered]
 
 
 @pytest.mark.parametrize(
-    ("energy", "fault"),
+    ("energy", "message"),
     [
         (
             "{computing: 10, waiting: 3 W}",
@@ -81,26 +81,26 @@ def test_runs_do_not_depend_on_it(tmp_path: Path) -> None:
         ("{workers: rock-5b, server: {computing: 60 W}}", "energy.server.waiting: is missing"),
     ],
 )
-def test_refusals(tmp_path: Path, energy: str, fault: str) -> None:
+def test_rejects_invalid_energy(tmp_path: Path, energy: str, message: str) -> None:
     (tmp_path / "fast.yaml").write_text("device: Laptop\nmodel: mlp\nstep: {base: 1 ms, sample: 1 ms}\n")
-    (found,) = faults(tmp_path, with_energy(energy))
-    assert found.startswith("small.yaml:10: ") and fault in found
+    (error,) = faults(tmp_path, with_energy(energy))
+    assert error.startswith("small.yaml:10: ") and message in error
 
 
-def test_a_server_that_is_not_there_or_trains(tmp_path: Path) -> None:
-    """The second one is a worker, whose energy counts already."""
+def test_rejects_missing_or_worker_server(tmp_path: Path) -> None:
+    """A server that is also a worker would be counted twice."""
     sites = "network: {sites: {a: {hosts: [h1, h2]}}, links: []"
-    asked = with_energy("{workers: rock-5b, server: {waiting: 60 W}}").replace("[ssgd]", "[gossip]")
-    after = asked[asked.index("workload:") :]
-    (absent,) = faults(tmp_path, f"{sites}}}\n{after}")
+    text = with_energy("{workers: rock-5b, server: {waiting: 60 W}}").replace("[ssgd]", "[gossip]")
+    sections = text[text.index("workload:") :]
+    (absent,) = faults(tmp_path, f"{sites}}}\n{sections}")
     assert "energy.server: the network has no server; remove it." in absent
-    (worker,) = faults(tmp_path, f"{sites}, server: h1, workers: [h1, h2]}}\n{after}")
+    (worker,) = faults(tmp_path, f"{sites}, server: h1, workers: [h1, h2]}}\n{sections}")
     assert "energy.server: h1 is also a worker, whose energy counts already; remove it." in worker
 
 
-def test_a_device_without_a_speed_gives_no_steps(tmp_path: Path) -> None:
+def test_power_only_profile_cannot_define_step(tmp_path: Path) -> None:
     (tmp_path / "board.yaml").write_text("device: Board\nenergy: {computing: 7 W, waiting: 2 W}\n")
-    (own,) = faults(tmp_path, FILE.replace("40 ms", "./board.yaml"))
-    assert 'compute.step: "./board.yaml" has no step; add it there, like "step: {base: 10 ms, sample: 1 ms}".' in own
-    (known,) = faults(tmp_path, FILE.replace("40 ms", "raspberry-pi-4"))
-    assert 'compute.step: "raspberry-pi-4" is not a duration like "40 ms"' in known
+    (custom,) = faults(tmp_path, FILE.replace("40 ms", "./board.yaml"))
+    assert 'compute.step: "./board.yaml" has no step; add it there, like "step: {base: 10 ms, sample: 1 ms}".' in custom
+    (builtin,) = faults(tmp_path, FILE.replace("40 ms", "raspberry-pi-4"))
+    assert 'compute.step: "raspberry-pi-4" is not a duration like "40 ms"' in builtin

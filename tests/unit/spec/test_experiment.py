@@ -1,4 +1,4 @@
-"""The experiment file: what it means, how it expands, and how a run survives its spec.yaml."""
+"""Tests for experiment parsing, expansion and spec.yaml round trips."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_quickstart() -> None:
     assert len(expand(experiment)) == len(experiment.algorithms) * len(experiment.seeds)
 
 
-def test_what_is_left_out(tmp_path: Path) -> None:
+def test_defaults(tmp_path: Path) -> None:
     experiment = load(tmp_path)
     assert experiment.name == "small"
     assert experiment.engine == "virtual"
@@ -48,31 +48,31 @@ def test_what_is_left_out(tmp_path: Path) -> None:
         ("_draft", "_draft"),
         ("experiment copy (1)", "experiment-copy-1"),
         ("Kopie von Köln", "Kopie-von-Koln"),
-        ("a--b-", "a--b-"),  # which could always name a folder
+        ("a--b-", "a--b-"),  # already a valid name
     ],
 )
-def test_results_lie_in_a_folder_named_after_the_file(file: str, name: str, tmp_path: Path) -> None:
+def test_derives_name_from_file(file: str, name: str, tmp_path: Path) -> None:
     (tmp_path / f"{file}.yaml").write_text(FILE)
     assert load_experiment(tmp_path / f"{file}.yaml", CATALOGUE).name == name
 
 
-def test_a_label_that_legends_would_hide_is_refused(tmp_path: Path) -> None:
-    """To matplotlib, an underscore in front marks what no legend names."""
-    (fault,) = faults(tmp_path, FILE.replace("[ssgd]", "[{use: ssgd, label: _draft}]"))
-    assert fault.endswith('"_draft" cannot name a folder; use up to 64 letters, digits, ".", "_" and "-", and start '
+def test_rejects_label_with_leading_underscore(tmp_path: Path) -> None:
+    """Matplotlib omits such labels from legends."""
+    (message,) = faults(tmp_path, FILE.replace("[ssgd]", "[{use: ssgd, label: _draft}]"))
+    assert message.endswith('invalid label "_draft"; use up to 64 letters, digits, ".", "_" and "-", and start '
                           "with a letter or a digit.")  # fmt: skip
 
 
 @pytest.mark.parametrize("file", ["上海 1", "x" * 65, "(-)"])
-def test_a_file_whose_name_would_lose_letters_needs_another(file: str, tmp_path: Path) -> None:
+def test_requires_name_if_file_name_is_unusable(file: str, tmp_path: Path) -> None:
     (tmp_path / f"{file}.yaml").write_text(FILE)
-    with pytest.raises(SpecError, match='rename the file, or add a name to it, like "name: first"'):
+    with pytest.raises(SpecError, match=r'rename the file or add e.g. "name: first"'):
         load_experiment(tmp_path / f"{file}.yaml", CATALOGUE)
     (tmp_path / f"{file}.yaml").write_text(f"{FILE}\nname: first\n")
     assert load_experiment(tmp_path / f"{file}.yaml", CATALOGUE).name == "first"
 
 
-def test_every_seed_meets_every_algorithm(tmp_path: Path) -> None:
+def test_expands_seeds_and_algorithms(tmp_path: Path) -> None:
     text = FILE.replace("[ssgd]", "[ssgd, fedavg]").replace("[1]", "5..7")
     runs = expand(load(tmp_path, text))
     assert [(run.seed, run.algorithm.label) for run in runs] == [
@@ -85,15 +85,15 @@ def test_every_seed_meets_every_algorithm(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("written", "factors"),
+    ("source", "factors"),
     [("3", (3.0, 3.0)), ("[1, 2.5]", (1.0, 2.5)), ("{w2: 4}", (1.0, 4.0))],
 )
-def test_slowdown_in_three_ways(tmp_path: Path, written: str, factors: tuple[float, ...]) -> None:
-    text = FILE.replace("40 ms}", f"40 ms, slowdown: {written}}}")
+def test_slowdown_syntax(tmp_path: Path, source: str, factors: tuple[float, ...]) -> None:
+    text = FILE.replace("40 ms}", f"40 ms, slowdown: {source}}}")
     assert expand(load(tmp_path, text))[0].compute.slowdown == factors
 
 
-def test_failures_are_in_the_order_of_time(tmp_path: Path) -> None:
+def test_sorts_failures_by_time(tmp_path: Path) -> None:
     text = FILE + "failures: {w2: 30 s, w1: 30 s, server: 500 ms}\nengine: sim\nsim: {slow_start: false}\n"
     (run,) = expand(load(tmp_path, text))
     assert run.failures == (Failure("server", 0.5), Failure("w1", 30.0), Failure("w2", 30.0))
@@ -101,20 +101,20 @@ def test_failures_are_in_the_order_of_time(tmp_path: Path) -> None:
     assert read_spec_yaml(write_spec_yaml(run)) == run
 
 
-def test_whoever_has_a_role_may_fail(tmp_path: Path) -> None:
+def test_only_hosts_with_roles_can_fail(tmp_path: Path) -> None:
     network = "network: {sites: {here: {hosts: [s, w1, idle]}}, server: s, workers: [w1], roles: {gg: idle}}\n"
     text = network + FILE[FILE.index("workload") :] + "failures: {idle: 1 s}\n"
     assert expand(load(tmp_path, text))[0].failures == (Failure("idle", 1.0),)
-    (fault,) = faults(tmp_path, text.replace(", roles: {gg: idle}", ""))
-    assert fault.startswith('small.yaml:7: failures.idle: "idle" is not a host that takes part.')
+    (message,) = faults(tmp_path, text.replace(", roles: {gg: idle}", ""))
+    assert message.startswith('small.yaml:7: failures.idle: "idle" is not a participating host.')
 
 
-def test_a_role_of_no_algorithm_here_may_be_placed(tmp_path: Path) -> None:
+def test_allows_unused_role(tmp_path: Path) -> None:
     text = FILE.replace("10 ms}\n", "10 ms}\n  roles: {gg: w2}\n")
     assert load(tmp_path, text).network.network.hosts_of("gg") == ("w2",)
 
 
-def test_algorithms_in_every_form(tmp_path: Path) -> None:
+def test_algorithm_entry_syntax(tmp_path: Path) -> None:
     entries = (
         "\n- ssgd\n- fedavg: {local_steps: 5, fraction: 1, groups: [1, 2], patience: null}"
         "\n- {use: fedavg, label: fedavg-50, local_steps: 50}\n- gossip:"
@@ -134,7 +134,7 @@ def test_jitter_and_named_network(tmp_path: Path) -> None:
     assert len(load(tmp_path, named).network.network.workers) == 8
 
 
-def test_all_that_makes_workers_slow(tmp_path: Path) -> None:
+def test_parses_full_compute_section(tmp_path: Path) -> None:
     compute = """{step: {base: 10 ms, sample: 1 ms}, jitter: {pareto: 2}, stragglers: {slow: 5, on: 10 s, off: 1 min},
       changes: [{at: 5 min, worker: w2, slow: 4, lasts: 60 s}, {at: 0 s, worker: w1, slow: 0.5}]}"""
     (run,) = expand(load(tmp_path, FILE.replace("{step: 40 ms}", compute)))
@@ -145,8 +145,8 @@ def test_all_that_makes_workers_slow(tmp_path: Path) -> None:
     assert read_spec_yaml(write_spec_yaml(run)) == run
 
 
-def test_a_spec_yaml_from_before_there_were_stragglers(tmp_path: Path) -> None:
-    run = a_run(tmp_path)
+def test_reads_legacy_spec_without_stragglers(tmp_path: Path) -> None:
+    run = make_run(tmp_path)
     text = write_spec_yaml(run)
     for line in ("    alpha: 0.0\n", "  base: 0.0\n", "  stragglers: null\n", "  changes: []\n"):
         assert text.count(line) == 1
@@ -154,47 +154,47 @@ def test_a_spec_yaml_from_before_there_were_stragglers(tmp_path: Path) -> None:
     assert read_spec_yaml(text) == run
 
 
-def a_run(folder: Path) -> RunSpec:
+def make_run(folder: Path) -> RunSpec:
     text = FILE.replace("[ssgd]", "[{fedavg: {groups: [1, 2], patience: null, warm: true}}]")
     return expand(load(folder, text.replace("delay: 10 ms", "delay: 10 us, jitter: 1 us, queue: 64 kB")))[0]
 
 
-def test_a_run_survives_its_spec_yaml(tmp_path: Path) -> None:
-    run = a_run(tmp_path)
+def test_spec_yaml_round_trip(tmp_path: Path) -> None:
+    run = make_run(tmp_path)
     assert read_spec_yaml(write_spec_yaml(run)) == run
 
 
-AWKWARD = st.sampled_from(
+EDGE_CASES = st.sampled_from(
     ["no", "1..3", "012", "1e3", "null", "a: b", "# x", " x ", "\u00fc", "'", "-", "x\ny", "1_0", "\x85", "a\u2028"]
 )
 
 
-@given(st.floats(min_value=0, allow_infinity=False), st.integers(0, 2**63), AWKWARD | st.text(max_size=20))
-def test_numbers_and_words_survive_spec_yaml(
-    tmp_path_factory: pytest.TempPathFactory, number: float, seed: int, word: str
+@given(st.floats(min_value=0, allow_infinity=False), st.integers(0, 2**63), EDGE_CASES | st.text(max_size=20))
+def test_arbitrary_scalars_round_trip(
+    tmp_path_factory: pytest.TempPathFactory, number: float, seed: int, string: str
 ) -> None:
-    run = a_run(tmp_path_factory.getbasetemp())
-    choice = AlgorithmChoice(word, word, {"x": number, "y": [seed, word], "z": {"k": number}})
+    run = make_run(tmp_path_factory.getbasetemp())
+    choice = AlgorithmChoice(string, string, {"x": number, "y": [seed, string], "z": {"k": number}})
     run = replace(run, algorithm=choice, seed=seed, compute=replace(run.compute, step=number))
     assert read_spec_yaml(write_spec_yaml(run)) == run
 
 
-def test_a_spec_yaml_of_another_version(tmp_path: Path) -> None:
-    text = write_spec_yaml(a_run(tmp_path))
+def test_rejects_incompatible_spec_yaml(tmp_path: Path) -> None:
+    text = write_spec_yaml(make_run(tmp_path))
     for broken in (text.replace("momentum:", "momenta:"), "", "[1]", text.replace("seed: 1\n", "")):
-        with pytest.raises(SpecError, match=r"spec\.yaml:1: is not a run of this version"):
+        with pytest.raises(SpecError, match=r"spec\.yaml:1: incompatible run spec"):
             read_spec_yaml(broken)
 
 
-def test_a_whole_number_where_a_float_belongs_makes_no_other_run(tmp_path: Path) -> None:
-    """Finished runs are told apart by this text, so it must be the same once it was read."""
+def test_int_in_float_field_serialises_stably(tmp_path: Path) -> None:
+    """Finished runs are identified by this text, so a round trip must not change it."""
     run = expand(load(tmp_path))[0]
-    written = write_spec_yaml(replace(run, horizon=replace(run.horizon, time=120)))
-    assert written == write_spec_yaml(read_spec_yaml(written))
+    source = write_spec_yaml(replace(run, horizon=replace(run.horizon, time=120)))
+    assert source == write_spec_yaml(read_spec_yaml(source))
 
 
 @pytest.mark.parametrize(
-    ("image", "engine", "contained"),
+    ("image", "engine", "isolated"),
     [
         ("wan-testbed", "virtual", False),
         ("wan-testbed", "live", True),
@@ -202,7 +202,7 @@ def test_a_whole_number_where_a_float_belongs_makes_no_other_run(tmp_path: Path)
         ("./box.tar", "sim", False),
     ],
 )
-def test_an_image_that_is_only_named_is_for_live_runs(tmp_path: Path, image: str, engine: str, contained: bool) -> None:
+def test_named_image_applies_only_to_live_engine(tmp_path: Path, image: str, engine: str, isolated: bool) -> None:
     (tmp_path / "x.yaml").write_text(f"""
 network: {{preset: star, workers: 2, links: {{rate: 10 Mbit/s, rtt: 40 ms}}}}
 workload: {{data: digits, model: softmax, batch: 16, lr: 0.1}}
@@ -213,4 +213,4 @@ engine: {engine}
 workers: {{container: {{image: {image}}}}}
 """)
     (run,) = read_experiment(tmp_path / "x.yaml").runs
-    assert (run.container is not None) == contained
+    assert (run.container is not None) == isolated

@@ -1,4 +1,4 @@
-"""`partition:` in the experiment file, in a run's spec.yaml, and in the figures."""
+"""Tests for parsing, storing and plotting `workload.partition`."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from testbed.analysis.make_file.caption import subtitle
+from testbed.analysis.make_file.workload import partition_in_words
 
 from testbed.analysis.figures.class_distribution import draw_holdings, holdings_figure
-from testbed.analysis.text.caption import subtitle
-from testbed.analysis.text.workload import partition_in_words
 from testbed.cli import main
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
@@ -33,23 +33,21 @@ KINDS: list[tuple[str, Partition, str]] = [
 ]
 
 
-def text(partition: str) -> str:
+def make_file(partition: str) -> str:
     return FILE.replace("lr: 0.1}", f"lr: 0.1, partition: {partition}}}")
 
 
-@pytest.mark.filterwarnings("error::UserWarning")  # pydantic warns of types that it did not expect
-@pytest.mark.parametrize(("written", "read", "words"), KINDS)
-def test_a_partition_survives_its_spec_and_reads_well(
-    tmp_path: Path, written: str, read: Partition, words: str
-) -> None:
-    (run,) = expand(load(tmp_path, text(written)))
-    assert run.workload.partition == read
+@pytest.mark.filterwarnings("error::UserWarning")  # pydantic warns about unexpected types
+@pytest.mark.parametrize(("source", "parsed", "expected"), KINDS)
+def test_partition_round_trip_and_description(tmp_path: Path, source: str, parsed: Partition, expected: str) -> None:
+    (run,) = expand(load(tmp_path, make_file(source)))
+    assert run.workload.partition == parsed
     assert read_spec_yaml(write_spec_yaml(run)) == run
-    assert partition_in_words(read) == words
+    assert partition_in_words(parsed) == expected
 
 
 @pytest.mark.parametrize(
-    ("partition", "place", "words"),
+    ("partition", "location", "expected"),
     [
         ("{dirichlet: 0}", ".dirichlet", "0 must be 0.001 or more."),
         ("{dirichlet: }", ".dirichlet", 'has no value; write it like "dirichlet: 0.1".'),
@@ -64,31 +62,31 @@ def test_a_partition_survives_its_spec_and_reads_well(
         ("{quantity: 0}", ".quantity", "0 must be more than 0."),
     ],
 )  # fmt: skip
-def test_one_message_and_nothing_written(
+def test_invalid_partition_exits_without_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str],
-    partition: str, place: str, words: str,
+    partition: str, location: str, expected: str,
 ) -> None:  # fmt: skip
-    file, results, left = left_by(tmp_path, text(partition), monkeypatch)
+    file, results, excinfo = left_by(tmp_path, make_file(partition), monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
-    assert left.value.code == 2 and not results.exists()
-    assert line.startswith(f"{file}:5: workload.partition{place}: ") and words in line
+    assert excinfo.value.code == 2 and not results.exists()
+    assert line.startswith(f"{file}:5: workload.partition{location}: ") and expected in line
 
 
 @pytest.mark.parametrize("partition", ["iid", "{classes: 10}"])
-def test_more_workers_than_samples_are_refused(
+def test_rejects_more_workers_than_samples(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], partition: str
 ) -> None:
     file = tmp_path / "small.yaml"
-    file.write_text(text(partition).replace("workers: 2", "workers: 1500"))
+    file.write_text(make_file(partition).replace("workers: 2", "workers: 1500"))
     monkeypatch.setattr("sys.argv", ["testbed", "check", str(file), "--engine", "sim"])
-    with pytest.raises(SystemExit) as left:
+    with pytest.raises(SystemExit) as excinfo:
         main()
-    assert left.value.code == 2
+    assert excinfo.value.code == 2
     assert "digits has 1438 samples for 1500 workers, so some get none; use fewer" in capsys.readouterr().err
 
 
-def with_partition(results: Path, partition: Partition) -> None:
-    """What a finished run of two workers leaves."""
+def write_run(results: Path, partition: Partition) -> None:
+    """Write the results of a finished two-worker run."""
     MadeUp("fedavg", 1, [(10.0, 0.5)]).write(results)
     run = replace(run_spec("fedavg", 1), workload=Workload("digits", "mlp", 32, 0.1, partition=partition))
     folder = RunFolder.of(results, run)
@@ -96,8 +94,8 @@ def with_partition(results: Path, partition: Partition) -> None:
     write_rows(folder.table("classes"), "classes", holdings(run))
 
 
-def test_the_figure_shows_every_class_that_a_worker_holds(tmp_path: Path) -> None:
-    with_partition(tmp_path, {"classes": 5})
+def test_figure_shows_classes_per_worker(tmp_path: Path) -> None:
+    write_run(tmp_path, {"classes": 5})
     results = load_results(tmp_path, "demo")
     figure = holdings_figure(results)
     assert figure is not None
@@ -106,13 +104,13 @@ def test_the_figure_shows_every_class_that_a_worker_holds(tmp_path: Path) -> Non
     assert sum(bar.get_height() for bar in totals.patches) == 1438
     assert re.search(r"digits, 5 classes per worker", figure.texts[0].get_text())
     assert "digits (5 classes per worker)" in subtitle(results)[0]
-    one, two = draw_holdings(results, tmp_path / "one"), draw_holdings(results, tmp_path / "two")
-    assert [path.name for path in one] == ["partition.png", "partition.pdf"]
-    assert [path.read_bytes() for path in one] == [path.read_bytes() for path in two]
+    first, second = draw_holdings(results, tmp_path / "one"), draw_holdings(results, tmp_path / "two")
+    assert [path.name for path in first] == ["partition.png", "partition.pdf"]
+    assert [path.read_bytes() for path in first] == [path.read_bytes() for path in second]
 
 
-def test_results_without_the_table_need_no_figure(tmp_path: Path) -> None:
-    with_partition(tmp_path, "iid")
+def test_skips_figure_without_class_table(tmp_path: Path) -> None:
+    write_run(tmp_path, "iid")
     (tmp_path / "demo/fedavg/seed=1/classes.parquet").unlink()
     assert load_results(tmp_path, "demo").classes.empty
     assert draw_holdings(load_results(tmp_path, "demo"), tmp_path / "figures") == []

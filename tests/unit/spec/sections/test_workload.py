@@ -1,4 +1,4 @@
-"""`workload:` and `horizon: {target: ...}`: what a file may say, and the one message for what it may not."""
+"""Tests for the `workload` section and `horizon.target`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.small_experiment import FILE, left_by
 TARGET = "target: 80 %"
 
 
-def loaded(folder: Path, text: str) -> RunSpec:
+def load_run(folder: Path, text: str) -> RunSpec:
     path = folder / "small.yaml"
     path.write_text(text)
     run = expand(load_experiment(path, catalogue()))[0]
@@ -29,34 +29,34 @@ def with_keys(keys: str) -> str:
     return FILE.replace("lr: 0.1}", f"lr: 0.1, {keys}}}")
 
 
-def test_a_stand_in_scales_its_payload_and_every_rate(tmp_path: Path) -> None:
-    run = loaded(tmp_path, with_keys("payload: 44.7 MB, scale: 1/100"))
-    load, size = run.workload, 4 * (65 * 64 + 65 * 10)
-    assert (load.payload, load.scale) == (44_700_000, 0.01)
-    assert load.padding(size, size) == 447_000 - size
-    assert load.padding(size // 2, size) == 223_500 - size // 2  # half a model weighs half
+def test_scale_applies_to_payload_and_bandwidth(tmp_path: Path) -> None:
+    run = load_run(tmp_path, with_keys("payload: 44.7 MB, scale: 1/100"))
+    workload, size = run.workload, 4 * (65 * 64 + 65 * 10)
+    assert (workload.payload, workload.scale) == (44_700_000, 0.01)
+    assert workload.padding(size, size) == 447_000 - size
+    assert workload.padding(size // 2, size) == 223_500 - size // 2  # padding is proportional
     assert {channel.rate for link in run.network.links for channel in (link.forward, link.backward)} == {1e5}
 
 
-def test_a_model_names_its_own_weight(tmp_path: Path) -> None:
+def test_payload_accepts_model_name(tmp_path: Path) -> None:
     """A ResNet-18 for CIFAR-10 has 11,173,962 parameters."""
-    assert loaded(tmp_path, with_keys("payload: resnet18")).workload.payload == 4 * 11_173_962
+    assert load_run(tmp_path, with_keys("payload: resnet18")).workload.payload == 4 * 11_173_962
 
 
 @pytest.mark.parametrize(
-    ("written", "metric", "target"),
+    ("source", "metric", "target"),
     [
         ("80 %", "accuracy", 0.8), ("{accuracy: 80 %}", "accuracy", 0.8), ("{worst: 5 %}", "worst", 0.05),
         ("{loss: 0.5}", "loss", 0.5), ("{perplexity: 6}", "perplexity", 6.0),
     ],
 )  # fmt: skip
-def test_a_target_is_about_any_metric(tmp_path: Path, written: str, metric: str, target: float) -> None:
-    horizon = loaded(tmp_path, FILE.replace(TARGET, f"target: {written}")).horizon
+def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, target: float) -> None:
+    horizon = load_run(tmp_path, FILE.replace(TARGET, f"target: {source}")).horizon
     assert (horizon.metric, horizon.target) == (metric, target)
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "place", "words"),
+    ("old", "new", "location", "expected"),
     [
         ("lr: 0.1}", "lr: 0.1, payload: 1 kB}", "payload", "comes to 1,000 bytes on the network, and mlp itself"),
         ("lr: 0.1}", "lr: 0.1, payload: resnet19}", "payload", '"resnet19" is not a model; did you mean "resnet18"?'),
@@ -85,24 +85,24 @@ def test_a_target_is_about_any_metric(tmp_path: Path, written: str, metric: str,
         (TARGET, "target: {loss: 1, worst: 3 %}", "horizon.target", "a mapping is not one target"),
     ],
 )  # fmt: skip
-def test_one_message_and_nothing_written(
+def test_invalid_workload_exits_without_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str],
-    old: str, new: str, place: str, words: str,
+    old: str, new: str, location: str, expected: str,
 ) -> None:  # fmt: skip
     assert old in FILE
     text = FILE.replace(old, new)
     text = text.replace("model: mlp", "model: resnet18-bn") if "batch: 1" in text else text
-    _, results, left = left_by(tmp_path, text, monkeypatch)
+    _, results, excinfo = left_by(tmp_path, text, monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
-    assert left.value.code == 2 and not results.exists()
-    assert line.split(": ")[1].endswith(place) and words in line, line
+    assert excinfo.value.code == 2 and not results.exists()
+    assert line.split(": ")[1].endswith(location) and expected in line, line
 
 
-@pytest.mark.skipif(torch.cuda.is_available(), reason="there is a GPU here")
-def test_a_device_that_is_not_there(
+@pytest.mark.skipif(torch.cuda.is_available(), reason="requires a machine without a GPU")
+def test_rejects_unavailable_device(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    _, results, left = left_by(tmp_path, f"{FILE}torch: {{device: cuda}}\n", monkeypatch)
+    _, results, excinfo = left_by(tmp_path, f"{FILE}torch: {{device: cuda}}\n", monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
-    assert left.value.code == 2 and not results.exists()
+    assert excinfo.value.code == 2 and not results.exists()
     assert line.startswith('torch finds no device "cuda" here; write "torch: {device: cpu}"')

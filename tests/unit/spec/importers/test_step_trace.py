@@ -1,4 +1,4 @@
-"""Measured step times from files, as factors on the steps of a run."""
+"""Tests for the step time trace importer."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.small_experiment import FILE, faults, load
 
 
 @given(st.lists(st.floats(1e-6, 1e6), min_size=2, max_size=50))
-def test_factors_are_the_times_with_a_mean_of_one(times: list[float]) -> None:
+def test_normalises_to_unit_mean(times: list[float]) -> None:
     with TemporaryDirectory() as folder:
         path = Path(folder) / "steps.csv"
         path.write_text("# measured\nseconds\n" + "\n".join(map(repr, times)))
@@ -35,14 +35,14 @@ def test_factors_are_the_times_with_a_mean_of_one(times: list[float]) -> None:
         "step;seconds;\n1;0,04;\n2;0,05;\n3;0,12;\n",
     ],
 )
-def test_steps_as_spreadsheets_save_them(tmp_path: Path, text: str) -> None:
+def test_accepts_spreadsheet_dialects(tmp_path: Path, text: str) -> None:
     """40, 50 and 120 ms have a mean of 70 ms."""
     (tmp_path / "steps.csv").write_text(text, newline="")
     assert read_step_trace(tmp_path / "steps.csv") == pytest.approx((4 / 7, 5 / 7, 12 / 7))
 
 
-def test_workers_go_round_from_places_of_their_own(tmp_path: Path) -> None:
-    """1, 2, 3 and 6 s have a mean of 3 s. What follows what stays as it was measured."""
+def test_workers_loop_from_random_offsets(tmp_path: Path) -> None:
+    """1, 2, 3 and 6 s have a mean of 3 s. The order of the steps is preserved."""
     (tmp_path / "steps.csv").write_text("seconds\n1\n2\n3\n6\n")
     jitter = load(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}")).compute.jitter
     compute = Compute(3.0, jitter=jitter)
@@ -51,19 +51,19 @@ def test_workers_go_round_from_places_of_their_own(tmp_path: Path) -> None:
         times = StepTimes(compute, 32, rank, seed=1)
         steps = [times.following(1, 32, 0.0) for _ in range(9)]
         first = [1, 2, 3, 6].index(round(steps[0]))
-        assert steps == pytest.approx([[1, 2, 3, 6][(first + number) % 4] for number in range(9)])
+        assert steps == pytest.approx([[1, 2, 3, 6][(first + index) % 4] for index in range(9)])
         starts.add(first)
-    assert len(starts) == 4  # as with 79 seeds of 80
+    assert len(starts) == 4  # holds for 79 out of 80 seeds
 
 
-def test_jitter_of_two_kinds(tmp_path: Path) -> None:
+def test_rejects_multiple_distributions(tmp_path: Path) -> None:
     (tmp_path / "steps.csv").write_text("seconds\n1\n2\n")
-    (found,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv, pareto: 2}"))
-    assert "compute.jitter: must name one distribution" in found
+    (error,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv, pareto: 2}"))
+    assert "compute.jitter: expected exactly one distribution" in error
 
 
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "message"),
     [
         ("", 'steps.csv: has no rows; write "seconds", then the time of one step per line.'),
         (
@@ -85,11 +85,12 @@ def test_jitter_of_two_kinds(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_a_damaged_trace(tmp_path: Path, text: str, fault: str) -> None:
+def test_rejects_invalid_trace(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "steps.csv").write_text(text)
-    assert faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}")) == [fault]
+    (error,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}"))
+    assert error == message
 
 
-def test_a_trace_that_does_not_exist(tmp_path: Path) -> None:
-    (found,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./none.csv}"))
-    assert found.startswith('small.yaml:6: compute.jitter.trace: "./none.csv" is not a file; write its path')
+def test_rejects_missing_trace(tmp_path: Path) -> None:
+    (error,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./none.csv}"))
+    assert error.startswith('small.yaml:6: compute.jitter.trace: no such file: "./none.csv"; expected a step')

@@ -1,4 +1,4 @@
-"""Quantities with units become plain numbers, exactly, or are refused with the right word."""
+"""Tests for parsing and formatting quantities."""
 
 import math
 
@@ -64,7 +64,7 @@ from testbed.spec.parsing.units import (
         ("0.06 kWh/GB", ENERGY_PER_DATA, 216e-6),
     ],
 )
-def test_meaning(text: str, kind: Quantity, value: float) -> None:
+def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
     assert parse(text, kind) == value
 
 
@@ -77,8 +77,8 @@ def test_meaning(text: str, kind: Quantity, value: float) -> None:
         ("3 mB/s", RATE, '"3 mB/s" is not a rate; did you mean "MB/s"? Write it like "3 MB/s".'),
         ("64 KB", SIZE, '"64 KB" may mean 64 kB or 64 KiB; write one of these.'),
         ("64k", SIZE, '"64k" may mean 64 kB or 64 KiB; write one of these.'),
-        ("112 MBytes/sec", RATE, "may mean 112 MB/s or 112 MiB/s; write one of these."),  # iperf's are the latter
-        ("100mbps", RATE, '"100mbps" may mean 100 Mbit/s or 100 MB/s; write one of these.'),  # the latter to tc
+        ("112 MBytes/sec", RATE, "may mean 112 MB/s or 112 MiB/s; write one of these."),  # iperf uses MiB
+        ("100mbps", RATE, '"100mbps" may mean 100 Mbit/s or 100 MB/s; write one of these.'),  # tc uses MB/s
         ("100 MBPS", RATE, "may mean 100 Mbit/s or 100 MB/s; write one of these."),
         ("10G", RATE, '"10G" may mean 10 Gbit/s or 10 GB/s; write one of these.'),
         ("44.7 Mb", SIZE, '"44.7 Mb" may mean 44.7 Mbit or 44.7 MB; write one of these.'),
@@ -110,37 +110,37 @@ def test_meaning(text: str, kind: Quantity, value: float) -> None:
         (None, SIZE, "an empty value is not a size"),
     ],
 )
-def test_refusals_name_the_word_and_the_remedy(text: object, kind: Quantity, message: str) -> None:
-    with pytest.raises(ValueError) as refused:
+def test_rejects_invalid_quantity(text: object, kind: Quantity, message: str) -> None:
+    with pytest.raises(ValueError) as excinfo:
         parse(text, kind)
-    assert message in str(refused.value)
+    assert message in str(excinfo.value)
 
 
 POSITIVE = st.floats(min_value=0, exclude_min=True, allow_infinity=False, allow_nan=False)
 
 
 @given(POSITIVE)
-def test_a_rate_survives_writing(value: float) -> None:
+def test_rate_round_trip(value: float) -> None:
     assert parse(format_quantity(value, RATE), RATE) == value
 
 
 @given(st.floats(min_value=0, allow_infinity=False, allow_nan=False))
-def test_a_duration_survives_writing(value: float) -> None:
+def test_duration_round_trip(value: float) -> None:
     assert parse(format_quantity(value, DURATION), DURATION) == value
 
 
 @given(st.integers(min_value=0, max_value=10**15))
-def test_a_size_survives_writing(value: int) -> None:
+def test_size_round_trip(value: int) -> None:
     assert parse(format_quantity(value, SIZE), SIZE) == value
 
 
 @given(st.floats(min_value=0, max_value=1))
-def test_a_share_survives_writing(value: float) -> None:
+def test_percentage_round_trip(value: float) -> None:
     assert parse(format_quantity(value, SHARE), SHARE) == value
 
 
 @given(st.integers(min_value=1, max_value=10**6))
-def test_a_thousand_of_one_unit_is_one_of_the_next(number: int) -> None:
+def test_unit_conversions_are_exact(number: int) -> None:
     assert parse(f"{number * 1000} kbit/s", RATE) == parse(f"{number} Mbit/s", RATE)
     assert parse(f"{number * 1000} us", DURATION) == parse(f"{number} ms", DURATION)
     assert parse(f"{number} kB/s", RATE) == parse(f"{8 * number} kbit/s", RATE)
@@ -148,7 +148,7 @@ def test_a_thousand_of_one_unit_is_one_of_the_next(number: int) -> None:
 
 
 @given(st.text(max_size=30))
-def test_any_text_is_a_number_or_a_refusal(text: str) -> None:
+def test_fuzzed_text_raises_only_value_error(text: str) -> None:
     for kind in (RATE, DURATION, SIZE, SHARE, POWER, ENERGY_PER_DATA):
         try:
             value = parse(text, kind)
@@ -157,24 +157,24 @@ def test_any_text_is_a_number_or_a_refusal(text: str) -> None:
         assert value >= 0 and math.isfinite(value)
 
 
-def one_slip_away(word: str) -> set[str]:
-    """What comes of leaving out a letter, striking it twice, or two in the wrong order."""
-    cuts = [(word[:place], word[place:]) for place in range(1, len(word))]
-    slips = {a + b[1:] for a, b in cuts} | {a + b[0] + b for a, b in cuts}
-    return slips | {a + b[1] + b[0] + b[2:] for a, b in cuts if len(b) > 1}
+def generate_typos(word: str) -> set[str]:
+    """Return all single-character deletions, duplications and transpositions of `word`."""
+    splits = [(word[:index], word[index:]) for index in range(1, len(word))]
+    typos = {a + b[1:] for a, b in splits} | {a + b[0] + b for a, b in splits}
+    return typos | {a + b[1] + b[0] + b[2:] for a, b in splits if len(b) > 1}
 
 
 @pytest.mark.parametrize("kind", [RATE, DURATION, SIZE, SHARE, POWER, ENERGY_PER_DATA])
-def test_no_hint_is_another_quantity(kind: Quantity) -> None:
-    """Of a unit with a slip of the finger: unless that is another unit, it is refused, and the right one named."""
-    for word, worth in kind.units.items():
-        for wrong in one_slip_away(word) - {"m"}:  # which many programs have for minutes
+def test_typo_suggestions_preserve_magnitude(kind: Quantity) -> None:
+    """A suggestion for a misspelt unit must have the same magnitude as the intended unit."""
+    for word, factor in kind.units.items():
+        for typo in generate_typos(word) - {"m"}:  # "m" is treated as minutes
             try:
-                parse(f"1000 {wrong}", kind)
-            except ValueError as refused:
-                if "did you mean" in str(refused):
-                    meant = kind.units[str(refused).split('"')[3]]
-                    assert max(meant / worth, worth / meant) < 1.1, (word, wrong, refused)  # TiB and TB at most
+                parse(f"1000 {typo}", kind)
+            except ValueError as error:
+                if "did you mean" in str(error):
+                    suggested = kind.units[str(error).split('"')[3]]
+                    assert max(suggested / factor, factor / suggested) < 1.1, (word, typo, error)  # allows TiB for TB
 
 
 @pytest.mark.parametrize(
@@ -182,5 +182,5 @@ def test_no_hint_is_another_quantity(kind: Quantity) -> None:
     [(1e8, RATE, "100 Mbit/s"), (0.02, DURATION, "20 ms"), (120, DURATION, "120 s"), (64000, SIZE, "64 kB"),
      (0.8, SHARE, "80 %"), (0, DURATION, "0 ns")],
 )  # fmt: skip
-def test_writing(value: float, kind: Quantity, text: str) -> None:
+def test_formats_quantity(value: float, kind: Quantity, text: str) -> None:
     assert format_quantity(value, kind) == text

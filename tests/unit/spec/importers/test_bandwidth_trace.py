@@ -1,4 +1,4 @@
-"""Rates over time from files."""
+"""Tests for CSV and Mahimahi bandwidth traces."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from testbed.spec.importers.bandwidth_trace import Steps, read_trace
 from testbed.spec.importers.mahimahi import rates
 from testbed.spec.parsing.diagnostics import SpecError
 
-PACKET = 12_000
-"""bits that a line of mahimahi's lets pass."""
+PACKET_BITS = 12_000
+"""Bits per Mahimahi delivery opportunity."""
 
 
-def trace(folder: Path, text: str) -> Steps:
+def load_trace(folder: Path, text: str) -> Steps:
     path = folder / "trace"
     path.write_text(text)
     return read_trace(path)
 
 
-def packets(steps: Steps) -> list[float]:
-    """How many have passed at the end of each step."""
-    return list(accumulate(rate * (end - begin) / PACKET for (begin, rate), (end, _) in pairwise(steps)))
+def count_packets(steps: Steps) -> list[float]:
+    """Return the cumulative packet count at the end of each interval."""
+    return list(accumulate(rate * (end - start) / PACKET_BITS for (start, rate), (end, _) in pairwise(steps)))
 
 
 @pytest.mark.parametrize(
@@ -37,67 +37,67 @@ def packets(steps: Steps) -> list[float]:
         ("time_s,mbit_per_s\n1,12\n3,0\n4,5\n8,\n", ((0, 12e6), (2, 0), (3, 5e6), (7, 0))),
     ],
 )
-def test_a_table_of_times_and_rates(tmp_path: Path, text: str, steps: Steps) -> None:
-    """Times count from the first row; the last rate lasts as long as the one before it, or until a row without any."""
-    assert trace(tmp_path, text) == steps
+def test_parses_csv_trace(tmp_path: Path, text: str, steps: Steps) -> None:
+    """Times are relative to the first row. Without an end marker, the last interval repeats the previous length."""
+    assert load_trace(tmp_path, text) == steps
 
 
 @pytest.mark.parametrize(
     ("times", "rate", "end"),
     [
-        ([1], 12e6, 0.001),  # the example of mahimahi's own description
+        ([1], 12e6, 0.001),  # example from the Mahimahi documentation
         (range(1, 1001), 12e6, 1),
-        (range(61), 12e3 * 61 / 0.060, 0.060),  # a round lasts until its last time, in which 61 packets pass
+        (range(61), 12e3 * 61 / 0.060, 0.060),  # 61 packets in a 60 ms period
         ([1500], 8e3, 1.5),
         ([-(-12 * packet // 100) for packet in range(1, 100_001)], 100e6, 12),
     ],
 )
-def test_a_steady_trace_of_mahimahi_never_changes(tmp_path: Path, times: list[int], rate: float, end: float) -> None:
-    assert trace(tmp_path, "\n".join(map(str, times))) == ((0, pytest.approx(rate)), (end, 0))
+def test_uniform_trace_gives_constant_rate(tmp_path: Path, times: list[int], rate: float, end: float) -> None:
+    assert load_trace(tmp_path, "\n".join(map(str, times))) == ((0, pytest.approx(rate)), (end, 0))
 
 
-def test_more_than_a_second_without_packets_is_an_outage(tmp_path: Path) -> None:
-    """Packets each 10 ms until 2 s, and after 5 s; a single one at 9 s, which has a tenth of a second."""
+def test_long_gap_is_outage(tmp_path: Path) -> None:
+    """Packets arrive every 10 ms in 0-2 s and 5-7 s. The isolated packet at 9 s gets a 0.1 s interval."""
     times = [*range(10, 2001, 10), *range(5010, 7001, 10), 9000]
-    steps = trace(tmp_path, "\n".join(map(str, times)))
+    steps = load_trace(tmp_path, "\n".join(map(str, times)))
     rate = pytest.approx(1.2e6)
     assert steps == ((0, rate), (2, 0), (5, rate), (7, 0), (8.9, pytest.approx(0.12e6)), (9, 0))
 
 
-def test_a_short_pause_is_none(tmp_path: Path) -> None:
-    steps = trace(tmp_path, "\n".join(map(str, [*range(10, 2001, 10), *range(2900, 5001, 10)])))
+def test_short_gap_is_smoothed(tmp_path: Path) -> None:
+    steps = load_trace(tmp_path, "\n".join(map(str, [*range(10, 2001, 10), *range(2900, 5001, 10)])))
     assert all(rate for _, rate in steps[:-1])
 
 
 @given(st.lists(st.one_of(st.integers(0, 3), st.integers(0, 3000)), min_size=1, max_size=300))
-def test_each_step_lets_the_packets_of_its_time_pass(gaps: list[int]) -> None:
-    """So the mean rate of a round is that of its lines, wherever it ends."""
+def test_intervals_preserve_packet_counts(gaps: list[int]) -> None:
+    """This implies that the mean bandwidth matches the trace at every interval boundary."""
     times = list(accumulate(gaps))
     if not times[-1]:
         return
     steps = rates(times)
-    assert steps[-1] == (times[-1] / 1000, 0) and packets(steps)[-1] == pytest.approx(len(times))
-    if times[0]:  # a packet at 0 ms passes when a round is over
+    assert steps[-1] == (times[-1] / 1000, 0) and count_packets(steps)[-1] == pytest.approx(len(times))
+    if times[0]:  # packets at 0 ms move to the end of the period
         ends = [end for end, _ in steps[1:]]
-        assert packets(steps) == pytest.approx([sum(time < 1000 * end + 0.001 for time in times) for end in ends])
+        assert count_packets(steps) == pytest.approx([sum(time < 1000 * end + 0.001 for time in times) for end in ends])
 
 
-def test_a_link_that_often_changes_is_followed_within_a_tenth_of_a_second() -> None:
-    """Packets each 2 ms for 0.7 s, each 20 ms for 0.7 s, and so on."""
-    times = [700 * turn + ms for turn in range(20) for ms in range(2, 701, 20 if turn % 2 else 2)]
+def test_timing_error_is_within_tolerance() -> None:
+    """The packet spacing alternates between 2 ms and 20 ms every 0.7 s."""
+    times = [700 * phase + ms for phase in range(20) for ms in range(2, 701, 20 if phase % 2 else 2)]
     times.append(14_000)
     steps = rates(times)
     assert len(steps) < 14 * 5
-    done = 0.0
-    for (begin, rate), (end, _) in pairwise(steps):
-        mine = times[round(done) : round(done + rate * (end - begin) / PACKET)]
-        done += len(mine)
-        for number, time in enumerate(mine, 1):
-            assert abs(begin + number * PACKET / rate - time / 1000) < 0.1001
+    delivered = 0.0
+    for (start, rate), (end, _) in pairwise(steps):
+        chunk = times[round(delivered) : round(delivered + rate * (end - start) / PACKET_BITS)]
+        delivered += len(chunk)
+        for index, time in enumerate(chunk, 1):
+            assert abs(start + index * PACKET_BITS / rate - time / 1000) < 0.1001
 
 
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "message"),
     [
         ("", ': has no rows; start with a header like "time_s,mbit_per_s".'),
         ("seconds,rate\n0,1\n", ':1: "seconds, rate" is not a header with a rate and its unit; start with'),
@@ -124,12 +124,12 @@ def test_a_link_that_often_changes_is_followed_within_a_tenth_of_a_second() -> N
         ("time_s,mbit_per_s\n0 s,2 Mbit/s\n3 min,1\n", ':3: "3 min" is not in s, as its column is; write all'),
         ("5\n3\n", ":2: 3 ms comes after 5 ms; sort the lines by time."),
         ("5\n7.5\n", ':2: "7.5" is not a whole number of milliseconds'),
-        ("1.2E+01\n", ':1: "1.2E+01" is not a whole number of milliseconds'),  # from 12 or from 12.4
+        ("1.2E+01\n", ':1: "1.2E+01" is not a whole number of milliseconds'),  # may have been rounded from 12.4
         ("5\n99999999999999\n", ':2: "99999999999999" ms is more than eleven days; shorten the trace.'),
         ("0\n0\n", ":2: is the last line; a trace must end later than 0 ms."),
     ],
 )
-def test_a_broken_line_is_named(tmp_path: Path, text: str, fault: str) -> None:
-    with pytest.raises(SpecError) as refused:
-        trace(tmp_path, text)
-    assert str(refused.value).removeprefix(f"{tmp_path}/trace").startswith(fault)
+def test_reports_invalid_line(tmp_path: Path, text: str, message: str) -> None:
+    with pytest.raises(SpecError) as excinfo:
+        load_trace(tmp_path, text)
+    assert str(excinfo.value).removeprefix(f"{tmp_path}/trace").startswith(message)

@@ -1,4 +1,4 @@
-"""Networks that others have measured or published: against their own numbers, and what is wrong with a file."""
+"""Tests for measured and published networks, checked against their source data."""
 
 import csv
 import math
@@ -18,45 +18,45 @@ from testbed.spec.parsing.diagnostics import SpecError, faults_of
 from testbed.spec.parsing.yaml_loader import parse
 from tests.support.result_factory import changes
 
-FOLDER = Path(__file__).parents[3] / "topologies"
-LAN = 4 * 50e-6
-"""seconds that the packaged networks spend on four passages between a host and its router."""
+FOLDER = Path(__file__).parents[4] / "topologies"
+LAN_RTT = 4 * 50e-6
+"""LAN contribution to the RTT in the built-in networks: four host-router hops, in seconds."""
 
 
-def drawn(text: str, here: Path = Path()) -> Topology:
-    return topology(parse(text, "net.yaml").value, [FOLDER], here)
+def parse_network(text: str, base_dir: Path = Path()) -> Topology:
+    return topology(parse(text, "net.yaml").value, [FOLDER], base_dir)
 
 
-def faults(text: str, here: Path = Path()) -> list[str]:
+def collect_errors(text: str, base_dir: Path = Path()) -> list[str]:
     document = parse(text, "net.yaml")
-    with pytest.raises(ValidationError) as refused:
-        topology(document.value, [FOLDER], here)
-    return [str(fault) for fault in faults_of(refused.value, "net.yaml", document.line)]
+    with pytest.raises(ValidationError) as excinfo:
+        topology(document.value, [FOLDER], base_dir)
+    return [str(message) for message in faults_of(excinfo.value, "net.yaml", document.line)]
 
 
-def rows(name: str) -> list[dict[str, str]]:
+def read_rows(name: str) -> list[dict[str, str]]:
     with (FOLDER / name).open(newline="") as file:
         return list(csv.DictReader(file))
 
 
-def first_host(network: Network, site: str) -> str:
-    return next(place.hosts[-1] for place in network.sites if place.name == site)
+def get_host(network: Network, site: str) -> str:
+    return next(entry.hosts[-1] for entry in network.sites if entry.name == site)
 
 
 @pytest.mark.parametrize(("name", "divisor"), [("aws10", 1), ("aws10-hundredth", 100), ("{use: aws10, slow: 10}", 10)])
-def test_every_pair_of_aws10_gets_what_was_measured(name: str, divisor: float) -> None:
-    network, measured = drawn(name).network, rows("aws10.csv")
+def test_aws10_matches_measurements(name: str, divisor: float) -> None:
+    network, measured = parse_network(name).network, read_rows("aws10.csv")
     assert len(measured) == len(network.links) == math.comb(10, 2)
     for row in measured:
-        a, b = first_host(network, row["a"]), first_host(network, row["b"])
-        assert round_trip(network, a, b) == pytest.approx(float(row["rtt_ms"]) / 1e3 + LAN)
+        a, b = get_host(network, row["a"]), get_host(network, row["b"])
+        assert round_trip(network, a, b) == pytest.approx(float(row["rtt_ms"]) / 1e3 + LAN_RTT)
         rate = min(float(row["gbit_per_s"]) * 1e9 / divisor, network.site_of(a).lan.rate or math.inf)
         assert bottleneck(network, a, b) == bottleneck(network, b, a) == pytest.approx(rate)
 
 
-def test_each_direction_of_aws13_has_its_own_delay() -> None:
-    network = drawn("{use: aws13, rate: 100 Mbit/s}").network
-    table = {row["one_way_ms"]: row for row in rows("aws13.csv")}
+def test_aws13_has_asymmetric_delays() -> None:
+    network = parse_network("{use: aws13, rate: 100 Mbit/s}").network
+    table = {row["one_way_ms"]: row for row in read_rows("aws13.csv")}
     assert set(table) == {site.name for site in network.sites}
     for link in network.links:
         assert link.forward == Channel(100e6, pytest.approx(float(table[link.a][link.b]) / 1e3))
@@ -64,8 +64,8 @@ def test_each_direction_of_aws13_has_its_own_delay() -> None:
     assert any(link.forward != link.backward for link in network.links)
 
 
-def test_workers_of_a_site_share_its_links() -> None:
-    network = drawn("{use: aws13, rate: 100 Mbit/s, workers: {london: 2, seoul: 1}, server: tokyo}").network
+def test_colocated_workers_share_links() -> None:
+    network = parse_network("{use: aws13, rate: 100 Mbit/s, workers: {london: 2, seoul: 1}, server: tokyo}").network
     assert network.workers == ("w1", "w2", "w3")
     assert [network.site_of(host).name for host in ("w1", "w2", "w3", "server")] == [
         "london", "london", "seoul", "tokyo"
@@ -74,75 +74,77 @@ def test_workers_of_a_site_share_its_links() -> None:
     assert ports == {"w1": "london>tokyo", "w2": "london>tokyo", "w3": "seoul>tokyo"}
 
 
-def test_a_number_of_workers_is_dealt_out_in_turn() -> None:
-    network = drawn("{use: ibm10, rate: 1 Gbit/s, workers: 12}").network
+def test_assigns_workers_round_robin() -> None:
+    network = parse_network("{use: ibm10, rate: 1 Gbit/s, workers: 12}").network
     assert [len([host for host in site.hosts if host != "server"]) for site in network.sites] == [2, 2, *[1] * 8]
     assert network.site_of("server").name == network.site_of("w1").name == "dallas"
 
 
-def test_any_key_of_a_named_network_can_be_written_anew() -> None:
-    assert len(drawn("{use: star, workers: 16}").network.workers) == 16
-    assert drawn("{use: ring, link: {rate: 1 Mbit/s, delay: 1 ms}}").network.links[0].forward == Channel(1e6, 1e-3)
+def test_use_overrides_any_key() -> None:
+    assert len(parse_network("{use: star, workers: 16}").network.workers) == 16
+    assert parse_network("{use: ring, link: {rate: 1 Mbit/s, delay: 1 ms}}").network.links[0].forward == Channel(
+        1e6, 1e-3
+    )
 
 
-def test_a_server_is_moved_however_its_file_names_it(tmp_path: Path) -> None:
+def test_use_overrides_server_in_either_syntax(tmp_path: Path) -> None:
     text = "sites: {a: {hosts: [s, w1]}, b: {hosts: [w2]}}\nlinks: [{between: [a, b], rate: 1 Mbit/s, delay: 1 ms}]\n"
     for server in ("server: s", "roles: {server: s}"):
         (tmp_path / "mine.yaml").write_text(text + server)
-        for moved in ("server: w2", "roles: {server: w2}"):
-            network = drawn(f"{{use: ./mine.yaml, {moved}}}", tmp_path).network
+        for override in ("server: w2", "roles: {server: w2}"):
+            network = parse_network(f"{{use: ./mine.yaml, {override}}}", tmp_path).network
             assert (network.server, network.workers) == ("w2", ("s", "w1"))
 
 
-def test_the_delays_of_topohub_are_those_of_light_in_fibre_over_the_distance() -> None:
-    found = drawn("{topohub: topozoo/Abilene, rate: 1 Gbit/s}")
-    assert len(found.network.links) == 14
-    for link in found.network.links:
-        straight = great_circle(found.places[link.a], found.places[link.b])
-        assert link.forward.delay == pytest.approx(straight / (299_792.458 / 1.47), rel=0.005)
+def test_topohub_delays_match_fibre_propagation() -> None:
+    result = parse_network("{topohub: topozoo/Abilene, rate: 1 Gbit/s}")
+    assert len(result.network.links) == 14
+    for link in result.network.links:
+        distance = great_circle(result.places[link.a], result.places[link.b])
+        assert link.forward.delay == pytest.approx(distance / (299_792.458 / 1.47), rel=0.005)
         assert link.forward == link.backward
 
 
 def great_circle(a: tuple[float, float], b: tuple[float, float]) -> float:
-    """Kilometres between two places given by latitude and longitude."""
-    (north, east), (other_north, other_east) = [tuple(map(math.radians, place)) for place in (a, b)]
-    cosine = math.sin(north) * math.sin(other_north)
-    cosine += math.cos(north) * math.cos(other_north) * math.cos(east - other_east)
+    """Return the great-circle distance in kilometres between two (latitude, longitude) points."""
+    (lat, lon), (lat2, lon2) = [tuple(map(math.radians, point)) for point in (a, b)]
+    cosine = math.sin(lat) * math.sin(lat2)
+    cosine += math.cos(lat) * math.cos(lat2) * math.cos(lon - lon2)
     return 6371 * math.acos(cosine)
 
 
-def test_every_network_of_the_topology_zoo_and_sndlib_can_be_used() -> None:
+def test_loads_all_topozoo_and_sndlib_networks() -> None:
     names = [name for name in hub_names() if name.startswith(("topozoo/", "sndlib/"))]
     assert len(names) > 200
     for name in names:
         network, published = topology({"use": name, "rate": "1 Gbit/s"}, []).network, topohub.get(name)
         assert (len(network.sites), len(network.links)) == (len(published["nodes"]), len(published["edges"]))
-        # what a file may write out itself: names that are allowed, no pair twice, all connected
+        # Like explicit networks, these must be connected and have no duplicate links.
         assert len({frozenset((link.a, link.b)) for link in network.links}) == len(network.links)
         assert len(site_paths(network)[network.sites[0].name]) == len(network.sites)
 
 
-def test_the_networks_that_come_with_the_project_can_be_built() -> None:
+def test_builtin_networks_can_be_planned() -> None:
     for path in FOLDER.glob("*.yaml"):
-        found = load_topology(path)
-        assert found.network.name == path.stem
-        if found.lacks_rates:
-            found = drawn(f"{{use: {path.stem}, rate: 100 Mbit/s}}")
-        assert plan(found.network, found.tcp).expectations
-        assert not found.places or set(found.places) == {site.name for site in found.network.sites}
+        result = load_topology(path)
+        assert result.network.name == path.stem
+        if result.lacks_rates:
+            result = parse_network(f"{{use: {path.stem}, rate: 100 Mbit/s}}")
+        assert plan(result.network, result.tcp).expectations
+        assert not result.places or set(result.places) == {site.name for site in result.network.sites}
 
 
-def test_in_netmax_racks_one_link_at_a_time_is_slow() -> None:
-    found = drawn("netmax-racks")
+def test_netmax_racks_has_one_slow_link() -> None:
+    result = parse_network("netmax-racks")
     for start in range(0, 3600, 300):
-        now = {frozenset((link.a, link.b)): link for link in found.network.links}
-        now |= {frozenset((c.link.a, c.link.b)): c.link for c in changes(found, 7, 3600) if c.time <= start}
-        (slow,) = [link.forward.rate for link in now.values() if link.forward.rate != 1e9]
+        links = {frozenset((link.a, link.b)): link for link in result.network.links}
+        links |= {frozenset((c.link.a, c.link.b)): c.link for c in changes(result, 7, 3600) if c.time <= start}
+        (slow,) = [link.forward.rate for link in links.values() if link.forward.rate != 1e9]
         assert slow is not None and 1e9 / 100 <= slow <= 1e9 / 2
 
 
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "message"),
     [
         ("aws13", 'rate: is missing: only the delays of "aws13" are known; write "{use: aws13, rate: 100 Mbit/s}".'),
         ("{topohub: topozoo/Abilene}", 'rate: is missing: only the delays of "topozoo-Abilene" are known'),
@@ -169,9 +171,9 @@ def test_in_netmax_racks_one_link_at_a_time_is_slow() -> None:
         ("./none.yaml", '"./none.yaml" does not exist; write the path of a network file relative to '),
     ],
 )
-def test_what_is_said_of_a_network_that_cannot_be(text: str, fault: str) -> None:
-    (found,) = faults(text)
-    assert found.startswith(f"net.yaml:1: {fault}")
+def test_rejects_invalid_network(text: str, message: str) -> None:
+    (result,) = collect_errors(text)
+    assert result.startswith(f"net.yaml:1: {message}")
 
 
 PAIRS = "a,b,rtt_ms,mbit_per_s\nrome,oslo,40,100\nrome,bonn,20,50\noslo,bonn,25,80\n"
@@ -179,22 +181,22 @@ SQUARE = "one_way_ms,rome,oslo\nrome,0,20\noslo,21,0\n"
 TRIANGLE = "rtt_ms,rome,oslo,bonn\nrome,,40,20\noslo,,,25\nbonn,,,\n"
 
 
-def test_a_matrix_lies_beside_the_file_that_names_it(tmp_path: Path) -> None:
+def test_resolves_matrix_relative_to_file(tmp_path: Path) -> None:
     (tmp_path / "mine.csv").write_text(f"# measured in May\n\n{PAIRS}")
     (tmp_path / "mine.yaml").write_text("matrix: mine.csv\n")
     for text in ("matrix: mine.csv", "./mine.yaml", "{use: ./mine.yaml}"):
-        network = drawn(text, tmp_path).network
+        network = parse_network(text, tmp_path).network
         assert [(link.a, link.b, link.forward) for link in network.links] == [
             ("rome", "oslo", Channel(100e6, 0.02)),
             ("rome", "bonn", Channel(50e6, 0.01)),
             ("oslo", "bonn", Channel(80e6, 0.0125)),
         ]
-    (found,) = faults("mine", tmp_path)
-    assert found.endswith('For the file in this folder, write "./mine.yaml".')
+    (result,) = collect_errors("mine", tmp_path)
+    assert result.endswith('For the local file, use "./mine.yaml".')
 
 
 @pytest.mark.parametrize(
-    ("text", "old", "new", "fault"),
+    ("text", "old", "new", "message"),
     [
         (PAIRS, "rtt_ms", "ms", '1: "ms" does not say whether it is a round trip; write "rtt_ms" (round trip) or'),
         (PAIRS, "mbit_per_s", "loss (%)", '1: "loss (%)" is not supported in a table; remove the column.'),
@@ -248,41 +250,43 @@ def test_a_matrix_lies_beside_the_file_that_names_it(tmp_path: Path) -> None:
         (TRIANGLE, "bonn,,,", "bonn,5,,", '3: to "rome": the cell is empty; write the delay.'),
     ],
 )
-def test_a_broken_line_of_a_matrix_is_named(tmp_path: Path, text: str, old: str, new: str, fault: str) -> None:
+def test_reports_invalid_matrix_line(tmp_path: Path, text: str, old: str, new: str, message: str) -> None:
     (tmp_path / "mine.csv").write_text(text.replace(old, new, 1))
-    found = faults("{matrix: mine.csv, rate: 1 Gbit/s}", tmp_path)
-    assert f"{tmp_path}/mine.csv:{fault}" in [line[: len(f"{tmp_path}/mine.csv:{fault}")] for line in found]
+    result = collect_errors("{matrix: mine.csv, rate: 1 Gbit/s}", tmp_path)
+    assert f"{tmp_path}/mine.csv:{message}" in [line[: len(f"{tmp_path}/mine.csv:{message}")] for line in result]
 
 
-def test_a_missing_number_is_no_delay_of_nought(tmp_path: Path) -> None:
+def test_rejects_nan_delay(tmp_path: Path) -> None:
     (tmp_path / "mine.csv").write_text("a,b,rtt_ms\nrome,oslo,NaN\noslo,rome,40\n")
-    assert faults("{matrix: mine.csv, rate: 1 Gbit/s}", tmp_path) == [f'{tmp_path}/mine.csv:2: "NaN" is not a number.']
+    assert collect_errors("{matrix: mine.csv, rate: 1 Gbit/s}", tmp_path) == [
+        f'{tmp_path}/mine.csv:2: expected a number, got "NaN".'
+    ]
 
 
-def test_a_matrix_without_rows(tmp_path: Path) -> None:
+def test_rejects_empty_matrix(tmp_path: Path) -> None:
     (tmp_path / "mine.csv").write_text("\n")
     (tmp_path / "mine.yaml").write_text("matrix: mine.csv")
-    with pytest.raises(SpecError, match=r"mine\.csv: has no rows; start with a header like"):
+    with pytest.raises(SpecError, match=r"mine\.csv: file is empty; expected a header such as"):
         load_topology(tmp_path / "mine.yaml")
 
 
-def test_pairs_of_a_matrix_use_their_own_link() -> None:
-    network = drawn("aws10").network
+def test_pairs_use_direct_links() -> None:
+    network = parse_network("aws10").network
     paths = site_paths(network)
     assert all(len(paths[a.name][b.name]) == 2 for a, b in combinations(network.sites, 2))
 
 
-def delays(folder: Path, table: str) -> dict[tuple[str, str], float]:
-    """By the sites from and to: milliseconds, one way."""
+def load_delays(folder: Path, table: str) -> dict[tuple[str, str], float]:
+    """Return the one-way delay in milliseconds by (source, target)."""
     (folder / "mine.csv").write_text(table)
-    network = drawn("{matrix: mine.csv, rate: 1 Gbit/s}", folder).network
-    both = [((link.a, link.b), link.forward) for link in network.links]
-    both += [((link.b, link.a), link.backward) for link in network.links]
-    return {ends: pytest.approx(1e3 * channel.delay) for ends, channel in both}
+    network = parse_network("{matrix: mine.csv, rate: 1 Gbit/s}", folder).network
+    channels = [((link.a, link.b), link.forward) for link in network.links]
+    channels += [((link.b, link.a), link.backward) for link in network.links]
+    return {ends: pytest.approx(1e3 * channel.delay) for ends, channel in channels}
 
 
-TRIANGLES = {("rome", "oslo"): 20, ("rome", "bonn"): 10, ("oslo", "bonn"): 12.5}
-TRIANGLES |= {(b, a): delay for (a, b), delay in TRIANGLES.items()}
+EXPECTED_DELAYS = {("rome", "oslo"): 20, ("rome", "bonn"): 10, ("oslo", "bonn"): 12.5}
+EXPECTED_DELAYS |= {(b, a): delay for (a, b), delay in EXPECTED_DELAYS.items()}
 
 
 @pytest.mark.parametrize(
@@ -302,14 +306,14 @@ TRIANGLES |= {(b, a): delay for (a, b), delay in TRIANGLES.items()}
         "RTT (ms),rome,oslo,bonn\nbonn,20 ms,25,x\noslo,40000 us,-,25\nROME,0,0.04 s,20\n",
     ],
 )
-def test_one_matrix_in_many_forms(tmp_path: Path, table: str) -> None:
-    assert delays(tmp_path, table) == TRIANGLES
+def test_equivalent_table_layouts(tmp_path: Path, table: str) -> None:
+    assert load_delays(tmp_path, table) == EXPECTED_DELAYS
 
 
-def test_each_direction_of_a_pair_is_as_it_was_measured(tmp_path: Path) -> None:
+def test_preserves_asymmetric_measurements(tmp_path: Path) -> None:
     (tmp_path / "mine.csv").write_text("a,b,rtt_ms,mbit_per_s\nrome,oslo,40,10\noslo,rome,42,20\n")
-    (link,) = drawn("{matrix: mine.csv}", tmp_path).network.links
+    (link,) = parse_network("{matrix: mine.csv}", tmp_path).network.links
     assert (link.forward, link.backward) == (Channel(10e6, 0.020), Channel(20e6, 0.021))
     (tmp_path / "mine.csv").write_text("to,host,owd_ms\nrome,oslo,21\noslo,rome,20\n")
-    (link,) = drawn("{matrix: mine.csv, rate: 1 Mbit/s}", tmp_path).network.links
+    (link,) = parse_network("{matrix: mine.csv, rate: 1 Mbit/s}", tmp_path).network.links
     assert (link.a, link.forward.delay, link.backward.delay) == ("oslo", 0.021, 0.020)

@@ -1,4 +1,4 @@
-"""YAML with lines: what is read, where it stands, and what is refused."""
+"""Tests for the YAML loader."""
 
 import os
 import subprocess
@@ -13,16 +13,16 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import parse, read
 
 
-def test_words_and_numbers_are_those_of_yaml_1_2() -> None:
+def test_resolves_scalars_as_yaml_1_2() -> None:
     document = parse("a: no\nb: on\nc: 010\nd: 0x1f\ne: 1e3\nf: true\ng:\nh: 2024-01-01\ni: 1..3\n7: ~\n", "x")
     assert document.value == {
         "a": "no", "b": "on", "c": 10, "d": 31, "e": 1000.0, "f": True, "g": None,
         "h": "2024-01-01", "i": "1..3", "7": None,
     }  # fmt: skip
-    assert document.faults == ()
+    assert document.diagnostics == ()
 
 
-def test_every_key_and_value_has_its_line() -> None:
+def test_records_line_numbers() -> None:
     document = parse("a:\n  - x: 1\n\n  - y:\n      2\nb: {c: 3}\n", "x")
     assert document.keys == {("a",): 1, ("a", 0, "x"): 2, ("a", 1, "y"): 4, ("b",): 6, ("b", "c"): 6}
     assert document.values[("a", 1, "y")] == 5
@@ -32,7 +32,7 @@ def test_every_key_and_value_has_its_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "words"),
+    ("text", "line", "expected"),
     [
         ("a:\n\tb: 1\n", 2, "tabs are not allowed in indentation"),
         ("x: 1\na: b: c\n", 2, "mapping values are not allowed"),
@@ -44,116 +44,118 @@ def test_every_key_and_value_has_its_line() -> None:
         ("a: 1\nb: \x07\n", 2, "is not allowed"),
     ],
 )
-def test_what_is_not_yaml(text: str, line: int, words: str) -> None:
-    with pytest.raises(SpecError) as refused:
+def test_rejects_invalid_yaml(text: str, line: int, expected: str) -> None:
+    with pytest.raises(SpecError) as excinfo:
         parse(text, "dir/x.yaml")
-    assert str(refused.value).startswith(f"dir/x.yaml:{line}: ")
-    assert words in str(refused.value)
+    assert str(excinfo.value).startswith(f"dir/x.yaml:{line}: ")
+    assert expected in str(excinfo.value)
 
 
-def test_a_decimal_comma_in_braces_is_one_fault() -> None:
+def test_reports_decimal_comma_once() -> None:
     document = parse("a: {lr: 0,1, step: 0,05 s}\nb: {x: 0, 1}\nc: {y: -0,5}\n", "x")
     assert document.value == {"a": {"lr": 0.1, "step": "0.05 s"}, "b": {"x": 0, "1": None}, "c": {"y": -0.5}}
-    assert list(map(str, document.faults)) == [
-        "x:1: a.lr: a comma ends a value in braces; write 0.1.",
-        "x:1: a.step: a comma ends a value in braces; write 0.05 s.",
-        "x:3: c.y: a comma ends a value in braces; write -0.5.",
+    assert list(map(str, document.diagnostics)) == [
+        "x:1: a.lr: commas separate entries inside braces; use 0.1.",
+        "x:1: a.step: commas separate entries inside braces; use 0.05 s.",
+        "x:3: c.y: commas separate entries inside braces; use -0.5.",
     ]
 
 
-def test_a_comma_before_three_digits_may_stand_for_thousands() -> None:
+def test_suggests_thousands_and_decimal_forms() -> None:
     document = parse("a: {time: 3,600 s, rate: 1,000 Mbit/s, step: 0,050 s}\n", "x")
-    assert [str(fault).rpartition("; ")[2] for fault in document.faults] == [
-        "write 3600 s or 3.6 s.", "write 1000 Mbit/s or 1 Mbit/s.", "write 0.050 s.",
+    assert [str(message).rpartition("; ")[2] for message in document.diagnostics] == [
+        "use 3600 s or 3.6 s.", "use 1000 Mbit/s or 1 Mbit/s.", "use 0.050 s.",
     ]  # fmt: skip
 
 
-def test_depth_and_aliases_cannot_exhaust_the_reader() -> None:
+def test_limits_nesting_and_alias_expansion() -> None:
     for text in ("[" * 10_000, "[" * 900 + "]" * 900, "{a: " * 10_000, "- " * 10_000):
-        with pytest.raises(SpecError, match=r"^x: is nested too deeply; use fewer levels\.$"):
+        with pytest.raises(SpecError, match=r"^x: maximum nesting depth exceeded\.$"):
             parse(text, "x")
     rows = ["a0: &a0 [1, 1, 1, 1, 1, 1, 1, 1, 1, 1]"]
     rows += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]" for n in range(1, 9)]
-    with pytest.raises(SpecError, match="has more than 500,000 values"):
+    with pytest.raises(SpecError, match="more than 500,000 values"):
         parse("\n".join(rows), "x")
 
 
-def test_faults_that_leave_the_rest_readable() -> None:
+def test_collects_recoverable_errors() -> None:
     document = parse("a: 1\nb: !thing 2\na: 3\n? [1]\n: 2\n<<: {c: 1}\nd: 4\n", "x")
-    assert [str(fault) for fault in document.faults] == [
+    assert [str(message) for message in document.diagnostics] == [
         "x:2: b: tag !thing is not supported; remove it.",
-        "x:3: a: duplicate key, first defined on line 1; keep one.",
-        "x:4: a list or mapping cannot be a key; write a name.",
-        'x:6: merging with "<<" is not supported; write the values out, or use an alias.',
+        "x:3: a: duplicate key, first defined on line 1; remove one.",
+        "x:4: keys must be scalars, not lists or mappings.",
+        'x:6: merge keys ("<<") are not supported; repeat the values or use an alias.',
     ]
     assert document.value["d"] == 4
 
 
-def test_files_that_cannot_be_read(tmp_path: Path) -> None:
+def test_rejects_unreadable_files(tmp_path: Path) -> None:
     latin = tmp_path / "latin.yaml"
     latin.write_bytes(b"a: 1\nb: caf\xe9\n")
     os.mkfifo(tmp_path / "pipe.yaml")
-    for path, words in [
-        (tmp_path, "is a folder"),
-        (tmp_path / "absent.yaml", "there is no such file"),
-        (tmp_path / "pipe.yaml", "is not a regular file"),
+    (tmp_path / "paper.yaml").write_bytes(b"%PDF-1.7")
+    for path, expected in [
+        (tmp_path, "got a directory"),
+        (tmp_path / "absent.yaml", "no such file"),
+        (tmp_path / "pipe.yaml", "not a regular file"),
+        (tmp_path / "paper.yaml", "got a PDF; use a UTF-8 encoded YAML file."),
         (latin, f"{latin}:2: byte 0xe9 is not UTF-8"),
     ]:
-        with pytest.raises(SpecError) as refused:
+        with pytest.raises(SpecError) as excinfo:
             read(path)
-        assert words in str(refused.value)
+        assert expected in str(excinfo.value)
 
 
-def test_a_byte_order_mark_is_no_part_of_the_first_key(tmp_path: Path) -> None:
+def test_strips_byte_order_mark(tmp_path: Path) -> None:
     path = tmp_path / "x.yaml"
     path.write_bytes("\ufeffa: 1\n".encode())
     assert read(path).value == {"a": 1}
 
 
-def test_tabs_between_words_are_spaces() -> None:
+def test_treats_inline_tabs_as_spaces() -> None:
     document = parse("a:\t{b:\t1}\t# one\nrate:\t10\tMbit/s\nc:\t\n  -\td\n", "x")
     assert document.value == {"a": {"b": 1}, "rate": "10 Mbit/s", "c": ["d"]}
 
 
-WRITTEN = "# Köln, größer\ncity: Köln\nrate: 10 Mbit/s\n"
+TEXT = "# Köln, größer\ncity: Köln\nrate: 10 Mbit/s\n"
 
 
 @pytest.mark.parametrize(
-    "saved",
+    "content",
     [
-        WRITTEN.encode("utf-16"),  # Notepad's "Unicode"
-        WRITTEN.encode("utf-8-sig"),
-        WRITTEN.replace("\n", "\r\n").encode(),
-        WRITTEN.replace("\n", "\r").encode(),
-        WRITTEN.replace("10 M", "10\xa0M").encode(),  # copied from a web page
-        WRITTEN.replace("ö", "o\u0308").encode(),  # macOS
+        TEXT.encode("utf-16"),  # Notepad's "Unicode"
+        TEXT.encode("utf-8-sig"),
+        TEXT.replace("\n", "\r\n").encode(),
+        TEXT.replace("\n", "\r").encode(),
+        TEXT.replace("10 M", "10\xa0M").encode(),  # copied from a web page
+        TEXT.replace("ö", "o\u0308").encode(),  # macOS
     ],
 )
-def test_files_are_read_as_editors_save_them(saved: bytes, tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_bytes(saved)
+def test_accepts_common_encodings(content: bytes, tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_bytes(content)
     assert read(tmp_path / "x.yaml").value == {"city": "Köln", "rate": "10 Mbit/s"}
 
 
-def test_an_unknown_encoding_matters_outside_comments_only(tmp_path: Path) -> None:
+def test_ignores_invalid_bytes_only_in_comments(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes("# größer\nrate: 10 Mbit/s\n".encode("cp1252"))
     assert read(tmp_path / "x.yaml").value == {"rate": "10 Mbit/s"}
-    (tmp_path / "x.yaml").write_bytes(WRITTEN.encode("cp1252"))
+    (tmp_path / "x.yaml").write_bytes(TEXT.encode("cp1252"))
     with pytest.raises(SpecError, match=r"x\.yaml:2: byte 0xf6 is not UTF-8; save the file as UTF-8"):
         read(tmp_path / "x.yaml")
 
 
 @given(st.text(alphabet=st.characters(codec="utf-8"), max_size=60))
-def test_any_text_is_a_document_or_a_refusal(text: str) -> None:
+def test_fuzzed_text_raises_only_spec_error(text: str) -> None:
     try:
         parse(text, "x")
     except SpecError as error:
         assert str(error).startswith("x")
 
 
-def test_a_megabyte_is_read_in_linear_time(tmp_path: Path) -> None:
+def test_parses_large_file_within_limits(tmp_path: Path) -> None:
     """A parser with quadratic cost, or one that keeps a tree of tokens, would exceed these limits many times over."""
     (tmp_path / "x.yaml").write_text("sites:\n" + "".join(f"  s{n}: {{hosts: [w{n}]}}\n" for n in range(40_000)))
-    reader = """
+    script = """
 import resource, sys
 from pathlib import Path
 from testbed.spec.parsing.yaml_loader import read
@@ -162,13 +164,13 @@ resource.setrlimit(resource.RLIMIT_CPU, (30, 30))
 document = read(Path(sys.argv[1]))
 print(len(document.value["sites"]), document.line(("sites", "s39999", "hosts", 0)))
 """
-    done = subprocess.run(
-        [sys.executable, "-c", reader, tmp_path / "x.yaml"], check=False, capture_output=True, text=True, timeout=600
+    process = subprocess.run(
+        [sys.executable, "-c", script, tmp_path / "x.yaml"], check=False, capture_output=True, text=True, timeout=600
     )
-    assert (done.stdout, done.stderr) == ("40000 40001\n", "")
+    assert (process.stdout, process.stderr) == ("40000 40001\n", "")
 
 
-def test_what_is_too_large_is_not_read(tmp_path: Path) -> None:
+def test_rejects_oversized_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes(b"a: 1\n" * 1_000_000)
-    with pytest.raises(SpecError, match=r"x\.yaml: is larger than 4 MB; name another file, or move its tables to CSV"):
+    with pytest.raises(SpecError, match=r"x\.yaml: file exceeds 4 MB; move large tables to CSV"):
         read(tmp_path / "x.yaml")

@@ -1,4 +1,4 @@
-"""What is wrong with an experiment file: one message for each fault, in the order of the lines."""
+"""Tests for experiment diagnostics: one message per error, in line order."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.small_experiment import CATALOGUE, FILE, faults, load
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "start", "words"),
+    ("old", "new", "start", "expected"),
     [
         (
             "10 Mbit/s",
@@ -229,41 +229,41 @@ from tests.support.small_experiment import CATALOGUE, FILE, faults, load
         ("compute: {step: 40 ms}", "compute:", "6: compute: ", "has no value; write it like"),
     ],
 )
-def test_one_message_for_one_fault(tmp_path: Path, old: str, new: str, start: str, words: str) -> None:
+def test_reports_one_message_per_error(tmp_path: Path, old: str, new: str, start: str, expected: str) -> None:
     assert old in FILE
-    (fault,) = faults(tmp_path, FILE.replace(old, new, 1))
-    assert fault.startswith(f"small.yaml:{start}")
-    assert words in fault
+    (message,) = faults(tmp_path, FILE.replace(old, new, 1))
+    assert message.startswith(f"small.yaml:{start}")
+    assert expected in message
 
 
-def test_an_algorithm_with_a_server_needs_one_in_the_network(tmp_path: Path) -> None:
+def test_parameter_server_algorithm_requires_server(tmp_path: Path) -> None:
     text = "network: {sites: {here: {hosts: [w1, w2]}}}\n" + FILE[FILE.index("workload") :]
-    (fault,) = faults(tmp_path, text.replace("[ssgd]", "[gossip, ssgd]"))
-    assert fault.startswith('small.yaml:4: algorithms[1]: "ssgd" needs a server')
+    (message,) = faults(tmp_path, text.replace("[ssgd]", "[gossip, ssgd]"))
+    assert message.startswith('small.yaml:4: algorithms[1]: "ssgd" requires a parameter server')
     assert load(tmp_path, text.replace("[ssgd]", "[gossip]")).network.network.server is None
 
 
-def test_all_faults_at_once_in_the_order_of_the_lines(tmp_path: Path) -> None:
+def test_reports_all_errors_in_line_order(tmp_path: Path) -> None:
     text = FILE.replace("80 %", "80").replace("10 Mbit/s", "10").replace("[ssgd]", "[sgd, {fedavg: {a: 1, b: 2}}]")
     text = text.replace("lr: 0.1", "lr: -1, lr: 3") + "[1]: 2\n"
-    lines = [fault.split(" ")[0] for fault in faults(tmp_path, text)]
+    lines = [message.split(" ")[0] for message in faults(tmp_path, text)]
     assert lines[:3] == ["small.yaml:4:", "small.yaml:5:", "small.yaml:5:"]
     assert lines[3:] == ["small.yaml:7:", "small.yaml:7:", "small.yaml:7:", "small.yaml:9:", "small.yaml:10:"]
 
 
-def test_faults_of_a_named_network_come_last_and_keep_their_file(tmp_path: Path) -> None:
+def test_referenced_file_errors_come_last(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text("preset: star\nworkers: x\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\n")
     path = tmp_path / "small.yaml"
     path.write_text(f"network: mine\nengine: sin\n{FILE[FILE.index('workload') :]}")
-    with pytest.raises(SpecError) as refused:
+    with pytest.raises(SpecError) as excinfo:
         load_experiment(path, CATALOGUE, [tmp_path])
-    first, second = str(refused.value).splitlines()
+    first, second = str(excinfo.value).splitlines()
     assert first.startswith(f"{path}:2: engine: ")
-    assert second == f'{tmp_path}/mine.yaml:2: workers: "x" is not a whole number.'
+    assert second == f'{tmp_path}/mine.yaml:2: workers: expected an integer, got "x".'
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "expected"),
     [
         ("", "is empty; write the keys network, workload"),
         ("# only a comment\n", "is empty"),
@@ -271,24 +271,22 @@ def test_faults_of_a_named_network_come_last_and_keep_their_file(tmp_path: Path)
         ("hello", 'is "hello", not a mapping'),
     ],
 )
-def test_files_without_keys(tmp_path: Path, text: str, words: str) -> None:
-    (fault,) = faults(tmp_path, text)
-    assert fault.startswith("small.yaml:1: ")
-    assert words in fault
+def test_rejects_non_mapping_document(tmp_path: Path, text: str, expected: str) -> None:
+    (message,) = faults(tmp_path, text)
+    assert message.startswith("small.yaml:1: ")
+    assert expected in message
 
 
-def test_paths_that_are_no_files(tmp_path: Path) -> None:
-    with pytest.raises(SpecError, match="is a folder"):
+def test_rejects_directory_and_missing_file(tmp_path: Path) -> None:
+    with pytest.raises(SpecError, match="got a directory"):
         load_experiment(tmp_path, CATALOGUE)
     with pytest.raises(SpecError, match="no such file"):
         load_experiment(tmp_path / "absent.yaml", CATALOGUE)
 
 
 @given(st.data())
-def test_whatever_is_put_somewhere_is_taken_or_refused(
-    tmp_path_factory: pytest.TempPathFactory, data: st.DataObject
-) -> None:
-    odd = [
+def test_fuzzed_values_raise_only_spec_error(tmp_path_factory: pytest.TempPathFactory, data: st.DataObject) -> None:
+    replacements = [
         "~",
         "[]",
         "{}",
@@ -304,11 +302,11 @@ def test_whatever_is_put_somewhere_is_taken_or_refused(
         "0",
     ]
     lines = FILE.splitlines()
-    number = data.draw(st.integers(0, len(lines) - 1))
-    key, colon, value = lines[number].partition(data.draw(st.sampled_from([": ", ", ", ":"])))
-    lines[number] = key + colon + data.draw(st.sampled_from([*odd, value + " x"]))
+    index = data.draw(st.integers(0, len(lines) - 1))
+    key, colon, value = lines[index].partition(data.draw(st.sampled_from([": ", ", ", ":"])))
+    lines[index] = key + colon + data.draw(st.sampled_from([*replacements, value + " x"]))
     folder = tmp_path_factory.mktemp("odd")
     try:
         expand(load(folder, "\n".join(lines)))
     except SpecError as error:
-        assert all(fault.file.endswith("small.yaml") and fault.line for fault in error.faults)
+        assert all(message.file.endswith("small.yaml") and message.line for message in error.diagnostics)

@@ -1,58 +1,46 @@
-"""Networks in files: presets, sites written out, names; and what is wrong with them."""
+"""Tests for presets, explicit sites and named networks."""
 
 from pathlib import Path
 
 import pytest
-from pydantic import ValidationError
 
 from testbed.network.model import SMALLEST_QUEUE, Channel, Placement
 from testbed.network.routes import bottleneck, round_trip
-from testbed.spec.network.topology import Topology, load_topology, topology
-from testbed.spec.parsing.diagnostics import SpecError, faults_of
-from testbed.spec.parsing.yaml_loader import parse
-
-FOLDER = Path(__file__).parents[3] / "topologies"
+from testbed.spec.network.topology import load_topology
+from testbed.spec.parsing.diagnostics import SpecError
+from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse_network
 
 
-def drawn(text: str, *folders: Path) -> Topology:
-    return topology(parse(text, "net.yaml").value, folders)
-
-
-def faults(text: str, *folders: Path) -> list[str]:
-    document = parse(text, "net.yaml")
-    with pytest.raises(ValidationError) as refused:
-        topology(document.value, folders)
-    return [str(fault) for fault in faults_of(refused.value, "net.yaml", document.line)]
-
-
-def test_one_mapping_serves_all_links_of_a_star() -> None:
-    network = drawn("preset: star\nworkers: 3\nlinks: {rate: 10 Mbit/s, rtt: 40 ms, loss: 1 %}").network
+def test_single_mapping_applies_to_all_links() -> None:
+    network = parse_network("preset: star\nworkers: 3\nlinks: {rate: 10 Mbit/s, rtt: 40 ms, loss: 1 %}").network
     assert {link.forward for link in network.links} == {Channel(rate=10e6, delay=0.02, loss=0.01)}
     assert len(network.workers) == 3
 
 
-def test_a_list_of_links_tells_the_number_of_workers() -> None:
-    network = drawn("preset: star\nlinks:\n- {rate: 1 Mbit/s, delay: 1 ms}\n- {rate: 2 Mbit/s, delay: 2 ms}").network
+def test_infers_worker_count_from_links() -> None:
+    network = parse_network(
+        "preset: star\nlinks:\n- {rate: 1 Mbit/s, delay: 1 ms}\n- {rate: 2 Mbit/s, delay: 2 ms}"
+    ).network
     assert [link.backward.rate for link in network.links] == [1e6, 2e6]
 
 
-def test_a_direction_overrides_what_both_share() -> None:
+def test_direction_overrides_shared_values() -> None:
     link = "{delay: 10 ms, rate: 10 Mbit/s, up: {rate: 1 Mbit/s, queue: 64 kB}, down: {jitter: 1 ms}}"
-    network = drawn(f"preset: two-racks\nworkers: 2\nlink: {link}").network
+    network = parse_network(f"preset: two-racks\nworkers: 2\nlink: {link}").network
     assert network.links[0].forward == Channel(rate=1e6, delay=0.01, queue=64000)
 
     assert network.links[0].backward == Channel(rate=10e6, delay=0.01, jitter=0.001)
 
 
-def test_a_queue_may_be_as_long_as_it_takes_to_drain() -> None:
-    """100 ms at 100 Mbit/s are 1.25 MB; a queue is never too small to keep its link busy."""
+def test_queue_accepts_drain_time() -> None:
+    """100 ms at 100 Mbit/s is 1.25 MB. Short drain times are clamped to the minimum queue size."""
     link = "{delay: 10 ms, rate: 10 Mbit/s, queue: 100 ms, up: {rate: 100 Mbit/s}, down: {queue: 1 ms}}"
-    (found,) = drawn(f"preset: two-racks\nworkers: 2\nlink: {link}").network.links
-    assert (found.forward.queue, found.backward.queue) == (1_250_000, SMALLEST_QUEUE)
+    (result,) = parse_network(f"preset: two-racks\nworkers: 2\nlink: {link}").network.links
+    assert (result.forward.queue, result.backward.queue) == (1_250_000, SMALLEST_QUEUE)
 
 
-def test_sites_written_out() -> None:
-    network = drawn(
+def test_explicit_sites() -> None:
+    network = parse_network(
         """
         sites:
           paris: {hosts: [s, w1], lan: {rate: 1 Gbit/s}}
@@ -71,29 +59,28 @@ def test_sites_written_out() -> None:
     assert round_trip(network, "s", "w2") == pytest.approx(0.11)
 
 
-def test_the_networks_that_come_with_the_project() -> None:
-    star = drawn("star", FOLDER)
-    assert star == load_topology(FOLDER / "star.yaml")
+def test_builtin_networks() -> None:
+    star = parse_network("star", TOPOLOGIES)
+    assert star == load_topology(TOPOLOGIES / "star.yaml")
     assert star.network.name == "star"
-    racks = drawn("use: two-racks\ntcp: {congestion: bbr}", FOLDER)
+    racks = parse_network("use: two-racks\ntcp: {congestion: bbr}", TOPOLOGIES)
     assert racks.tcp.congestion == "bbr"
     lan, link = "{rate: 1 Gbit/s, delay: 50 us}", "{rate: 100 Mbit/s, delay: 10 ms}"
-    assert racks.network == drawn(f"preset: two-racks\nworkers: 8\nlan: {lan}\nlink: {link}").network
+    assert racks.network == parse_network(f"preset: two-racks\nworkers: 8\nlan: {lan}\nlink: {link}").network
 
 
-def test_the_first_folder_wins_and_a_file_keeps_its_lines(tmp_path: Path) -> None:
+def test_search_order_and_error_locations(tmp_path: Path) -> None:
     (tmp_path / "star.yaml").write_text("preset: star\n\nworkers: 0\nlinks: {rate: 1 Mbt/s, delay: 1 ms}\n")
-    assert faults("star", tmp_path, FOLDER) == [
-        f"{tmp_path}/star.yaml:3: workers: 0 must be 1 or more.",
-        f'{tmp_path}/star.yaml:4: links.rate: "1 Mbt/s" is not a rate; did you mean "Mbit/s"? '
-        'Write it like "1 Mbit/s".',
+    assert collect_errors("star", tmp_path, TOPOLOGIES) == [
+        f"{tmp_path}/star.yaml:3: workers: must be at least 1, got 0.",
+        f'{tmp_path}/star.yaml:4: links.rate: unknown unit in "1 Mbt/s"; did you mean "Mbit/s"?',
     ]
     with pytest.raises(SpecError, match=r"star\.yaml:3: workers"):
         load_topology(tmp_path / "star.yaml")
 
 
 @pytest.mark.parametrize(
-    ("text", "start", "words"),
+    ("text", "start", "expected"),
     [
         (
             "two-rack",
@@ -108,18 +95,18 @@ def test_the_first_folder_wins_and_a_file_keeps_its_lines(tmp_path: Path) -> Non
         ("preset: str", "net.yaml:1: preset: ", '"str" is not a preset; did you mean "star"?'),
     ],
 )
-def test_which_network_is_meant(text: str, start: str, words: str) -> None:
-    (fault,) = faults(text, FOLDER)
-    assert fault.startswith(start)
-    assert words in fault
+def test_rejects_unknown_network(text: str, start: str, expected: str) -> None:
+    (message,) = collect_errors(text, TOPOLOGIES)
+    assert message.startswith(start)
+    assert expected in message
 
 
 @pytest.mark.parametrize(
-    ("link", "place", "words"),
+    ("link", "location", "expected"),
     [
-        ("{bandwidth: 1 Mbit/s, delay: 1 ms}", "links.bandwidth", 'is not a known key; did you mean "rate"?'),
+        ("{throughput: 1 Mbit/s, delay: 1 ms}", "links.throughput", 'is not a known key; did you mean "bandwidth"?'),
         ("{rat: 1 Mbit/s, delay: 1 ms}", "links.rat", '"rat" is not a known key; did you mean "rate"?'),
-        ("{delay: 1 ms}", "links.rate", 'is missing; write it like "rate: 100 Mbit/s"'),
+        ("{delay: 1 ms}", "links.bandwidth", 'is missing; write it like "rate: 100 Mbit/s"'),
         ("{rate: 1 Mbit/s}", "links.delay", "is missing"),
         ("{rate: , delay: 1 ms}", "links.rate", 'has no value; write it like "rate: 100 Mbit/s"'),
         ("{rate: 1 Mbit/s, delay: 1 ms, rtt: 2 ms}", "links.rtt", 'cannot be combined with "delay"'),
@@ -134,30 +121,21 @@ def test_which_network_is_meant(text: str, start: str, words: str) -> None:
         ("fast", "links", '"fast" is not a link'),
     ],
 )
-def test_links(link: str, place: str, words: str) -> None:
-    (fault,) = faults(f"preset: star\nworkers: 2\nlinks: {link}")
-    assert fault.startswith(f"net.yaml:3: {place}: ")
-    assert words in fault
+def test_rejects_invalid_link(link: str, location: str, expected: str) -> None:
+    (message,) = collect_errors(f"preset: star\nworkers: 2\nlinks: {link}")
+    assert message.startswith(f"net.yaml:3: {location}: ")
+    assert expected in message
 
 
-def test_the_lan_has_the_same_rules() -> None:
-    (fault,) = faults(
+def test_validates_lan_like_link() -> None:
+    (message,) = collect_errors(
         "preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\nlan: {queue: 64 kB}",
     )
-    assert fault.startswith("net.yaml:4: lan.queue: a queue needs a rate")
-
-
-SITES = """\
-sites:
-  hub: {hosts: [s, w1]}
-  paris: {hosts: [w2]}
-links:
-  - {between: [hub, paris], rate: 1 Mbit/s, delay: 1 ms}
-"""
+    assert message.startswith("net.yaml:4: lan.queue: a queue requires a bandwidth limit")
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "start", "words"),
+    ("old", "new", "start", "expected"),
     [
         ("paris: {", "pa>ris: {", "net.yaml:3: sites.pa>ris: ", '"pa>ris" cannot name a site'),
         ("paris: {", "HUB: {", "net.yaml:3: sites.HUB: ", '"HUB" is already a site of this network'),
@@ -167,7 +145,7 @@ links:
         ("[w2]", "[hub]", "net.yaml:3: sites.paris.hosts[0]: ", '"hub" is already a site of this network'),
         ("[hub, paris]", "[hub, pari]", "net.yaml:5: links[0].between[1]: ", 'did you mean "paris"?'),
         ("[hub, paris]", "[hub, hub]", "net.yaml:5: links[0].between: ", "to itself"),
-        ("links:", "links: []\nx:", "net.yaml:4: links: ", 'no path leads from "hub" to "paris"'),
+        ("links:", "links: []\nx:", "net.yaml:4: links: ", 'no path from "hub" to "paris"'),
         (
             "links:",
             "server: w\nlinks:",
@@ -185,64 +163,66 @@ links:
         ),
     ],
 )
-def test_sites(old: str, new: str, start: str, words: str) -> None:
-    found = faults(SITES.replace(old, new, 1))
-    assert any(fault.startswith(start) and words in fault for fault in found), found
+def test_rejects_invalid_sites(old: str, new: str, start: str, expected: str) -> None:
+    errors = collect_errors(SITES.replace(old, new, 1))
+    assert any(message.startswith(start) and expected in message for message in errors), errors
 
 
-def test_sites_without_any_link_are_refused() -> None:
-    assert any('no path leads from "hub" to "paris"' in fault for fault in faults(SITES.partition("links:")[0]))
+def test_rejects_sites_without_links() -> None:
+    assert any('no path from "hub" to "paris"' in message for message in collect_errors(SITES.partition("links:")[0]))
 
 
-PLACED = [
+NETWORKS = [
     pytest.param(SITES + "server: s\n", id="sites"),
     pytest.param("preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\n", id="star"),
     pytest.param("preset: two-racks\nworkers: 2\nlink: {rate: 1 Mbit/s, delay: 1 ms}\n", id="two-racks"),
 ]
-"""Networks of the workers w1 and w2 and a server."""
+"""Networks with a server and the workers w1 and w2."""
 
 
-@pytest.mark.parametrize("text", PLACED)
-def test_roles_are_placed_in_every_form_of_a_network(text: str, tmp_path: Path) -> None:
-    server = drawn(text).network.server
+@pytest.mark.parametrize("text", NETWORKS)
+def test_all_network_forms_accept_roles(text: str, tmp_path: Path) -> None:
+    server = parse_network(text).network.server
     (tmp_path / "mine.yaml").write_text(text)
     roles = f"roles: {{monitor: w1, gg: [{server}, w2]}}"
-    for network in (drawn(text + roles).network, drawn(f"use: mine\n{roles}", tmp_path).network):
+    for network in (parse_network(text + roles).network, parse_network(f"use: mine\n{roles}", tmp_path).network):
         assert network.roles == (Placement("monitor", ("w1",)), Placement("gg", (server or "", "w2")))
         assert network.hosts_of("monitor") == ("w1",)
         assert network.hosts_of("server") == network.hosts_of("elsewhere") == (server,)
         assert network.workers == ("w1", "w2")
 
 
-def test_roles_of_a_named_network_stay_unless_they_are_named_again(tmp_path: Path) -> None:
+def test_use_merges_roles(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(SITES + "server: s\nroles: {monitor: w1, gg: w2}\n")
-    network = drawn("use: mine\nroles: {gg: w1, server: w2}", tmp_path).network
+    network = parse_network("use: mine\nroles: {gg: w1, server: w2}", tmp_path).network
     assert [network.hosts_of(role) for role in ("monitor", "gg", "server")] == [("w1",), ("w1",), ("w2",)]
-    assert network.workers == ("s", "w1")  # whoever does not serve, in file order
-    (fault,) = faults("use: mine\nroles: {gg: w11}", tmp_path)
-    assert fault.startswith('net.yaml:2: roles.gg: "w11" is not a host of this network; did you mean "w1"')
-    (fault,) = faults("use: mine\nroles: {server: [s, w1, w2]}", tmp_path)
-    assert fault.startswith("net.yaml:2: roles.server: leaves no host that trains")
+    assert network.workers == ("s", "w1")  # non-server hosts, in file order
+    (message,) = collect_errors("use: mine\nroles: {gg: w11}", tmp_path)
+    assert message.startswith('net.yaml:2: roles.gg: "w11" is not a host of this network; did you mean "w1"')
+    (message,) = collect_errors("use: mine\nroles: {server: [s, w1, w2]}", tmp_path)
+    assert message.startswith("net.yaml:2: roles.server: all hosts are servers")
 
 
-def test_one_server_is_the_same_however_it_is_written() -> None:
-    assert drawn(SITES + "roles: {server: s}") == drawn(SITES + "server: s")
-    assert drawn(SITES + "roles: {server: [s]}") == drawn(SITES + "server: s")
+def test_server_shorthand_is_equivalent() -> None:
+    assert parse_network(SITES + "roles: {server: s}") == parse_network(SITES + "server: s")
+    assert parse_network(SITES + "roles: {server: [s]}") == parse_network(SITES + "server: s")
 
 
 def test_several_servers() -> None:
-    network = drawn(SITES + "roles: {server: [w2, s]}").network
+    network = parse_network(SITES + "roles: {server: [w2, s]}").network
     assert (network.server, network.hosts_of("server")) == ("w2", ("w2", "s"))
     assert network.workers == ("w1",)
-    both = drawn(SITES + "roles: {server: [w2, s]}\nworkers: [w1, w2]").network
-    assert (both.hosts_of("server"), both.workers) == (("w2", "s"), ("w1", "w2"))
-    star = drawn("preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\nroles: {server: [w1, w2]}").network
+    colocated = parse_network(SITES + "roles: {server: [w2, s]}\nworkers: [w1, w2]").network
+    assert (colocated.hosts_of("server"), colocated.workers) == (("w2", "s"), ("w1", "w2"))
+    star = parse_network(
+        "preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\nroles: {server: [w1, w2]}"
+    ).network
     assert (star.hosts_of("server"), star.workers) == (("w1", "w2"), ("w1", "w2"))
 
 
-@pytest.mark.parametrize("text", PLACED)
+@pytest.mark.parametrize("text", NETWORKS)
 @pytest.mark.parametrize(
-    ("roles", "place", "words"),
+    ("roles", "location", "expected"),
     [
         ("{monitor: w11}", ".monitor", '"w11" is not a host of this network; did you mean "w1"'),
         ("{monitor: [w1, w7]}", ".monitor[1]", '"w7" is not a host of this network'),
@@ -258,18 +238,18 @@ def test_several_servers() -> None:
         ("w1", "", '"w1" is not a mapping of roles to hosts; write it like "{monitor: w1}"'),
     ],
 )
-def test_roles_that_cannot_be_placed(text: str, roles: str, place: str, words: str) -> None:
-    (fault,) = faults(f"{text}roles: {roles}")
-    assert fault.startswith(f"net.yaml:{text.count(chr(10)) + 1}: roles{place}: ")
-    assert words in fault
+def test_rejects_invalid_roles(text: str, roles: str, location: str, expected: str) -> None:
+    (message,) = collect_errors(f"{text}roles: {roles}")
+    assert message.startswith(f"net.yaml:{text.count(chr(10)) + 1}: roles{location}: ")
+    assert expected in message
 
 
-def test_the_server_is_placed_once() -> None:
-    (fault,) = faults(SITES + "server: s\nroles: {server: w1}")
-    assert fault == 'net.yaml:7: roles.server: cannot be combined with "server: s"; keep one of the two.'
+def test_rejects_conflicting_server_keys() -> None:
+    (message,) = collect_errors(SITES + "server: s\nroles: {server: w1}")
+    assert message == 'net.yaml:7: roles.server: cannot be combined with "server: s"; remove one.'
 
 
-def test_two_links_between_the_same_sites() -> None:
-    (fault,) = faults(SITES + "  - {between: [paris, hub], rate: 1 Mbit/s, delay: 1 ms}\n")
-    assert fault.startswith("net.yaml:6: links[1].between: ")
-    assert "already joined by links[0]" in fault
+def test_rejects_duplicate_link() -> None:
+    (message,) = collect_errors(SITES + "  - {between: [paris, hub], rate: 1 Mbit/s, delay: 1 ms}\n")
+    assert message.startswith("net.yaml:6: links[1].between: ")
+    assert "already connected by links[0]" in message

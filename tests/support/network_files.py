@@ -1,0 +1,31 @@
+"""Helpers for testing `network` sections given as YAML text."""
+
+from pathlib import Path
+
+import pytest
+from pydantic import ValidationError
+
+from testbed.spec.network.topology import Topology, topology
+from testbed.spec.parsing.diagnostics import faults_of
+from testbed.spec.parsing.yaml_loader import parse
+
+TOPOLOGIES = Path(__file__).parents[2] / "topologies"
+SITES = """\
+sites:
+  hub: {hosts: [s, w1]}
+  paris: {hosts: [w2]}
+links:
+  - {between: [hub, paris], rate: 1 Mbit/s, delay: 1 ms}
+"""
+
+
+def parse_network(text: str, *folders: Path) -> Topology:
+    """Parse a network section, searching `folders` for named networks."""
+    return topology(parse(text, "net.yaml").value, folders)
+
+
+def collect_errors(text: str, *folders: Path) -> list[str]:
+    """Return the error messages for an invalid network section."""
+    with pytest.raises(ValidationError) as excinfo:
+        parse_network(text, *folders)
+    return list(map(str, faults_of(excinfo.value, "net.yaml", parse(text, "net.yaml").line)))
