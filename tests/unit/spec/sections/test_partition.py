@@ -7,10 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from testbed.analysis.make_file.caption import subtitle
-from testbed.analysis.make_file.workload import partition_in_words
 
 from testbed.analysis.figures.class_distribution import draw_holdings, holdings_figure
+from testbed.analysis.text.caption import subtitle
+from testbed.analysis.text.workload import partition_in_words
 from testbed.cli import main
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
