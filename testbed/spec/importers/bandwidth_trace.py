@@ -66,7 +66,7 @@ def _read_rates(table: Table) -> Steps:
         times.append(times[-1] + times[-1] - times[-2])
     seconds = [parse(f"{time - times[0]} {time_unit}", DURATION) for time in times]
     if problem := _check_trace(seconds, rates):
-        raise refused(table.path, table.rows[-1].line, f"invalid trace:  {problem}.")
+        raise refused(table.path, table.rows[-1].line, f"invalid trace: {problem}.")
     return tuple(zip(seconds, [*rates, 0.0], strict=True))
 
 

@@ -71,17 +71,36 @@ matrix:
 @pytest.mark.parametrize(
     ("matrix", "expected"),
     [
-        ("[1, 2]", "matrix: is not a mapping; write it like"),
-        ("{a.b: 3}", 'matrix["a.b"]: 3 is not a list of values; write it like [1, 2].'),
-        ("{a.b: [[1, 2]]}", 'matrix["a.b"][0]: a list needs a name here; write it like "{mixed: [1, 1, 2, 4]}".'),
-        ("{a..b: [1]}", 'is not the path of a field; write it like "network.links[0].rate".'),
-        ("{word.rate: [1]}", 'word is "aws10" in this file, so it has no rate; write that out, or name another field.'),
-        ("{'a[3].b': [1]}", "a is a list in this file, so it has no [3]"),
-        ("{size: {small: {a..b: 1}}}", 'is not the path of a field; write it like "network.links[0].rate".'),
-        ("{size: {small: {word.rate: 1}}}", 'word is "aws10" in this file, so it has no rate'),
-        ("{engine: [sim, live]}", "matrix.engine: cannot vary: all combinations run on one engine"),
-        ("{how: {fast: {engine: sim, a.b: 1}}}", "matrix.how.fast.engine: cannot vary: all combinations run on one"),
-        ("{a: [1/2, 1 2]}", "has values that result in the same folder name; give them different names."),
+        ("[1, 2]", "matrix: expected a mapping such as {workload.lr: [0.05, 0.1]}, got a list."),
+        ("{a.b: 3}", 'matrix["a.b"]: expected a list of values such as [1, 2], got 3.'),
+        ("{a.b: [[1, 2]]}", 'matrix["a.b"][0]: a list requires a label, e.g. "{mixed: [1, 1, 2, 4]}".'),
+        ("{a..b: [1]}", 'matrix["a..b"]: invalid field path; use e.g. "network.links[0].bandwidth".'),
+        (
+            "{word.rate: [1]}",
+            'matrix["word.rate"]: cannot set rate because word is "aws10"; '
+            "define the field in the file or correct the path.",
+        ),
+        (
+            "{'a[3].b': [1]}",
+            'matrix["a[3].b"]: cannot set [3] because a is a list; define the field in the file or correct the path.',
+        ),
+        (
+            "{size: {small: {a..b: 1}}}",
+            'matrix.size.small["a..b"]: invalid field path; use e.g. "network.links[0].bandwidth".',
+        ),
+        (
+            "{size: {small: {word.rate: 1}}}",
+            'matrix.size: cannot set rate because word is "aws10"; define the field in the file or correct the path.',
+        ),
+        (
+            "{engine: [sim, live]}",
+            "matrix.engine: cannot be swept: all cells run on the same engine; select it with --engine.",
+        ),
+        (
+            "{how: {fast: {engine: sim, a.b: 1}}}",
+            "matrix.how.fast.engine: cannot be swept: all cells run on the same engine; select it with --engine.",
+        ),
+        ("{a: [1/2, 1 2]}", "matrix: several values map to the same directory name; give them distinct labels."),
         (f"{{a: {list(range(11))}, b: {list(range(100))}}}", "expands to 1,100 experiments; the maximum is 1,000."),
     ],
 )

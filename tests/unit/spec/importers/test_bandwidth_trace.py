@@ -99,34 +99,52 @@ def test_timing_error_is_within_tolerance() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", ': has no rows; start with a header like "time_s,mbit_per_s".'),
-        ("seconds,rate\n0,1\n", ':1: "seconds, rate" is not a header with a rate and its unit; start with'),
-        ("0,1\n1,2\n", ':1: "0,1" is not a header with a duration and its unit; start with a header like "tim'),
-        ("time_s,a_mbps,b_mbps\n0,1,2\n", ':1: names "a_mbps" and "b_mbps", each a rate; keep one.'),
-        ("time_s,Rate (KB/s)\n0,1\n", ':2: "1 KB/s" may mean 1 kB/s or 1 KiB/s; write one of these.'),
-        ("time_s,mbit_per_s\n0,1\n2,fast\n", ':3: "fast" is not a number.'),
-        ("time_s,mbit_per_s\n0,1\n0,2\n", ":3: 0 is not later than the time before it; sort the rows by time"),
-        ("time_s,mbit_per_s\n0,-1\n1,2\n", ':2: "-1 Mbit/s" is negative.'),
-        ("time_s,mbit_per_s\n0,1\n1,\n2,3\n", ":3: has a time without a rate; write 0 for an outage."),
-        ("time_s,mbit_per_s\n0,1\n", ":2: is the last line; a trace needs two times or more"),
-        ("time_s,mbit_per_s\n0,0\n5,0\n", ":3: is the last line; no rate is above 0"),
-        ("time_s,mbit_per_s\n0,12\n#DIV/0!,3\n2,5\n", ':3: has "#DIV/0!", a spreadsheet error'),
+        ("", ': file is empty; expected a header such as "time_s,mbit_per_s".'),
+        (
+            "seconds,rate\n0,1\n",
+            ':1: no column with a data rate unit in "seconds, rate"; expected a header such as "time_s,mbit_per_s".',
+        ),
+        ("0,1\n1,2\n", ':1: no column with a duration unit in "0,1"; expected a header such as "time_s,mbit_per_s".'),
+        ("time_s,a_mbps,b_mbps\n0,1,2\n", ':1: multiple data rate columns: "a_mbps" and "b_mbps"; keep only one.'),
+        ("time_s,Rate (KB/s)\n0,1\n", ':2: ambiguous unit in "1 KB/s"; use 1 kB/s or 1 KiB/s.'),
+        ("time_s,mbit_per_s\n0,1\n2,fast\n", ':3: expected a number, got "fast".'),
+        ("time_s,mbit_per_s\n0,1\n0,2\n", ":3: times must be strictly increasing, got 0 after 0."),
+        ("time_s,mbit_per_s\n0,-1\n1,2\n", ':2: must not be negative, got "-1 Mbit/s".'),
+        ("time_s,mbit_per_s\n0,1\n1,\n2,3\n", ":3: missing bandwidth; use 0 for an outage."),
+        (
+            "time_s,mbit_per_s\n0,1\n",
+            ":2: invalid trace: at least two rows are required; the last may omit the bandwidth to mark the end.",
+        ),
+        (
+            "time_s,mbit_per_s\n0,0\n5,0\n",
+            ":3: invalid trace: the bandwidth is always 0; for a permanent outage, use an event with cut: true.",
+        ),
+        (
+            "time_s,mbit_per_s\n0,12\n#DIV/0!,3\n2,5\n",
+            ':3: spreadsheet error "#DIV/0!"; fix the formula or remove the row.',
+        ),
         (
             "time_s,mbit_per_s\n1700000000123,2\n",
-            ':2: 1700000000123 is a Unix time, but not in s; name the column "time_ms',
+            ':2: 1700000000123 looks like a Unix timestamp, but not in s; use "time_ms" or start at 0.',
         ),
         (
             "time_ms,mbit_per_s\n1700000000.1,2\n",
-            ':2: 1700000000.1 is a Unix time, but not in ms; name the column "time_s',
+            ':2: 1700000000.1 looks like a Unix timestamp, but not in ms; use "time_s" or start at 0.',
         ),
-        ("time_s,mbit_per_s\n0,2\n1e-12,3\n", ":3: is the last line; a trace must last 0.001 s or more."),
-        ("time_s,gbit_per_s\n0,1e305\n1,3\n", ':2: "1E+305 Gbit/s" is too large for a rate.'),
-        ("time_s,mbit_per_s\n0 s,2 Mbit/s\n3 min,1\n", ':3: "3 min" is not in s, as its column is; write all'),
+        ("time_s,mbit_per_s\n0,2\n1e-12,3\n", ":3: invalid trace: the duration must be at least 0.001 s."),
+        (
+            "time_s,gbit_per_s\n0,1e305\n1,3\n",
+            ':2: "1E+305 Gbit/s" is too large; expected a data rate such as "100 Mbit/s".',
+        ),
+        ("time_s,mbit_per_s\n0 s,2 Mbit/s\n3 min,1\n", ':3: expected a time in the column\'s unit (s), got "3 min".'),
         ("5\n3\n", ":2: 3 ms comes after 5 ms; sort the lines by time."),
-        ("5\n7.5\n", ':2: "7.5" is not a whole number of milliseconds'),
-        ("1.2E+01\n", ':1: "1.2E+01" is not a whole number of milliseconds'),  # may have been rounded from 12.4
-        ("5\n99999999999999\n", ':2: "99999999999999" ms is more than eleven days; shorten the trace.'),
-        ("0\n0\n", ":2: is the last line; a trace must end later than 0 ms."),
+        ("5\n7.5\n", ':2: expected a Mahimahi timestamp in integer milliseconds, got "7.5".'),
+        (
+            "1.2E+01\n",
+            ':1: expected a Mahimahi timestamp in integer milliseconds, got "1.2E+01".',
+        ),  # may have been rounded from 12.4
+        ("5\n99999999999999\n", ':2: "99999999999999" ms exceeds the limit of eleven days; shorten the trace.'),
+        ("0\n0\n", ":2: invalid trace: the last timestamp must be greater than 0."),
     ],
 )
 def test_reports_invalid_line(tmp_path: Path, text: str, message: str) -> None:

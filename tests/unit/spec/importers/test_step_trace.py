@@ -65,23 +65,23 @@ def test_rejects_multiple_distributions(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", 'steps.csv: has no rows; write "seconds", then the time of one step per line.'),
+        ("", 'steps.csv: file is empty; expected "seconds", followed by one step time per line.'),
         (
             "1\n2\n",
-            'steps.csv:1: "1" is not a header with a duration and its unit; '
-            'start with a header like "seconds", then the time of one step per line.',
+            'steps.csv:1: no column with a duration unit in "1"; '
+            'expected a header such as "seconds", followed by one step time per line.',
         ),
         (
             "seconds\n0.041\n#N/A\n0.039\n",
-            'steps.csv:3: has "#N/A", a spreadsheet error; correct its formula, or remove the row.',
+            'steps.csv:3: spreadsheet error "#N/A"; fix the formula or remove the row.',
         ),
-        ("seconds\n1\nfast\n", 'steps.csv:3: "fast" is not a number.'),
-        ("seconds\n1\n\n0\n", "steps.csv:4: 0 s is not the time of a step; it must be more than 0 and less than 1e9."),
-        ("seconds\nnan\n", 'steps.csv:2: "nan" is not a number.'),
-        ("seconds\n1\n", "steps.csv:2: is the last line; a trace must have 2 to 10,000 steps, not 1."),
+        ("seconds\n1\nfast\n", 'steps.csv:3: expected a number, got "fast".'),
+        ("seconds\n1\n\n0\n", "steps.csv:4: step time must be greater than 0 and less than 1e9 s, got 0 s."),
+        ("seconds\nnan\n", 'steps.csv:2: expected a number, got "nan".'),
+        ("seconds\n1\n", "steps.csv:2: expected 2 to 10,000 steps, got 1."),
         (
             "seconds\n" + 10_001 * "1\n",
-            "steps.csv:10002: is the last line; a trace must have 2 to 10,000 steps, not 10,001.",
+            "steps.csv:10002: expected 2 to 10,000 steps, got 10,001.",
         ),
     ],
 )

@@ -93,13 +93,13 @@ def test_infers_decimal_separator(tmp_path: Path, content: str, cell: str, numbe
 @pytest.mark.parametrize(
     ("content", "cell", "message"),
     [
-        ("a;b\n0;1", "1.234", '"1.234" may be 1234 or 1.234; write 1234, or 1.2340.'),
-        ("a,b\n0,1", "1,234", '"1,234" may be 1234 or 1.234; write 1234, or 1.2340.'),
-        ("a,b\n0,1", "1,23,456", '"1,23,456" is not a number.'),
-        ("a,b\n0,1", "nan", '"nan" is not a number.'),
-        ("a,b\n0,1", "1_000", '"1_000" is not a number.'),
-        ("a,b\n0,1", "5-Jan", '"5-Jan" is not a number.'),
-        ("a,b\n0,1", "", "a cell that needs a number is empty; write one."),
+        ("a;b\n0;1", "1.234", 'ambiguous number "1.234"; use 1234 or 1.2340.'),
+        ("a,b\n0,1", "1,234", 'ambiguous number "1,234"; use 1234 or 1.2340.'),
+        ("a,b\n0,1", "1,23,456", 'expected a number, got "1,23,456".'),
+        ("a,b\n0,1", "nan", 'expected a number, got "nan".'),
+        ("a,b\n0,1", "1_000", 'expected a number, got "1_000".'),
+        ("a,b\n0,1", "5-Jan", 'expected a number, got "5-Jan".'),
+        ("a,b\n0,1", "", "expected a number, got an empty cell."),
     ],
 )
 def test_rejects_ambiguous_or_invalid_number(tmp_path: Path, content: str, cell: str, message: str) -> None:

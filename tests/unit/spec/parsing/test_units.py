@@ -16,7 +16,7 @@ from testbed.spec.parsing.units import (
     Quantity,
     format_quantity,
     parse,
-)  # fmt: skip
+)
 
 
 @pytest.mark.parametrize(
@@ -71,43 +71,43 @@ def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
 @pytest.mark.parametrize(
     ("text", "kind", "message"),
     [
-        ("100 Mbt/s", RATE, '"100 Mbt/s" is not a rate; did you mean "Mbit/s"? Write it like "100 Mbit/s".'),
-        ("20 MS", DURATION, '"20 MS" is not a duration; did you mean "ms"? Write it like "20 ms".'),
-        ("2 m", DURATION, '"2 m" is not a duration; did you mean "min"? Write it like "2 min".'),
-        ("3 mB/s", RATE, '"3 mB/s" is not a rate; did you mean "MB/s"? Write it like "3 MB/s".'),
-        ("64 KB", SIZE, '"64 KB" may mean 64 kB or 64 KiB; write one of these.'),
-        ("64k", SIZE, '"64k" may mean 64 kB or 64 KiB; write one of these.'),
-        ("112 MBytes/sec", RATE, "may mean 112 MB/s or 112 MiB/s; write one of these."),  # iperf uses MiB
-        ("100mbps", RATE, '"100mbps" may mean 100 Mbit/s or 100 MB/s; write one of these.'),  # tc uses MB/s
-        ("100 MBPS", RATE, "may mean 100 Mbit/s or 100 MB/s; write one of these."),
-        ("10G", RATE, '"10G" may mean 10 Gbit/s or 10 GB/s; write one of these.'),
-        ("44.7 Mb", SIZE, '"44.7 Mb" may mean 44.7 Mbit or 44.7 MB; write one of these.'),
-        ("4,750 Mbps", RATE, '"4,750" may mean 4750 or 4.750; write one of these'),
-        ("5 parsecs", RATE, '"5 parsecs" is not a rate. Write it like "100 Mbit/s".'),
-        (100, RATE, '100 has no unit, so it is not a rate. Write it like "100 Mbit/s".'),
-        ("100", DURATION, '100 has no unit, so it is not a duration. Write it like "20 ms".'),
-        (math.nan, DURATION, 'nan has no unit, so it is not a duration. Write it like "20 ms".'),
-        (0.8, SHARE, '0.8 has no unit. Write "80 %" for that fraction of one, or "0.8 %".'),
-        ("20 ms", RATE, '"20 ms" is a duration, not a rate. Write it like "100 Mbit/s".'),
-        ("100 MB", RATE, '"100 MB" is a size, not a rate. Write it like "100 Mbit/s".'),
-        ("10 Mbit/s", DURATION, '"10 Mbit/s" is a rate, not a duration. Write it like "20 ms".'),
-        ("5 %", SIZE, '"5 %" is a percentage, not a size. Write it like "64 kB".'),
-        ("10 J", POWER, '"10 J" is not a power. Write it like "10 W".'),
-        ("10 w", POWER, '"10 w" is not a power; did you mean "W"? Write it like "10 W".'),
-        ("5 W", ENERGY_PER_DATA, '"5 W" is a power, not a number of joules per megabyte. Write it like "5 J/MB".'),
-        ("5 J/Mb", ENERGY_PER_DATA, '"5 J/Mb" may mean 5 J/Mbit or 5 J/MB; write one of these.'),
-        ("-5 ms", DURATION, '"-5 ms" is negative. Write it like "20 ms".'),
-        ("0 bit/s", RATE, "must be more than 0"),
-        ("101 %", SHARE, "is more than 100 %"),
-        ("3 bit", SIZE, "not a whole number of bytes"),
+        ("100 Mbt/s", RATE, 'unknown unit in "100 Mbt/s"; did you mean "Mbit/s"?'),
+        ("20 MS", DURATION, 'unknown unit in "20 MS"; did you mean "ms"?'),
+        ("2 m", DURATION, 'unknown unit in "2 m"; did you mean "min"?'),
+        ("3 mB/s", RATE, 'unknown unit in "3 mB/s"; did you mean "MB/s"?'),
+        ("64 KB", SIZE, 'ambiguous unit in "64 KB"; use 64 kB or 64 KiB.'),
+        ("64k", SIZE, 'ambiguous unit in "64k"; use 64 kB or 64 KiB.'),
+        ("112 MBytes/sec", RATE, 'ambiguous unit in "112 MBytes/sec"; use 112 MB/s or 112 MiB/s.'),  # iperf uses MiB
+        ("100mbps", RATE, 'ambiguous unit in "100mbps"; use 100 Mbit/s or 100 MB/s.'),  # tc uses MB/s
+        ("100 MBPS", RATE, 'ambiguous unit in "100 MBPS"; use 100 Mbit/s or 100 MB/s.'),
+        ("10G", RATE, 'ambiguous unit in "10G"; use 10 Gbit/s or 10 GB/s.'),
+        ("44.7 Mb", SIZE, 'ambiguous unit in "44.7 Mb"; use 44.7 Mbit or 44.7 MB.'),
+        ("4,750 Mbps", RATE, 'ambiguous number "4,750"; use 4750 or 4.750.'),
+        ("5 parsecs", RATE, 'expected a data rate such as "100 Mbit/s", got "5 parsecs".'),
+        (100, RATE, '100 has no unit; expected a data rate such as "100 Mbit/s".'),
+        ("100", DURATION, '100 has no unit; expected a duration such as "20 ms".'),
+        (math.nan, DURATION, 'nan has no unit; expected a duration such as "20 ms".'),
+        (0.8, SHARE, '0.8 has no unit; did you mean "80%" or "0.8%"?'),
+        ("20 ms", RATE, '"20 ms" is a duration; expected a data rate such as "100 Mbit/s".'),
+        ("100 MB", RATE, '"100 MB" is a size; expected a data rate such as "100 Mbit/s".'),
+        ("10 Mbit/s", DURATION, '"10 Mbit/s" is a data rate; expected a duration such as "20 ms".'),
+        ("5 %", SIZE, '"5 %" is a percentage; expected a size such as "64 kB".'),
+        ("10 J", POWER, 'expected a power such as "10 W", got "10 J".'),
+        ("10 w", POWER, 'unknown unit in "10 w"; did you mean "W"?'),
+        ("5 W", ENERGY_PER_DATA, '"5 W" is a power; expected a per-byte energy such as "5 J/MB".'),
+        ("5 J/Mb", ENERGY_PER_DATA, 'ambiguous unit in "5 J/Mb"; use 5 J/Mbit or 5 J/MB.'),
+        ("-5 ms", DURATION, 'must not be negative, got "-5 ms".'),
+        ("0 bit/s", RATE, 'must be greater than 0, got "0 bit/s".'),
+        ("101 %", SHARE, 'must be at most 100%, got "101 %".'),
+        ("3 bit", SIZE, 'expected an integer number of bytes, got "3 bit".'),
         ("1e999 s", DURATION, "too large"),
-        ("nan ms", DURATION, "is not a duration"),
-        ("inf s", DURATION, "is not a duration"),
-        ("ms", DURATION, "is not a duration"),
-        ("2 s**2", DURATION, "is not a duration"),
-        (True, RATE, "true is not a rate"),
-        (["1 s"], DURATION, "a list is not a duration"),
-        (None, SIZE, "an empty value is not a size"),
+        ("nan ms", DURATION, 'expected a duration such as "20 ms", got "nan ms".'),
+        ("inf s", DURATION, 'expected a duration such as "20 ms", got "inf s".'),
+        ("ms", DURATION, 'expected a duration such as "20 ms", got "ms".'),
+        ("2 s**2", DURATION, 'expected a duration such as "20 ms", got "2 s**2".'),
+        (True, RATE, 'expected a data rate such as "100 Mbit/s", got true.'),
+        (["1 s"], DURATION, 'expected a duration such as "20 ms", got a list.'),
+        (None, SIZE, 'expected a size such as "64 kB", got an empty value.'),
     ],
 )
 def test_rejects_invalid_quantity(text: object, kind: Quantity, message: str) -> None:
@@ -179,8 +179,14 @@ def test_typo_suggestions_preserve_magnitude(kind: Quantity) -> None:
 
 @pytest.mark.parametrize(
     ("value", "kind", "text"),
-    [(1e8, RATE, "100 Mbit/s"), (0.02, DURATION, "20 ms"), (120, DURATION, "120 s"), (64000, SIZE, "64 kB"),
-     (0.8, SHARE, "80 %"), (0, DURATION, "0 ns")],
-)  # fmt: skip
+    [
+        (1e8, RATE, "100 Mbit/s"),
+        (0.02, DURATION, "20 ms"),
+        (120, DURATION, "120 s"),
+        (64000, SIZE, "64 kB"),
+        (0.8, SHARE, "80 %"),
+        (0, DURATION, "0 ns"),
+    ],
+)
 def test_formats_quantity(value: float, kind: Quantity, text: str) -> None:
     assert format_quantity(value, kind) == text

@@ -36,11 +36,15 @@ def test_records_line_numbers() -> None:
     [
         ("a:\n\tb: 1\n", 2, "tabs are not allowed in indentation"),
         ("x: 1\na: b: c\n", 2, "mapping values are not allowed"),
-        ("x: 1\na: 'open\n", 2, "is not YAML"),
-        ("a: [1\nb: 2\n", 2, "expected ',' or ']' (the bracket of line 1 is still open). The line reads: b: 2"),
+        ("x: 1\na: 'open\n", 2, "invalid YAML: found unexpected end of stream. Offending line: a: 'open"),
+        (
+            "a: [1\nb: 2\n",
+            2,
+            "invalid YAML: did not find expected ',' or ']' (unclosed bracket on line 1). Offending line: b: 2",
+        ),
         ("a: 1\n---\nb: 2\n", 2, "another document"),
-        ("a: *nope\n", 1, "undefined alias. The line reads: a: *nope"),
-        ("a: &x [*x]\n", 1, "an alias contains itself"),
+        ("a: *nope\n", 1, "invalid YAML: found undefined alias. Offending line: a: *nope"),
+        ("a: &x [*x]\n", 1, "recursive aliases are not supported."),
         ("a: 1\nb: \x07\n", 2, "is not allowed"),
     ],
 )

@@ -56,29 +56,36 @@ def test_does_not_affect_run_specs(tmp_path: Path) -> None:
     [
         (
             "{computing: 10, waiting: 3 W}",
-            'energy.computing: 10 has no unit, so it is not a power. Write it like "10 W".',
+            'energy.computing: 10 has no unit; expected a power such as "10 W".',
         ),
-        ("{computing: 10 J, waiting: 3 W}", 'energy.computing: "10 J" is not a power. Write it like "10 W".'),
+        ("{computing: 10 J, waiting: 3 W}", 'energy.computing: expected a power such as "10 W", got "10 J".'),
         (
             "{computing: 1 W, waiting: 1 W, sent: 5 W}",
-            'energy.sent: "5 W" is a power, not a number of joules per megabyte. Write it like "5 J/MB".',
+            'energy.sent: "5 W" is a power; expected a per-byte energy such as "5 J/MB".',
         ),
         (
             "{computing: 1 W, waiting: 1 W, sent: 5 J/Mb}",
-            'energy.sent: "5 J/Mb" may mean 5 J/Mbit or 5 J/MB; write one of these.',
+            'energy.sent: ambiguous unit in "5 J/Mb"; use 5 J/Mbit or 5 J/MB.',
         ),
-        ("{computing: 10 W}", 'energy.waiting: is missing; write it like "waiting: 3 W".'),
+        ("{computing: 10 W}", 'energy.waiting: missing required key; use e.g. "waiting: 3 W".'),
         ("{computing: 10 W, wating: 3 W}", 'energy.wating: "wating" is not a known key; did you mean "waiting"?'),
-        ("10 W", 'energy: "10 W" is not a device, or a mapping like {computing: 10 W, waiting: 3 W}'),
+        ("10 W", 'energy: "10 W" is not a device or a mapping such as {computing: 10 W, waiting: 3 W}.'),
         ("raspberry-pi4", 'did you mean "raspberry-pi-4"?'),
         ("p100/resnet-50", 'energy: "p100/resnet-50" is not a device'),
-        ("./none.yaml", 'energy: "./none.yaml" is not a file'),
-        ("./fast.yaml", 'energy: "./fast.yaml" has no energy; add it there, like "energy: {computing: 10 W'),
-        ("5", "energy: 5 is not a device; write {computing: 10 W, waiting: 3 W}, or a name like orange-pi-5."),
-        ("[raspberry-pi-4]", "energy: has 1 for 2 workers; write one for each, or a single one for all."),
-        ("[raspberry-pi-4, {computing: 1 W}]", "energy[1].waiting: is missing"),
-        ("{server: {waiting: 60 W}}", 'energy.workers: is missing; write it like "workers: raspberry-pi-4".'),
-        ("{workers: rock-5b, server: {computing: 60 W}}", "energy.server.waiting: is missing"),
+        ("./none.yaml", 'energy: no such file: "./none.yaml"; expected a device profile, relative to '),
+        ("./fast.yaml", 'energy: "./fast.yaml" has no power data; add e.g. "energy: {computing: 10 W, waiting: 3 W}".'),
+        (
+            "5",
+            "energy: expected a device such as orange-pi-5 or a mapping such as {computing: 10 W, waiting: 3 W}, "
+            "got 5.",
+        ),
+        ("[raspberry-pi-4]", "energy: expected one entry per worker (2), got 1."),
+        ("[raspberry-pi-4, {computing: 1 W}]", 'energy[1].waiting: missing required key; use e.g. "waiting: 3 W".'),
+        ("{server: {waiting: 60 W}}", 'energy.workers: missing required key; use e.g. "workers: raspberry-pi-4".'),
+        (
+            "{workers: rock-5b, server: {computing: 60 W}}",
+            'energy.server.waiting: missing required key; use e.g. "waiting: 60 W".',
+        ),
     ],
 )
 def test_rejects_invalid_energy(tmp_path: Path, energy: str, message: str) -> None:
@@ -93,14 +100,15 @@ def test_rejects_missing_or_worker_server(tmp_path: Path) -> None:
     text = with_energy("{workers: rock-5b, server: {waiting: 60 W}}").replace("[ssgd]", "[gossip]")
     sections = text[text.index("workload:") :]
     (absent,) = faults(tmp_path, f"{sites}}}\n{sections}")
-    assert "energy.server: the network has no server; remove it." in absent
+    assert "energy.server: the network has no server; remove this key." in absent
     (worker,) = faults(tmp_path, f"{sites}, server: h1, workers: [h1, h2]}}\n{sections}")
-    assert "energy.server: h1 is also a worker, whose energy counts already; remove it." in worker
+    assert "energy.server: h1 is already counted as a worker; remove this key." in worker
 
 
 def test_power_only_profile_cannot_define_step(tmp_path: Path) -> None:
     (tmp_path / "board.yaml").write_text("device: Board\nenergy: {computing: 7 W, waiting: 2 W}\n")
     (custom,) = faults(tmp_path, FILE.replace("40 ms", "./board.yaml"))
-    assert 'compute.step: "./board.yaml" has no step; add it there, like "step: {base: 10 ms, sample: 1 ms}".' in custom
+    expected = 'compute.step: profile "./board.yaml" has no step time; add e.g. "step: {base: 10 ms, sample: 1 ms}".'
+    assert expected in custom
     (builtin,) = faults(tmp_path, FILE.replace("40 ms", "raspberry-pi-4"))
-    assert 'compute.step: "raspberry-pi-4" is not a duration like "40 ms"' in builtin
+    assert 'compute.step: "raspberry-pi-4" is not a duration, profile path or built-in profile' in builtin

@@ -45,12 +45,16 @@ def test_drops_round_trip(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("drops", "message"),
     [
-        ("0.1", "workload.lr_drops: 0.1 is not a schedule of drops; write it like {100000: 0.1}."),
-        ("{}", "workload.lr_drops: an empty mapping is not a schedule"),
-        ("{soon: 0.1}", 'workload.lr_drops.soon: "soon" is not a number of samples; write it like {100000: 0.1}.'),
-        ("{0: 0.1}", 'workload.lr_drops.0: "0" is not a number of samples'),
-        ("{1000: 10}", "workload.lr_drops.1000: 10 must be a factor between 0 and 1, like {100000: 0.1}."),
-        ("{1000: no}", "must be a factor between 0 and 1"),
+        ("0.1", "workload.lr_drops: expected a mapping of sample counts to factors such as {100000: 0.1}, got 0.1."),
+        (
+            "{}",
+            "workload.lr_drops: expected a mapping of sample counts to factors such as {100000: 0.1}, "
+            "got an empty mapping.",
+        ),
+        ("{soon: 0.1}", 'workload.lr_drops.soon: expected a positive sample count, got "soon".'),
+        ("{0: 0.1}", 'workload.lr_drops.0: expected a positive sample count, got "0".'),
+        ("{1000: 10}", "workload.lr_drops.1000: expected a factor in (0, 1), got 10."),
+        ("{1000: no}", 'workload.lr_drops.1000: expected a factor in (0, 1), got "no".'),
     ],
 )
 def test_rejects_invalid_drops(tmp_path: Path, drops: str, message: str) -> None:

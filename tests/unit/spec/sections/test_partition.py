@@ -24,12 +24,12 @@ from tests.support.small_experiment import FILE, left_by, load
 
 KINDS: list[tuple[str, Partition, str]] = [
     ("iid", "iid", "iid"),
-    ("contiguous", "contiguous", "contiguous pieces"),
+    ("contiguous", "contiguous", "contiguous chunks"),
     ("{dirichlet: 0.1}", {"dirichlet": 0.1}, "Dirichlet 0.1"),
     ("{dirichlet: 1}", {"dirichlet": 1.0}, "Dirichlet 1"),
     ("{shards: 2}", {"shards": 2}, "2 shards per worker"),
     ("{classes: 1}", {"classes": 1}, "1 class per worker"),
-    ("{quantity: 1.5}", {"quantity": 1.5}, "lognormal amounts, sigma 1.5"),
+    ("{quantity: 1.5}", {"quantity": 1.5}, "lognormal sizes, sigma 1.5"),
 ]
 
 
@@ -49,19 +49,27 @@ def test_partition_round_trip_and_description(tmp_path: Path, source: str, parse
 @pytest.mark.parametrize(
     ("partition", "location", "expected"),
     [
-        ("{dirichlet: 0}", ".dirichlet", "0 must be 0.001 or more."),
-        ("{dirichlet: }", ".dirichlet", 'has no value; write it like "dirichlet: 0.1".'),
+        ("{dirichlet: 0}", ".dirichlet", "must be at least 0.001, got 0."),
+        ("{dirichlet: }", ".dirichlet", 'missing value; use e.g. "dirichlet: 0.1".'),
         ("{dirichlt: 1}", ".dirichlt", '"dirichlt" is not a partition; did you mean "dirichlet"?'),
-        ("dirichlet", "", '"dirichlet" needs a number; write it like "{dirichlet: 0.1}".'),
-        ("{dirichlet: 1, shards: 2}", "", 'a mapping is not one partition; write "iid", or one like'),
-        ("3", "", "3 is not one partition"),
-        ("{shards: 1.5}", ".shards", "1.5 is not a whole number."),
+        ("dirichlet", "", '"dirichlet" requires a parameter, e.g. "{dirichlet: 0.1}".'),
+        (
+            "{dirichlet: 1, shards: 2}",
+            "",
+            'expected a single partition such as "iid" or {dirichlet: 0.1}, got a mapping.',
+        ),
+        ("3", "", 'expected a single partition such as "iid" or {dirichlet: 0.1}, got 3.'),
+        ("{shards: 1.5}", ".shards", "expected an integer, got 1.5."),
         ("{shards: 720}", ".shards", "2 workers with 720 shards each need more than the 1438 samples of digits"),
-        ("{classes: 11}", ".classes", "digits has 10 classes, not 11; write 10 or less."),
-        ("{classes: 4}", ".classes", "2 workers with 4 each cannot hold all 10 classes of digits; write 5 or more."),
-        ("{quantity: 0}", ".quantity", "0 must be more than 0."),
+        ("{classes: 11}", ".classes", "digits has 10 classes, not 11; use at most 10."),
+        (
+            "{classes: 4}",
+            ".classes",
+            "2 workers with {classes: 4} cannot cover all 10 classes of digits; use at least 5.",
+        ),
+        ("{quantity: 0}", ".quantity", "must be greater than 0, got 0."),
     ],
-)  # fmt: skip
+)
 def test_invalid_partition_exits_without_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str],
     partition: str, location: str, expected: str,
@@ -82,7 +90,7 @@ def test_rejects_more_workers_than_samples(
     with pytest.raises(SystemExit) as excinfo:
         main()
     assert excinfo.value.code == 2
-    assert "digits has 1438 samples for 1500 workers, so some get none; use fewer" in capsys.readouterr().err
+    assert "digits has only 1438 samples for 1500 workers; use fewer" in capsys.readouterr().err
 
 
 def write_run(results: Path, partition: Partition) -> None:

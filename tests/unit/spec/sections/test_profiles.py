@@ -65,7 +65,7 @@ def test_caption_includes_step_time_source(tmp_path: Path) -> None:
         "modelled compute 164 ms/step (ResNet-50 on Tesla P100; 36 ms for any batch size)",
         "compute time MEASURED during the run, so not reproducible",
     ]
-    assert "no run will repeat" in CliRunner().invoke(app, ["check", str(tmp_path / "small.yaml")]).stdout
+    assert "runs are not reproducible" in CliRunner().invoke(app, ["check", str(tmp_path / "small.yaml")]).stdout
 
 
 HEAD = "device: Pi\nmodel: cnn\n"
@@ -75,19 +75,37 @@ HEAD = "device: Pi\nmodel: cnn\n"
     ("text", "message"),
     [
         (f"{HEAD}step: {{base: 1 ms, sample: 2}}", "pi.yaml:3: step.sample: 2 has no unit"),
-        (f"{HEAD}step: {{base: 1 ms, sample: 2 kB}}", 'pi.yaml:3: step.sample: "2 kB" is a size, not a duration.'),
-        (f"{HEAD}step: {{base: 0 s, sample: 0 s}}", "pi.yaml:3: step.sample: must be more than 0"),
-        (HEAD, "pi.yaml:1: must say how long a step takes, in exactly one way"),
-        ("model: cnn\nstep: {base: 0 s, sample: 1 s}", "pi.yaml:1: device: is missing"),
-        (f"{HEAD}samples_per_s: 9", "pi.yaml:3: samples_per_s: 9 is not a throughput"),
+        (
+            f"{HEAD}step: {{base: 1 ms, sample: 2 kB}}",
+            'pi.yaml:3: step.sample: "2 kB" is a size; expected a duration such as "20 ms".',
+        ),
+        (
+            f"{HEAD}step: {{base: 0 s, sample: 0 s}}",
+            'pi.yaml:3: step.sample: must be greater than 0 if base is 0, e.g. "1 ms".',
+        ),
+        (HEAD, 'pi.yaml:1: expected exactly one of "step: {base: 10 ms, sample: 1 ms}" and "samples_per_s:'),
+        (
+            "model: cnn\nstep: {base: 0 s, sample: 1 s}",
+            'pi.yaml:1: device: missing required key; use e.g. "device: Raspberry Pi 4".',
+        ),
+        (
+            f"{HEAD}samples_per_s: 9",
+            "pi.yaml:3: samples_per_s: expected samples per second by batch size, such as {32: 195, 64: 219}, got 9.",
+        ),
         (
             f"{HEAD}samples_per_s: {{8: 0}}",
-            "pi.yaml:3: samples_per_s.8: 0 is not a number of samples per second; write more than 0",
+            "pi.yaml:3: samples_per_s.8: expected a throughput from 1e-6 to 1e12 samples/s, got 0.",
         ),
-        (f"{HEAD}samples_per_s: {{many: 1}}", 'pi.yaml:3: samples_per_s.many: "many" is not a batch size'),
-        (f"{HEAD}samples_per_s: {{8: 1, 16: 9}}", "pi.yaml:3: samples_per_s: a larger batch would take less time"),
+        (
+            f"{HEAD}samples_per_s: {{many: 1}}",
+            'pi.yaml:3: samples_per_s.many: expected a positive integer batch size, got "many".',
+        ),
+        (
+            f"{HEAD}samples_per_s: {{8: 1, 16: 9}}",
+            "pi.yaml:3: samples_per_s: the implied step time decreases with the batch size; check the throughputs.",
+        ),
         (f"{HEAD}speed: 9\n", 'pi.yaml:3: speed: "speed" is not a known key'),
-        ("a: [", "pi.yaml:1: is not YAML"),
+        ("a: [", "pi.yaml:1: invalid YAML: did not find expected node content. Offending line: a: ["),
     ],
 )
 def test_rejects_invalid_profile(tmp_path: Path, text: str, message: str) -> None:
@@ -99,9 +117,15 @@ def test_rejects_invalid_profile(tmp_path: Path, text: str, message: str) -> Non
 @pytest.mark.parametrize(
     ("step", "message"),
     [
-        ("p100/resnet50", 'small.yaml:6: compute.step: "p100/resnet50" is not a duration like "40 ms", the path of a'),
+        (
+            "p100/resnet50",
+            'small.yaml:6: compute.step: "p100/resnet50" is not a duration, profile path or built-in profile',
+        ),
         ("p100/resnet50", 'did you mean "p100/resnet-50"'),
-        ("./none.yaml", 'small.yaml:6: compute.step: "./none.yaml" is not a file; write its path'),
+        (
+            "./none.yaml",
+            'small.yaml:6: compute.step: no such file: "./none.yaml"; expected a device profile, relative to ',
+        ),
     ],
 )
 def test_rejects_unknown_profile(tmp_path: Path, step: str, message: str) -> None:

@@ -46,10 +46,13 @@ def test_payload_accepts_model_name(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("source", "metric", "target"),
     [
-        ("80 %", "accuracy", 0.8), ("{accuracy: 80 %}", "accuracy", 0.8), ("{worst: 5 %}", "worst", 0.05),
-        ("{loss: 0.5}", "loss", 0.5), ("{perplexity: 6}", "perplexity", 6.0),
+        ("80 %", "accuracy", 0.8),
+        ("{accuracy: 80 %}", "accuracy", 0.8),
+        ("{worst: 5 %}", "worst", 0.05),
+        ("{loss: 0.5}", "loss", 0.5),
+        ("{perplexity: 6}", "perplexity", 6.0),
     ],
-)  # fmt: skip
+)
 def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, target: float) -> None:
     horizon = load_run(tmp_path, FILE.replace(TARGET, f"target: {source}")).horizon
     assert (horizon.metric, horizon.target) == (metric, target)
@@ -58,33 +61,78 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
 @pytest.mark.parametrize(
     ("old", "new", "location", "expected"),
     [
-        ("lr: 0.1}", "lr: 0.1, payload: 1 kB}", "payload", "comes to 1,000 bytes on the network, and mlp itself"),
+        (
+            "lr: 0.1}",
+            "lr: 0.1, payload: 1 kB}",
+            "payload",
+            "scaled payload (1,000 bytes) is smaller than mlp (19,240 bytes); increase it or use a smaller model.",
+        ),
         ("lr: 0.1}", "lr: 0.1, payload: resnet19}", "payload", '"resnet19" is not a model; did you mean "resnet18"?'),
-        ("lr: 0.1}", "lr: 0.1, payload: 0 MB}", "payload", '"0 MB" is not the size of a model; write up to 1 TB'),
-        ("lr: 0.1}", "lr: 0.1, scale: 1/10}", "payload", 'is missing, and "scale" needs one'),
-        ("lr: 0.1}", "lr: 0.1, payload: 1 MB, scale: 1/0}", "scale", '"1/0" is not a fraction of 1'),
-        ("lr: 0.1}", "lr: 0.1, payload: 1 MB, scale: 2}", "scale", "2 is not a fraction of 1"),
+        ("lr: 0.1}", "lr: 0.1, payload: 0 MB}", "payload", 'expected a size from 1 B to 1 TB, got "0 MB".'),
+        ("lr: 0.1}", "lr: 0.1, scale: 1/10}", "payload", 'required by "scale"; add e.g. "payload: 44.7 MB".'),
+        (
+            "lr: 0.1}",
+            "lr: 0.1, payload: 1 MB, scale: 1/0}",
+            "scale",
+            'expected a factor in (0, 1] such as "1/100", got "1/0".',
+        ),
+        (
+            "lr: 0.1}",
+            "lr: 0.1, payload: 1 MB, scale: 2}",
+            "scale",
+            'expected a factor in (0, 1] such as "1/100", got 2.',
+        ),
         ("lr: 0.1}", "lr: 0.1, optimiser: adm}", "optimiser", '"adm" is not a valid value; did you mean "adam"?'),
-        ("lr: 0.1}", "lr: 0.1, optimiser: nesterov}", "momentum", "is missing; nesterov needs one"),
-        ("lr: 0.1}", "lr: 0.1, optimiser: adam, momentum: 0.9}", "momentum", "does not apply to adam; write"),
-        ("lr: 0.1}", "lr: 0.1, optimiser: adam, betas: [1, 0.9]}", "betas", "must be two numbers from 0 to below 1"),
-        ("lr: 0.1}", "lr: 0.1, clip: 0}", "clip", "0 must be more than 0."),
+        ("lr: 0.1}", "lr: 0.1, optimiser: nesterov}", "momentum", 'required by nesterov; add e.g. "momentum: 0.9".'),
+        (
+            "lr: 0.1}",
+            "lr: 0.1, optimiser: adam, momentum: 0.9}",
+            "momentum",
+            'does not apply to adam; use "betas: [0.9, 0.999]".',
+        ),
+        (
+            "lr: 0.1}",
+            "lr: 0.1, optimiser: adam, betas: [1, 0.9]}",
+            "betas",
+            "expected a list of two numbers in [0, 1), e.g. [0.9, 0.999].",
+        ),
+        ("lr: 0.1}", "lr: 0.1, clip: 0}", "clip", "must be greater than 0, got 0."),
         ("lr: 0.1}", "lr: 0.1, partition_by: cite}", "partition_by", 'did you mean "site"?'),
         ("lr: 0.1}", "lr: 0.1, partition: natural}", "partition", "digits has no groups to split by"),
-        ("model: mlp", "model: lstm", "model", "lstm takes text, and digits is images; use softmax, mlp"),
-        ("data: digits", "data: linear", "horizon.target", "linear has no classes, so there is no accuracy"),
-        ("batch: 32", "batch: 1", "model", "resnet18-bn normalises over a mini-batch, so one sample is too few"),
-        ("data: digits", "data: ./mine.py", "data", "is not a data set; name the function in it, like ./mine.py:"),
-        ("model: mlp", "model: ./mine", "model", "is not a model; name a file and the function in it"),
-        ("data: digits", "data: ./no.py:load", "data", "there is no file"),
-        ("lr: 0.1}", "lr: 0.1, betas: [0.9, 0.99]}", "betas", "does not apply to sgd; leave it out, or use adam."),
+        ("model: mlp", "model: lstm", "model", "lstm expects text, but digits contains images; use softmax, mlp"),
+        (
+            "data: digits",
+            "data: linear",
+            "horizon.target",
+            "linear has no classes, so accuracy is undefined; use a loss target such as {loss: 0.01}.",
+        ),
+        ("batch: 32", "batch: 1", "model", "resnet18-bn uses batch normalisation; use a batch size of at least 2."),
+        (
+            "data: digits",
+            "data: ./mine.py",
+            "data",
+            '"./mine.py" is not a dataset; add the function name, e.g. ./mine.py:function.',
+        ),
+        (
+            "model: mlp",
+            "model: ./mine",
+            "model",
+            '"./mine" is not a model; specify a file and a function, e.g. ./mine.py:function.',
+        ),
+        ("data: digits", "data: ./no.py:load", "data", "no such file: "),
+        ("lr: 0.1}", "lr: 0.1, betas: [0.9, 0.99]}", "betas", "does not apply to sgd; remove it or use adam."),
         ("lr: 0.1}", "lr: 0.1, lr_warm_up: 9, lr_cosine: 9}", "lr_warm_up", 'must be less than "lr_cosine"'),
-        ("batch: 32", "batch: 100000", "batch", "100000 must be 65536 or less."),
-        (TARGET, "target: {loss: 0}", "horizon.target.loss", "0 must be more than 0."),
+        ("batch: 32", "batch: 100000", "batch", "must be at most 65536, got 100000."),
+        (TARGET, "target: {loss: 0}", "horizon.target.loss", "must be greater than 0, got 0."),
         (TARGET, "target: {los: 1}", "horizon.target.los", '"los" is not a metric; did you mean "loss"?'),
-        (TARGET, "target: {loss: 1, worst: 3 %}", "horizon.target", "a mapping is not one target"),
+        (
+            TARGET,
+            "target: {loss: 1, worst: 3 %}",
+            "horizon.target",
+            'expected a single target such as "80%" or {loss: 0.5}, got a mapping.',
+        ),
     ],
-)  # fmt: skip
+)
 def test_invalid_workload_exits_without_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str],
     old: str, new: str, location: str, expected: str,
@@ -105,4 +153,4 @@ def test_rejects_unavailable_device(
     _, results, excinfo = left_by(tmp_path, f"{FILE}torch: {{device: cuda}}\n", monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
     assert excinfo.value.code == 2 and not results.exists()
-    assert line.startswith('torch finds no device "cuda" here; write "torch: {device: cpu}"')
+    assert line.startswith('device "cuda" is not available; use "torch: {device: cpu}"')
