@@ -180,27 +180,27 @@ MONITOR = '    async def monitor(self, node: Node) -> None:\n        node.note("
 @pytest.mark.parametrize(
     ("old", "new", "location", "expected"),
     [
-        ("Nothing much.", 'Nothing"', ":32: is not Python: ", "correct that line"),
-        ("import Ge, Lt\n", "import Ge, Lt\nimport nowhere\n", ":9: ", "cannot find the module nowhere; install it"),
+        ("Nothing much.", 'Nothing"', ":32: syntax error: ", "unterminated string literal"),
+        ("import Ge, Lt\n", "import Ge, Lt\nimport nowhere\n", ":9: ", "no module named nowhere; install it"),
         ("import Ge, Lt\n", "import Ge, Lt, Gee\n", ":8: ", "ImportError: cannot import name 'Gee'"),
         ("import Ge, Lt\n", "import Ge, Lt\nassert 1 > 2\n", ":9: ", "AssertionError"),
         ("import Ge, Lt\n", "import Ge, Lt\nraise SystemExit(3)\n", ":9: ", "SystemExit: 3"),
-        ("(Algorithm[Hyper])", "", ": defines no subclasses of testbed.api.Algorithm", "should define one"),
+        ("(Algorithm[Hyper])", "", ": defines no subclasses of testbed.api.Algorithm", "expected one"),
         ("class Idea", "class Other(Algorithm[Hyper]):\n    pass\n\n\nclass Idea", ": defines 2", "Other, Idea"),
-        (MONITOR, "", ': Idea has no method for the role "monitor"', 'write "async def monitor(self, node: Node)'),
+        (MONITOR, "", ': Idea has no method for the role "monitor"', 'define "async def monitor(self, node: Node)'),
         ("async def monitor", "def monitor", ": Idea.monitor is not a coroutine", "async def monitor"),
         ("async def worker", "def worker", ": Idea.worker is not a coroutine", "async def worker"),
-        ("async def worker(self, node: Node)", "async def worker(self)", ": Idea.worker", "take the node alone"),
+        ("async def worker(self, node: Node)", "async def worker(self)", ": Idea.worker", "take only the node"),
         (MONITOR, f"    def __init__(self, a, b): ...\n{MONITOR}", ": Idea.__init__", "def __init__(self, hyper)"),
         ("def worker", "def other", ': Idea has no method for the role "worker"', "async def worker"),
-        ('("monitor",)', '("monitor")', ": Idea.roles is 'monitor'", 'write a tuple of names, like roles = ('),
-        ('("monitor",)', '("monitor", "worker")', ': Idea.roles names "worker"', "leave it out"),
-        ('("monitor",)', '("monitor", "monitor")', ": Idea.roles is ", "each role once"),
+        ('("monitor",)', '("monitor")', ": Idea.roles is 'monitor'", 'expected a tuple of names, such as roles = ('),
+        ('("monitor",)', '("monitor", "worker")', ': Idea.roles includes the implicit role "worker"', "remove it"),
+        ('("monitor",)', '("monitor", "monitor")', ": Idea.roles is ", "remove the duplicates"),
         ("@dataclass(frozen=True)\nclass Hyper", "class Hyper", ": Idea.Hyper is not a dataclass", "frozen=True"),
         ("@dataclass(frozen=True)\nclass Hyper", "@dataclass\nclass Hyper", ": Idea.Hyper is not frozen", "frozen"),
-        ("    Hyper = Hyper\n", "", ": Idea is an Algorithm[Hyper]", 'write "Hyper = Hyper" in it too'),
+        ("    Hyper = Hyper\n", "", ": Idea is an Algorithm[Hyper]", 'add "Hyper = Hyper" to the class'),
         ("    beta:", "    label: int = 1\n    beta:", ": Idea.Hyper.label", "rename it"),
-        ("    beta:", "    gamma: Unknown = 1\n    beta:", ": Idea.Hyper has a type", "'Unknown' is not defined"),
+        ("    beta:", "    x: Unknown = 1\n    beta:", ": Idea.Hyper has an unresolvable", "'Unknown' is not defined"),
     ],
 )  # fmt: skip
 def test_rejects_invalid_algorithm_file(tmp_path: Path, old: str, new: str, location: str, expected: str) -> None:
@@ -216,28 +216,27 @@ def test_rejects_invalid_algorithm_file(tmp_path: Path, old: str, new: str, loca
 @pytest.mark.parametrize(
     ("entry", "location", "expected"),
     [
-        ("./absent.py", "", "there is no file {folder}/absent.py; check the path."),
+        ("./absent.py", "", "no such file: {folder}/absent.py; check the path."),
         (
             "./ssgd.py",
             "",
-            'there is no file {folder}/ssgd.py; check the path. For the algorithm of the project, write "s',
+            'no such file: {folder}/ssgd.py; check the path. For the built-in algorithm, use "s',
         ),
-        ("ideas/", "", "{folder}/ideas is a folder; name a file in it."),
-        ("idea.py/x.py", "", "{folder}/idea.py/x.py cannot be read: Not a directory; check the path."),
-        ("./" + "x" * 300 + ".py", "", "cannot be read: File name too long; check the path."),
+        ("ideas/", "", "{folder}/ideas is a directory; expected a Python file."),
+        ("idea.py/x.py", "", "cannot read {folder}/idea.py/x.py: Not a directory; check the path."),
+        ("./" + "x" * 300 + ".py", "", "x.py: File name too long; check the path."),
         ('"./\\0.py"', "", "null byte"),
         ("./bytes.py", "", "{folder}/bytes.py"),
         (
             "./my idea.py",
             "",
-            '"my idea" cannot name a folder; give the algorithm a label, like '
-            "{{use: {folder}/my idea.py, label: mine}}.",
+            'invalid label "my idea"; set a label, e.g. {{use: {folder}/my idea.py, label: mine}}.',
         ),
-        ("{use: ./idea.py, label: a/b}", ".label", '"a/b" cannot name a folder; use up to 64 letters'),
-        ("{use: ./idea.py, bata: 1}", ".bata", '"bata" is not a hyper-parameter; did you mean "beta"?'),
-        ("{./idea.py: {beta: 1}}", '["./idea.py"].beta', "1 must be less than 1."),
-        ("{./idea.py: 3}", '["./idea.py"]', "3 is not a mapping of settings"),
-        ("{./odd.py: {}}", '["./odd.py"]', "its Hyper has a type that a file cannot express"),
+        ("{use: ./idea.py, label: a/b}", ".label", 'invalid label "a/b"; use up to 64 letters'),
+        ("{use: ./idea.py, bata: 1}", ".bata", '"bata" is not a hyperparameter; did you mean "beta"?'),
+        ("{./idea.py: {beta: 1}}", '["./idea.py"].beta', "must be less than 1, got 1."),
+        ("{./idea.py: 3}", '["./idea.py"]', "expected a mapping, got 3"),
+        ("{./odd.py: {}}", '["./odd.py"]', "unsupported type in Hyper"),
         ("{use: 3}", "", '"3" is not an algorithm'),
     ],
 )
@@ -256,10 +255,7 @@ def test_rejects_invalid_entry(tmp_path: Path, entry: str, location: str, expect
 def test_rejects_duplicate_label(tmp_path: Path) -> None:
     (tmp_path / "ssgd.py").write_text(SOURCE)
     message = get_error(tmp_path, "- ssgd\n- ./ssgd.py\n")
-    assert (
-        f'the label "ssgd" is already used by an entry above; give one of them another, like {{use: {tmp_path}/ss'
-        in message
-    )
+    assert f'duplicate label "ssgd"; set a unique one, e.g. {{use: {tmp_path}/ss' in message
 
 
 def test_server_role_requires_server_host(tmp_path: Path) -> None:
@@ -269,7 +265,7 @@ def test_server_role_requires_server_host(tmp_path: Path) -> None:
         "{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}", "{sites: {a: {hosts: [w1]}}}"
     )
     experiment.write_text(text + "- ./idea.py\n")
-    with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" needs a server'):
+    with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" requires a parameter server'):
         load_experiment(experiment, catalogue())
 
 

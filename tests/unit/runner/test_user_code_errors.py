@@ -31,17 +31,17 @@ def test_error_is_one_short_printable_line(text: str, line: int, expected: str, 
     file.write_text(text)
     with pytest.raises(CannotUse) as excinfo:
         module_of_file(file)
-    assert str(excinfo.value) == f"{file}:{line}: importing the file fails with {expected}; correct it"
+    assert str(excinfo.value) == f"{file}:{line}: importing the file failed with {expected}"
 
 
 @pytest.mark.parametrize(
     ("text", "hint"),
     [
-        ("async def f(): ...\nc = f()\nc.close()\nc.shape", 'write "await" before the call'),
+        ("async def f(): ...\nc = f()\nc.close()\nc.shape", 'add "await" before the call'),
         ("class Message: ...\n1 + Message()", 'use its ".vector"'),
         ("'text'.uper()", 'did you mean "upper"?'),
         ("[1.5].nbytes", "use a NumPy array"),
-        ("async def f(): await None\nf().send(None)", 'leave out the "await"'),
+        ("async def f(): await None\nf().send(None)", 'remove the "await"'),
     ],
 )
 def test_common_mistakes_get_hints(text: str, hint: str, tmp_path: Path) -> None:

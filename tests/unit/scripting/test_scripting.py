@@ -154,7 +154,7 @@ def test_errors_omit_line_numbers(change: dict[str, object], message: str) -> No
         ({"jobs": 1, "at_once": 2}, "conflicting arguments"),
         ({"timeout": 10, "limit": 20}, "conflicting arguments"),
         ({"experiment": 3}, "3 is not an experiment; pass a file, a dict, or a testbed.Experiment"),
-        ({"experiment": {"name": "x"}}, "x: network: is missing; write it like"),
+        ({"experiment": {"name": "x"}}, "x: network: missing required key; "),
         ({"experiment": SECTIONS}, 'an experiment dict requires a "name"'),
     ],
 )

@@ -176,10 +176,10 @@ def test_add_ranks_custom_algorithm(suite: Path) -> None:
             "small-virtual does not exist, but results/small does: omit",
         ),
         (("small.yaml", "--add", ""), "--add is empty; expected an algorithm such as my_idea"),
-        (("empty.yaml", "--add", "ssgd"), "empty.csv holds no table; run empty.yaml and copy"),
+        (("empty.yaml", "--add", "ssgd"), "empty.csv is not a valid CSV file; run empty.yaml and copy"),
         (("small.yaml", "--engine", "virtual", "--add", "ssgd"), "the engine in the experiment file; omit --engine"),
         (("alone.yaml",), "alone.yaml has no matrix; compare its algorithms with: testbed run alone.yaml"),
-        (("larger.yaml", "--add", "ssgd"), "larger.csv lacks thin links, long; run larger.yaml and copy"),
+        (("larger.yaml", "--add", "ssgd"), "larger.csv has no results for thin links, long; run larger.yaml and copy"),
     ],
 )
 def test_rejects_invalid_arguments(suite: Path, args: tuple[str, ...], expected: str) -> None:
