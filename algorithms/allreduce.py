@@ -82,12 +82,12 @@ class Allreduce(Algorithm[Hyper]):
         await node.send(node.workers[0], "seconds", meta=seconds)
         if node.rank == 0:
             reports = await node.gather("seconds", node.workers)
-            order = shortest_ring(node.workers, {message.sender: message.meta for message in reports})
+            order = find_shortest_ring(node.workers, {message.sender: message.meta for message in reports})
             await node.broadcast(node.workers, "ring", meta={"order": order})
         return list((await node.recv("ring", node.workers[0])).meta["order"])
 
 
-def shortest_ring(workers: Sequence[str], seconds: Mapping[str, Mapping[str, float]]) -> list[str]:
+def find_shortest_ring(workers: Sequence[str], seconds: Mapping[str, Mapping[str, float]]) -> list[str]:
     """Minimise the total transfer time of a ring by 2-opt local search, starting from rank order."""
 
     def link_cost(a: str, b: str) -> float:

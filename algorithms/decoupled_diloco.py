@@ -129,7 +129,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         )  # fmt: skip
         for reply in replies:
             node.note("steps", reply.meta["steps"], reply.sender)
-            self.step = smoothed(self.step, reply.meta["seconds"])
+            self.step = update_ema(self.step, reply.meta["seconds"])
         self.model[indices], self.velocity[indices] = outer_step(
             self.model[indices], self.velocity[indices], self.mean(node, indices, replies),
             self.hyper.outer_lr, self.hyper.outer_momentum,
@@ -139,7 +139,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
 
     def grace(self, seconds: float) -> float:
         """Return the grace period, given the time to quorum in seconds."""
-        self.quorum = smoothed(self.quorum, seconds)
+        self.quorum = update_ema(self.quorum, seconds)
         slack = self.hyper.under_way * self.step - 2 * self.quorum  # assumes equal upload and download times
         return min(max(self.hyper.patience * slack, 0.0), self.step)
 
@@ -168,6 +168,6 @@ def radial_mean(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:
     return direction * np.float32(np.average(norms, weights=weights) / (np.linalg.norm(direction) or 1))
 
 
-def smoothed(average: float, value: float) -> float:
+def update_ema(average: float, value: float) -> float:
     """Update an exponential moving average, where 0 means uninitialised."""
     return 0.9 * average + 0.1 * value if average else value

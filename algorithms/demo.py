@@ -40,7 +40,7 @@ class Hyper:
     """Maximum side length of a chunk."""
 
 
-class Chunks:
+class ChunkedDCT:
     """Chunk-wise discrete cosine transform (DCT) of one tensor in the flat vector."""
 
     def __init__(self, tensor: Tensor, side: int) -> None:
@@ -49,18 +49,18 @@ class Chunks:
         height, width = (max(d for d in range(1, side + 1) if length % d == 0) for length in (rows, size // rows))
         self.grid = rows // height, height, size // rows // width, width
 
-    def transformed(self, vector: Vector) -> Vector:
+    def encode(self, vector: Vector) -> Vector:
         """Return the tensor's DCT coefficients in chunk order."""
         coefficients = dctn(vector[self.span].reshape(self.grid), axes=(1, 3), norm="ortho")
         return np.asarray(coefficients.swapaxes(1, 2).reshape(-1))
 
-    def restored(self, coefficients: Vector) -> Vector:
+    def decode(self, coefficients: Vector) -> Vector:
         """Reconstruct the flattened tensor from its DCT coefficients."""
         rows, height, cols, width = self.grid
         chunks = coefficients[self.span].reshape(rows, cols, height, width)
         return np.asarray(idctn(chunks.swapaxes(1, 2), axes=(1, 3), norm="ortho").reshape(-1))
 
-    def largest(self, coefficients: Vector, k: int) -> np.ndarray:
+    def select_top_k(self, coefficients: Vector, k: int) -> np.ndarray:
         """Return the indices of the largest coefficients in each chunk."""
         return self.span.start + top_k(coefficients[self.span], k, self.grid[1] * self.grid[3])
 
@@ -74,15 +74,15 @@ class DeMo(Algorithm[Hyper]):
     status = "faithful"
 
     async def worker(self, node: Node) -> None:
-        tensors = [Chunks(tensor, self.hyper.side) for tensor in node.tensors]
+        tensors = [ChunkedDCT(tensor, self.hyper.side) for tensor in node.tensors]
         model, optimiser = node.initial_model(), node.optimiser()
         momentum = np.zeros_like(model)
         size = self.count_bytes(node.payload_tensors)
         for version in count(1):
             gradient = optimiser.clip((await node.gradient(model, raw=True)).vector)
             momentum = np.float32(self.hyper.decay) * momentum + np.float32(node.lr) * gradient
-            coefficients = np.concatenate([tensor.transformed(momentum) for tensor in tensors])
-            indices = np.concatenate([tensor.largest(coefficients, self.hyper.coefficients) for tensor in tensors])
+            coefficients = np.concatenate([tensor.encode(momentum) for tensor in tensors])
+            indices = np.concatenate([tensor.select_top_k(coefficients, self.hyper.coefficients) for tensor in tensors])
             message = sparse_vector(indices, coefficients[indices], bits=32)
             momentum -= self.restored(tensors, [message], len(model))  # d_i = d_i - IDCT(q_i)
             await node.charge_compression("dct")
@@ -95,11 +95,11 @@ class DeMo(Algorithm[Hyper]):
 
     def count_bytes(self, tensors: Sequence[Tensor]) -> int:
         """Return the message size in bytes for a model layout."""
-        grids, k = [Chunks(tensor, self.hyper.side).grid for tensor in tensors], self.hyper.coefficients
+        grids, k = [ChunkedDCT(tensor, self.hyper.side).grid for tensor in tensors], self.hyper.coefficients
         entries = sum(rows * cols * min(k, height * width) for rows, height, cols, width in grids)
         return count_sparse_bytes(entries, tensors[-1].stop, bits=32)
 
-    def restored(self, tensors: Sequence[Chunks], messages: Sequence[Vector], size: int) -> Vector:
+    def restored(self, tensors: Sequence[ChunkedDCT], messages: Sequence[Vector], size: int) -> Vector:
         """Average sparse coefficients and apply the inverse DCT."""
         mean = sparse_mean(messages, size, of="senders")
-        return np.concatenate([tensor.restored(mean) for tensor in tensors])
+        return np.concatenate([tensor.decode(mean) for tensor in tensors])

@@ -147,46 +147,48 @@ class NetMax(Algorithm[Hyper]):
             policy_lr = node.lr
             await node.broadcast(node.workers, "report", version=version)
             reports = await node.gather("seconds", node.workers, version=version)
-            seconds = completed(np.array([message.meta["seconds"] for message in reports]))
-            best = best_plan(seconds, self.hyper) if np.diag(seconds).all() else None  # requires all compute times
+            seconds = fill_unmeasured(np.array([message.meta["seconds"] for message in reports]))
+            best = (
+                find_best_policy(seconds, self.hyper) if np.diag(seconds).all() else None
+            )  # requires all compute times
             node.note("planned", 0.0 if best is None else best.cost)
             if best is not None:
-                for worker, probs in zip(node.workers, best.chances.tolist(), strict=True):
+                for worker, probs in zip(node.workers, best.probs.tolist(), strict=True):
                     node.spawn(node.send(worker, "policy", meta={"chances": probs, "lr_rho": best.lr_rho}))
 
 
-def completed(seconds: Matrix) -> Matrix:
+def fill_unmeasured(seconds: Matrix) -> Matrix:
     """Replace unmeasured iteration times with the worker's compute time."""
     return np.where(seconds > 0, seconds, np.diag(seconds)[:, None])
 
 
 @dataclass(frozen=True)
-class Plan:
+class Policy:
     """Communication policy: probabilities P, lr * rho, adjacency matrix d and estimated convergence time (s)."""
 
-    chances: Matrix
+    probs: Matrix
     lr_rho: float
-    linked: Matrix
+    adj: Matrix
     cost: float
 
 
-def best_plan(seconds: Matrix, hyper: Hyper) -> Plan | None:
+def find_best_policy(seconds: Matrix, hyper: Hyper) -> Policy | None:
     """Return the lowest-cost policy for iteration times T (compute times on the diagonal), or None if infeasible."""
     seconds = np.maximum(seconds, np.diag(seconds)[:, None])  # values below the compute time are noise
     link_times, complete = np.maximum(seconds, seconds.T), 1.0 - np.eye(len(seconds))
     limits = np.unique(link_times[complete > 0])
     is_gap = np.append(limits[1:] > 1.1 * limits[:-1], True)  # prune links of similar speed together
     graphs = [complete * (link_times <= limit) for limit in (limits[is_gap] if hyper.prune else limits[-1:])]
-    policies = [policy for adj in graphs if connected(adj) and (policy := plan(seconds, adj, hyper))]
+    policies = [policy for adj in graphs if is_connected(adj) and (policy := search_policy(seconds, adj, hyper))]
     return min(policies, key=lambda policy: policy.cost, default=None)
 
 
-def connected(adj: Matrix) -> bool:
+def is_connected(adj: Matrix) -> bool:
     """Return whether the graph is connected."""
     return bool((np.linalg.matrix_power(adj + np.eye(len(adj)), len(adj)) > 0).all())
 
 
-def plan(seconds: Matrix, adj: Matrix, hyper: Hyper) -> Plan | None:
+def search_policy(seconds: Matrix, adj: Matrix, hyper: Hyper) -> Policy | None:
     """Search the feasible ranges of rho and t for the lowest-cost policy on a fixed graph."""
     size, compute, grid = len(seconds), np.diag(seconds), np.arange(1, hyper.grid + 1) / hyper.grid
     t_max = (1 + SLACK) * (seconds * adj).max(axis=1).min()
@@ -199,17 +201,17 @@ def plan(seconds: Matrix, adj: Matrix, hyper: Hyper) -> Plan | None:
     lr_rho = max_lr_rho * np.repeat(grid, hyper.grid)
     min_time = (compute + np.outer(lr_rho, overhead)).max(axis=1)
     means = min_time + np.tile(grid, hyper.grid) * (t_max - min_time)
-    probs, feasible = fewest_idle(seconds, adj, lr_rho, means)
-    lambda_2 = np.linalg.eigvalsh(mixing(probs, lr_rho, adj))[:, -2]
+    probs, feasible = solve_lp(seconds, adj, lr_rho, means)
+    lambda_2 = np.linalg.eigvalsh(compute_mixing_matrix(probs, lr_rho, adj))[:, -2]
     feasible &= (lambda_2 > 0) & (lambda_2 < 1)
     costs = np.full(len(means), np.inf)
     consensus_steps = np.log(hyper.accuracy) / np.log(lambda_2[feasible])
     costs[feasible] = means[feasible] / size * (size * hyper.steps + consensus_steps)
     best = int(costs.argmin())
-    return Plan(probs[best], float(lr_rho[best]), adj, float(costs[best])) if feasible[best] else None
+    return Policy(probs[best], float(lr_rho[best]), adj, float(costs[best])) if feasible[best] else None
 
 
-def fewest_idle(seconds: Matrix, adj: Matrix, lr_rho: Matrix, means: Matrix) -> tuple[Matrix, npt.NDArray[np.bool_]]:
+def solve_lp(seconds: Matrix, adj: Matrix, lr_rho: Matrix, means: Matrix) -> tuple[Matrix, npt.NDArray[np.bool_]]:
     """Solve the linear programme for each pair of lr * rho and mean iteration time.
 
     Rows are independent. p_ii is positive only if assigning all free probability to the fastest link exceeds the mean
@@ -226,13 +228,13 @@ def fewest_idle(seconds: Matrix, adj: Matrix, lr_rho: Matrix, means: Matrix) -> 
     low, high = ((scale * means[:, None] - base_time) / free for scale in (1 - 2 * SLACK, 1.0))
     idle = np.maximum(t_min - high, 0.0) / np.maximum(t_min - compute, 1e-9)
     target = np.clip((seconds * adj).sum(axis=1) / degree, low, np.maximum(high, t_min))
-    pull_probs = most_even(seconds, adj, target)
+    pull_probs = maximise_entropy(seconds, adj, target)
     probs = 2 * lr_rho[:, None, None] * adj + (free * (1 - idle))[..., None] * pull_probs
     probs += (free * idle)[..., None] * np.eye(len(seconds))
     return probs, ((idle <= 1 + 1e-9) & (low <= t_max * (1 + 1e-9))).all(axis=1)
 
 
-def most_even(seconds: Matrix, adj: Matrix, target: Matrix) -> Matrix:
+def maximise_entropy(seconds: Matrix, adj: Matrix, target: Matrix) -> Matrix:
     """Return the maximum-entropy distribution over each worker's links with mean iteration time `target`.
 
     The solution is proportional to exp(-tilt * T_im).
@@ -251,7 +253,7 @@ def most_even(seconds: Matrix, adj: Matrix, target: Matrix) -> Matrix:
     return np.asarray(pull_probs)
 
 
-def mixing(probs: Matrix, step: Matrix | float, adj: Matrix) -> Matrix:
+def compute_mixing_matrix(probs: Matrix, step: Matrix | float, adj: Matrix) -> Matrix:
     """Compute Y_P for a policy or a batch of policies, assuming equal iteration rates; `step` is lr * rho."""
     size, step = probs.shape[-1], np.asarray(step)[..., None, None]
     inverse = np.divide(adj, probs, out=np.zeros_like(probs), where=(adj > 0) & (probs > 0))

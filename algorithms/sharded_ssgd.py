@@ -22,7 +22,7 @@ from annotated_types import Ge, Le
 
 from testbed.api import Algorithm, Message, Node, apportion, weighted_mean
 
-LEAST = 0.02
+MIN_RATE_FRACTION = 0.02
 """Lower bound on a server's fraction of the total throughput, so that it keeps a shard large enough to measure."""
 
 
@@ -81,7 +81,7 @@ class ShardedSSGD(Algorithm[Hyper]):
 
     def new_sizes(self, sizes: list[int], rates: Sequence[float]) -> list[int]:
         """Return shard sizes proportional to `rates`, or the current sizes if the gain is at most 10%."""
-        min_rate = LEAST * sum(rates)
+        min_rate = MIN_RATE_FRACTION * sum(rates)
         balanced = apportion([max(rate, min_rate) for rate in rates], sum(sizes))
         new, old = (max(size / rate for size, rate in zip(split, rates, strict=True)) for split in (balanced, sizes))
         return balanced if new < 0.9 * old else sizes

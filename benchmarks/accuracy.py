@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from testbed.compute.determinism import pin_arithmetic
+from testbed.compute.determinism import enable_determinism
 from testbed.spec.run import Workload
 
 STEPS_PER_CALL = 100
@@ -35,7 +35,7 @@ def parse_args() -> argparse.Namespace:
 def main() -> None:
     """Train and evaluate the model, and print the result."""
     args = parse_args()
-    pin_arithmetic()
+    enable_determinism()
     import torch
 
     from testbed.compute.snapshot import Snapshot, evaluate

@@ -29,7 +29,7 @@ def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case
     if measured.virtual < measured.lower_bound or measured.sim < measured.lower_bound:
         return
     yield "queue overflow", replace(case, queue=UNLIMITED_QUEUE)
-    if case.ideal_time() < MIN_DURATION:
+    if case.compute_ideal_time() < MIN_DURATION:
         dilated = replace(case, queue=UNLIMITED_QUEUE, rate=case.rate / DILATION, round_trip=case.round_trip * DILATION)
         yield "system-call time", dilated
     yield "CUBIC's slow-start exit", replace(case, queue=UNLIMITED_QUEUE, congestion="reno")

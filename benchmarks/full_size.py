@@ -16,13 +16,13 @@ from typing import Any
 
 from checkpoint import Checkpoint, make_parser
 
-from testbed.engines.virtual.sizing import expected_memory, guest_size
+from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
 from testbed.paths import NETWORKS
 from testbed.record.json_file import read_json
 from testbed.record.tables import read_rows
 from testbed.runner.differential import run_temporarily
 from testbed.runner.loading import read_experiment
-from testbed.spec.horizon import NOTICE
+from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.run import RunSpec
 
 DELAY_ONLY_NETWORKS = ("aws13", "ibm10")
@@ -52,7 +52,7 @@ def measure(run: RunSpec) -> dict[str, Any]:
     with run_temporarily(run) as folder:
         end = max(row["time"] for row in read_rows(folder.table("links")))
         resources = read_json(folder.path / "fidelity.json").get("resources", {})
-    return {"time": end - NOTICE if end < run.horizon.time else None, **resources}
+    return {"time": end - STOP_GRACE_PERIOD if end < run.horizon.time else None, **resources}
 
 
 def main() -> None:
@@ -69,8 +69,8 @@ def main() -> None:
             nonzero = {name: count for name, count in result["counters"].items() if count != 0}
             failed |= bool(nonzero) or result["time"] is None
             print(
-                f"{network:18}{algorithm:10}{result['time'] or float('nan'):10.2f}{guest_size(run) * 2**20 / 1e9:12.1f}"
-                f"{expected_memory(run) / 1e9:15.1f}{result['peak_tcp_memory'] / 1e9:15.2f}  {nonzero or 'clean'}",
+                f"{network:18}{algorithm:10}{result['time'] or float('nan'):10.2f}{compute_guest_size(run) * 2**20 / 1e9:12.1f}"
+                f"{estimate_memory(run) / 1e9:15.1f}{result['peak_tcp_memory'] / 1e9:15.2f}  {nonzero or 'clean'}",
                 flush=True,
             )
     raise SystemExit(int(failed))

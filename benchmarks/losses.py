@@ -20,7 +20,7 @@ from testbed.engines.emulated.engine import Limits
 from testbed.engines.preflight import require_kernel
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
-from testbed.network.model import SEGMENT, Channel, Tcp
+from testbed.network.model import MSS, Channel, Tcp
 from testbed.network.presets import star
 from testbed.record.run_dir import RunFolder
 from testbed.spec.engines import ENGINES
@@ -54,7 +54,7 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
         Channel(rate * 1e6, rtt / 2e3, loss=loss / 100)
         for rate, rtt, loss in product(args.rates, args.round_trips, args.losses)
     ]
-    sizes = [SEGMENT * packets - HEADER_SIZE for packets in MESSAGES]
+    sizes = [MSS * packets - HEADER_SIZE for packets in MESSAGES]
     return RunSpec(
         engine, select_probe("one_by_one", "one-by-one", sizes=sizes, messages=list(MESSAGES.values())), args.seed,
         star([(link, link) for link in links]), Tcp(args.congestion), Workload("digits", "softmax", batch=1, lr=0.1),
@@ -64,16 +64,16 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
 
 def measure(run: RunSpec, results: Path) -> pd.DataFrame:
     """Return mean transfer times in seconds, with one row per link and one column per message size."""
-    folder = RunFolder.of(results, run)
+    folder = RunFolder.for_run(results, run)
     if ENGINES[run.engine].simulated:
         SimEngine(lambda _: None).run([(run, folder)])
     else:
-        limits = Limits(whole=3600, silence=1200)
+        limits = Limits(total=3600, idle=1200)
         VirtualEngine(require_kernel([run]), lambda _: None, limits=limits, keep_going=True).run([(run, folder)])
     if folder.failure:
         raise SystemExit(folder.failure)
     messages = pd.read_parquet(folder.table("messages")).query("tag == 'message'")
-    packets = (messages["version"] + HEADER_SIZE) // SEGMENT
+    packets = (messages["version"] + HEADER_SIZE) // MSS
     durations = (messages["arrived"] - messages["sent"]).groupby([messages["target"], packets]).mean().unstack()
     return durations.loc[list(run.network.workers)]
 

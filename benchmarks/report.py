@@ -21,7 +21,7 @@ import pandas as pd
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.record.run_dir import RunFolder
-from testbed.record.tables import TABLES, schema
+from testbed.record.tables import TABLES, get_schema
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
 
@@ -65,13 +65,13 @@ def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
         "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * WORKERS), Tcp(),
         Workload("fashion-mnist", "mlp", batch=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
     )  # fmt: skip
-    folder = RunFolder.of(results, run)
+    folder = RunFolder.for_run(results, run)
     folder.begin(run, {})
     tables = generate_tables(algorithm, seed, step)
     for name in TABLES:
-        columns = schema(name).names
+        columns = get_schema(name).names
         frame = tables.get(name, pd.DataFrame(columns=columns)).reindex(columns=columns)
-        frame.to_parquet(folder.table(name), schema=schema(name), index=False)
+        frame.to_parquet(folder.table(name), schema=get_schema(name), index=False)
     folder.finish()
     return sum(map(len, tables.values()))
 

@@ -22,7 +22,7 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Algorithm, Node, NoHyper, weighted_mean
-from testbed.compute.determinism import pin_arithmetic
+from testbed.compute.determinism import enable_determinism
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.spec.horizon import Horizon
@@ -85,7 +85,7 @@ class Measurement:
 
 def measure(name: str, workers: int, gradients: bool = True) -> Measurement:
     """Measure one simulation. Must be called in a new process."""
-    pin_arithmetic()
+    enable_determinism()
     from testbed.engines.sim.simulate import simulate
     from testbed.workload.objective import Objective
 

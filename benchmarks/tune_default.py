@@ -9,9 +9,9 @@ experiments/default-tuning.csv. Finished trials are reused.
 
 from __future__ import annotations
 
-from testbed.compute.determinism import pin_arithmetic
+from testbed.compute.determinism import enable_determinism
 
-pin_arithmetic()  # before NumPy is imported
+enable_determinism()  # before NumPy is imported
 # ruff: noqa: E402
 
 import argparse
@@ -28,7 +28,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.loading import read_single
-from testbed.runner.planning import missing_runs
+from testbed.runner.planning import find_pending_runs
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 SEEDS, VALIDATION = (1001, 1002), 0.1
@@ -60,7 +60,7 @@ def run_trials(base: RunSpec, name: str, results: Path, jobs: int | None) -> pd.
         )
         for choice, seed in product(choices.values(), SEEDS)
     ]  # fmt: skip
-    if SimEngine(lambda progress: None, at_once=jobs).run(missing_runs(runs, results)):
+    if SimEngine(lambda progress: None, jobs=jobs).run(find_pending_runs(runs, results)):
         raise SystemExit(f"a trial failed; see {results / name}")
     rows = [
         {
@@ -68,7 +68,7 @@ def run_trials(base: RunSpec, name: str, results: Path, jobs: int | None) -> pd.
             "lr": choices[result.algorithm].lr,
             "hyperparameters": json.dumps(choices[result.algorithm].hyper),
             "time": round(sum(result.times.values()) / len(SEEDS), 1),
-            "final": round(result.final.middle, 4),
+            "final": round(result.final.value, 4),
         }
         for result in summarise(load_results(results, name, product(choices, SEEDS))).algorithms
     ]

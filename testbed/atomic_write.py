@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 @contextmanager
-def replacing(path: Path) -> Iterator[Path]:
+def replace_atomically(path: Path) -> Iterator[Path]:
     """Yield a temporary path that atomically replaces `path` when the block exits.
 
     On failure, an existing file is left unchanged. Concurrent writers are safe, and missing parent directories are
@@ -39,8 +39,8 @@ def replacing(path: Path) -> Iterator[Path]:
         temp_path.unlink(missing_ok=True)
 
 
-def write_whole(path: Path, content: str | bytes) -> Path:
+def write_atomically(path: Path, content: str | bytes) -> Path:
     """Write `content` to `path` atomically and return the path."""
-    with replacing(path) as temp_path:
+    with replace_atomically(path) as temp_path:
         temp_path.write_bytes(content.encode() if isinstance(content, str) else content)
     return path

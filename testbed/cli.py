@@ -22,7 +22,7 @@ from testbed.commands.calibrate import calibrate
 from testbed.commands.check import check
 from testbed.commands.claims import claims
 from testbed.commands.clean import clean
-from testbed.commands.data import data_sets
+from testbed.commands.data import data_app
 from testbed.commands.doctor import doctor
 from testbed.commands.execute import execute
 from testbed.commands.export import export
@@ -38,8 +38,8 @@ from testbed.commands.run import run
 from testbed.commands.serve import serve
 from testbed.commands.trace import trace
 from testbed.commands.watch import watch
-from testbed.errors import Unfinished, UserError
-from testbed.terminal.console import LogLevel, print_log, set_log_level
+from testbed.errors import IncompleteError, UserError
+from testbed.terminal.console import LogLevel, configure_logging, set_log_level
 from testbed.terminal.help import Heading, SectionedCommand, SectionedGroup
 
 _LOG_LEVEL_HELP = "Log to stderr: debug, info, warning or error."
@@ -47,17 +47,17 @@ _LOG_LEVEL_HELP = "Log to stderr: debug, info, warning or error."
 app = typer.Typer(cls=SectionedGroup, no_args_is_help=True, pretty_exceptions_enable=False, rich_markup_mode=None)
 for heading, commands in {
     Heading.RUN: (run, advise, atlas, check, watch, serve, report, gallery, trace, export),
-    Heading.LOOK_UP: (algorithms, models, profiles),
+    Heading.INSPECT: (algorithms, models, profiles),
     Heading.VALIDATE: (claims, calibrate),
-    Heading.MACHINE: (doctor, measure_step, mininet, clean),
+    Heading.SYSTEM: (doctor, measure_step, mininet, clean),
 }.items():
     for command in commands:
         app.command(rich_help_panel=heading, cls=SectionedCommand)(command)
 app.command("exec", rich_help_panel=Heading.RUN, cls=SectionedCommand)(execute)
-app.add_typer(new, name="new", rich_help_panel=Heading.WRITE)
-app.add_typer(network, name="network", rich_help_panel=Heading.LOOK_UP)
-app.add_typer(data_sets, name="data", rich_help_panel=Heading.LOOK_UP)
-app.add_typer(kernel, name="kernel", rich_help_panel=Heading.MACHINE)
+app.add_typer(new, name="new", rich_help_panel=Heading.CREATE)
+app.add_typer(network, name="network", rich_help_panel=Heading.INSPECT)
+app.add_typer(data_app, name="data", rich_help_panel=Heading.INSPECT)
+app.add_typer(kernel, name="kernel", rich_help_panel=Heading.SYSTEM)
 
 
 def _print_version(requested: bool) -> None:
@@ -69,7 +69,7 @@ def _print_version(requested: bool) -> None:
 
 
 @app.callback()
-def options(
+def parse_global_options(
     version: Annotated[
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Print the version and exit.")
     ] = False,
@@ -92,7 +92,7 @@ def main() -> None:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):  # site names may not be encodable in the terminal's charset
             stream.reconfigure(errors="backslashreplace")
-    print_log()
+    configure_logging()
     try:
         app()
     except UserError as error:
@@ -101,7 +101,7 @@ def main() -> None:
         _exit(f"{error.filename}: {error.strerror}; run this as the owner", 2)
     except (IsADirectoryError, NotADirectoryError) as error:
         _exit(f"{error.filename}: {error.strerror}; move or remove it", 2)
-    except Unfinished as error:
+    except IncompleteError as error:
         _exit(str(error), 1)
     except KeyboardInterrupt:  # second Ctrl-C during cleanup
         sys.exit(130)

@@ -10,12 +10,12 @@ class UserError(Exception):
     """Invalid input or an unmet requirement. The message gives the location, the cause and a fix."""
 
 
-class Unfinished(Exception):
+class IncompleteError(Exception):
     """An experiment stopped before completion. Finished runs are kept, so it can be resumed."""
 
 
 @contextmanager
-def writing(hint: str = "make the path writable") -> Iterator[None]:
+def convert_write_errors(hint: str = "make the path writable") -> Iterator[None]:
     """Convert an `OSError` raised in the block to a `UserError` that ends with `hint`."""
     try:
         yield

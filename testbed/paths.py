@@ -12,29 +12,29 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 PACKAGE = Path(__file__).resolve().parent
-IMPORTED_FROM = PACKAGE.parent
+IMPORT_ROOT = PACKAGE.parent
 """The directory that contains the package: a checkout or site-packages."""
 SHIPPED = PACKAGE / "shipped"
 """The directory of built-in algorithms, topologies and experiments in an installed package."""
-PROJECT = SHIPPED if SHIPPED.is_dir() else IMPORTED_FROM
+PROJECT = SHIPPED if SHIPPED.is_dir() else IMPORT_ROOT
 """The parent directory of `ALGORITHMS`, `NETWORKS` and `EXPERIMENTS`."""
 ALGORITHMS, NETWORKS, EXPERIMENTS = (PROJECT / name for name in ("algorithms", "topologies", "experiments"))
 
-SETUP = "testbed kernel build"
+SETUP_COMMAND = "testbed kernel build"
 """The command that installs the build dependencies and builds the guest kernel. It does not require a checkout."""
 
 
-def cache_folder() -> Path:
+def get_cache_dir() -> Path:
     """Return `$XDG_CACHE_HOME/wan-testbed` (default: `~/.cache/wan-testbed`), which may not exist.
 
     A relative `XDG_CACHE_HOME` is ignored, as the XDG specification requires.
     """
     cache_home = os.environ.get("XDG_CACHE_HOME", "")
-    root = Path(cache_home) if os.path.isabs(cache_home) else home() / ".cache"
+    root = Path(cache_home) if os.path.isabs(cache_home) else get_home_dir() / ".cache"
     return root / "wan-testbed"
 
 
-def home() -> Path:
+def get_home_dir() -> Path:
     """Return the home directory of the invoking user, including under `sudo`."""
     if (uid := _get_sudo_uid()) is not None:
         with suppress(KeyError):
@@ -49,7 +49,7 @@ def _get_sudo_uid() -> int | None:
 
 
 @contextmanager
-def owned_by_caller(*folders: Path) -> Iterator[None]:
+def restore_ownership(*folders: Path) -> Iterator[None]:
     """Under `sudo`, chown `folders` and the project's bytecode to the invoking user when the block exits."""
     missing = [path for folder in folders for path in (folder, *folder.parents) if not path.exists()]
     try:

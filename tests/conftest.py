@@ -4,9 +4,9 @@ import signal
 
 from hypothesis import settings
 
-from testbed.compute.determinism import pin_arithmetic
+from testbed.compute.determinism import enable_determinism
 
-pin_arithmetic()
+enable_determinism()
 settings.register_profile("unhurried", deadline=None)  # a machine may be busy
 settings.load_profile("unhurried")
 # A shell's background job ignores ^C, and whatever it starts does, too; some tests interrupt what they start.

@@ -1,7 +1,7 @@
 """Formatting of durations for progress messages."""
 
 
-def in_words(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration as "41 s", "3 min" or "2 h 5 min"."""
     minutes = round(seconds / 60)
     if seconds < 100:

@@ -10,22 +10,29 @@ from pathlib import Path
 import pandas as pd
 
 from testbed.analysis.measures import bootstrap
-from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME, interval_name, sample_median
-from testbed.analysis.measures.milestones import EPOCH, milestones, quantities
-from testbed.analysis.measures.run_status import degraded_in_words
-from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
-from testbed.analysis.measures.speedup import compare, scale_resolution, slowest, times_less
-from testbed.analysis.measures.summary import censoring_time, summarise, time_limits, time_resolution
+from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME, describe_interval, sample_median
+from testbed.analysis.measures.milestones import EPOCH, list_quantities, milestones
+from testbed.analysis.measures.run_status import describe_degraded_runs
+from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
+from testbed.analysis.measures.speedup import compare_times, compute_ratio, find_slowest, scale_resolution
+from testbed.analysis.measures.summary import get_censoring_time, get_time_limits, get_time_resolution, summarise
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded, format_caveats
-from testbed.analysis.text.headline import NOTHING, control_warning, factor_range, kilojoules, megabytes, three_digits
-from testbed.atomic_write import write_whole
+from testbed.analysis.text.headline import (
+    MISSING,
+    format_control_warning,
+    format_kilojoules,
+    format_megabytes,
+    format_number,
+    format_speedup_interval,
+)
+from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 
 FORMATS: dict[str, tuple[str, Callable[[float], str]]] = {
-    "time": ("s", "{:.1f}".format), "bytes": ("", megabytes),
+    "time": ("s", "{:.1f}".format), "bytes": ("", format_megabytes),
     "rounds": ("", "{:,.0f}".format), "samples": ("", "{:,.0f}".format),
-    "epoch": ("s", three_digits), "energy": ("kJ", kilojoules),
+    "epoch": ("s", format_number), "energy": ("kJ", format_kilojoules),
 }  # fmt: skip
 """Unit and formatter of each quantity."""
 _FORMULA = re.compile(r"(?![+-][\d.]+(?:[eE][+-]?\d+)?\Z)'*[=+@-]")
@@ -61,24 +68,24 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     labels = [label for label in results.algorithms if label in set(per_run["algorithm"])]
     first = per_run[per_run["target"] == per_run["target"].iloc[0]] if labels else per_run
     times = {label: sample_median(list(first[first["algorithm"] == label]["time"])) for label in labels}
-    limits = time_limits(results, results.horizon.time) if labels else {}
+    limits = get_time_limits(results, results.horizon.time) if labels else {}
     ranked = {label: time for label, time in times.items() if label not in results.controls}
-    base = baseline or slowest(ranked or times, limits)
-    ignored, rows = ", ".join(omissions(results)), []
+    base = baseline or find_slowest(ranked or times, limits)
+    ignored, rows = ", ".join(list_ignored_settings(results)), []
     for target in per_run["target"].unique():
         runs = {label: per_run[(per_run["algorithm"] == label) & (per_run["target"] == target)] for label in labels}
         for label, group in runs.items():
-            for quantity in quantities(results):
+            for quantity in list_quantities(results):
                 values, base_values = (list(frame[quantity]) for frame in (group, runs[base]))
                 median, base_median = sample_median(values), sample_median(base_values)
                 undefined = math.isinf(median) and math.isinf(base_median)
                 if quantity == "time":
-                    undefined = compare(median, base_median, (limits[label], limits[base])) is None
+                    undefined = compare_times(median, base_median, (limits[label], limits[base])) is None
                 undefined = undefined or label in results.controls
                 factors = (math.nan, math.nan) if undefined else _compute_ci(results, group, runs[base], quantity)
-                factor = math.nan if undefined else times_less(median, base_median)
+                factor = math.nan if undefined else compute_ratio(median, base_median)
                 reached = sum(map(math.isfinite, values))
-                numbers = [median, *bootstrap.interval(values), factor, *factors]
+                numbers = [median, *bootstrap.compute_interval(values), factor, *factors]
                 rows.append([label, target, quantity, len(values), reached, *numbers, base, ignored])
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
@@ -93,15 +100,15 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
     horizon = results.horizon.time
 
     def get_limit(runs: pd.DataFrame) -> float:
-        return censoring_time(results, runs, horizon) if quantity == "time" else 0.0
+        return get_censoring_time(results, runs, horizon) if quantity == "time" else 0.0
 
     def get_step(runs: pd.DataFrame) -> float:
-        step = 0.0 if quantity == EPOCH else time_resolution(results, runs["algorithm"].iloc[0])
+        step = 0.0 if quantity == EPOCH else get_time_resolution(results, runs["algorithm"].iloc[0])
         if quantity == "time":
             return step
         return scale_resolution(step, sample_median(list(runs["time"])), sample_median(list(runs[quantity])))
 
-    return bootstrap.ratio_interval(
+    return bootstrap.compute_ratio_interval(
         list(group[quantity]),
         list(base[quantity]),
         paired=list(group["seed"]) == list(base["seed"]),
@@ -110,7 +117,7 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
     )
 
 
-def readable(results: Results, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
+def format_comparison(results: Results, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
     """Return a text table with a row per algorithm, a column per quantity and cells such as "22.0 [20.0, 24.0]"."""
     tidy = comparison_frame(results, baseline, targets)
     if tidy.empty:
@@ -119,17 +126,17 @@ def readable(results: Results, baseline: str = "", targets: Sequence[float] = ()
     metric = METRICS[horizon.metric]
     columns: dict[str, list[str]] = {}
     multi_target = tidy["target"].nunique() > 1
-    limits = time_limits(results, horizon.time)
+    limits = get_time_limits(results, horizon.time)
     for target in tidy["target"].unique():
-        goal = metric.goal(float(target))
-        for quantity in quantities(results):
+        goal = metric.format_target(float(target))
+        for quantity in list_quantities(results):
             unit, formatter = FORMATS[quantity]
             rows = tidy[(tidy["target"] == target) & (tidy["quantity"] == quantity)]
             show_target = quantity == "time" or (multi_target and quantity != "epoch")
             heading = HEADINGS.get(quantity, quantity) + (f" to {goal}" if show_target else "")
             intervals = rows[["median", "low", "high"]].to_numpy(float)
             columns[heading + (f" ({unit})" if unit else "")] = [
-                format_interval(numbers, formatter, f"> {limits[label]:g}" if quantity == "time" else NOTHING)
+                format_interval(numbers, formatter, f"> {limits[label]:g}" if quantity == "time" else MISSING)
                 for label, numbers in zip(rows["algorithm"], intervals, strict=True)
             ]
             if quantity == "time":
@@ -146,13 +153,13 @@ def _format_speedups(rows: pd.DataFrame, limits: Mapping[str, float], controls: 
     cells = []
     numbers = rows[["median", "factor", "factor_low", "factor_high"]].to_numpy(float).tolist()
     for label, (median, factor, low, high) in zip(rows["algorithm"], numbers, strict=True):
-        speedup = compare(median, baseline_time, (limits[label], limits[base]))
+        speedup = compare_times(median, baseline_time, (limits[label], limits[base]))
         if label in controls:
             cells.append("control")
         elif speedup is None or speedup.bound:
             cells.append(f"{speedup.bound} {speedup.factor:.2f}" if speedup else "-")
         else:
-            cells.append(f"{factor:.2f}{factor_range(low, high)}")
+            cells.append(f"{factor:.2f}{format_speedup_interval(low, high)}")
     return cells
 
 
@@ -179,29 +186,31 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
         The paths of the three files.
     """
     paths = [folder / f"comparison.{suffix}" for suffix in ("csv", "md", "tex")]
-    table = readable(results, baseline)
-    write_whole(paths[0], comparison_frame(results, baseline).to_csv(index=False))
-    sim_note = truth_in_words(results)
+    table = format_comparison(results, baseline)
+    write_atomically(paths[0], comparison_frame(results, baseline).to_csv(index=False))
+    sim_note = format_sim_caveat(results)
     seeds = max(results.done["algorithm"].value_counts(), default=0)
-    legend = [f"Medians with {interval_name(seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
-    caveats = [*results.unlike, *format_caveats(degraded_in_words(results), collect_scale_errors(results))]
+    legend = [f"Medians with {describe_interval(seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
+    caveats = [*results.unlike, *format_caveats(describe_degraded_runs(results), collect_scale_errors(results))]
     notes = " ".join(legend + [f"Simulated times. {sim_note}."] * bool(sim_note) + [f"{line}." for line in caveats])
-    if results.controls and (warning := control_warning(summarise(results))):
+    if results.controls and (warning := format_control_warning(summarise(results))):
         notes = f"{warning} {notes}".strip()
     footer = f"\n{notes}\n" if notes else ""
-    write_whole(paths[1], f"{table.to_markdown(index=False, disable_numparse=True)}\n{footer}")
+    write_atomically(paths[1], f"{table.to_markdown(index=False, disable_numparse=True)}\n{footer}")
     alignment = "l" + "r" * (len(table.columns) - 1)
     latex = table.to_latex(index=False, escape=True, column_format=alignment)
     if notes:
-        note = f"\\multicolumn{{{len(table.columns)}}}{{p{{\\linewidth}}}}{{\\footnotesize {in_latex(notes)}}} \\\\\n"
+        note = (
+            f"\\multicolumn{{{len(table.columns)}}}{{p{{\\linewidth}}}}{{\\footnotesize {escape_latex(notes)}}} \\\\\n"
+        )
         latex = latex.replace("\\end{tabular}", f"{note}\\end{{tabular}}")
     for sign in "<>":  # LaTeX renders these as other glyphs outside math mode
         latex = latex.replace(f"{sign} ", f"${sign}$ ")
-    write_whole(paths[2], latex)
+    write_atomically(paths[2], latex)
     return paths
 
 
-def as_cells(frame: pd.DataFrame) -> pd.DataFrame:
+def escape_formulas(frame: pd.DataFrame) -> pd.DataFrame:
     """Prefix an apostrophe to text that spreadsheets would evaluate, such as "=1+1" or "@a" but not "-5"."""
 
     def escape(value: object) -> object:
@@ -211,12 +220,12 @@ def as_cells(frame: pd.DataFrame) -> pd.DataFrame:
     return frame.assign(**{name: frame[name].map(escape) for name in text_columns})
 
 
-def from_cell(text: str) -> str:
+def unescape_formula(text: str) -> str:
     """Undo `escape_formulas` for a single cell."""
     return text[1:] if text.startswith("'") and _FORMULA.match(text[1:]) else text
 
 
-def in_latex(text: str) -> str:
+def escape_latex(text: str) -> str:
     """Escape characters that LaTeX treats specially or renders incorrectly."""
     special = {"\\": r"\textbackslash{}", "~": r"\textasciitilde{}", "^": r"\textasciicircum{}", "<": "$<$", ">": "$>$"}
     return re.sub(r"[%&_#${}\\~^<>]", lambda match: special.get(match[0], f"\\{match[0]}"), text)

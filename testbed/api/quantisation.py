@@ -19,7 +19,7 @@ import numpy.typing as npt
 from testbed.api.datatypes import Vector
 from testbed.api.vectors import split_evenly
 
-SIZES = (1, 2, 4, 8)
+BIT_WIDTHS = (1, 2, 4, 8)
 _CHUNK_SIZE = 1 << 16
 """Number of values processed at a time, chosen to fit in the CPU cache."""
 
@@ -48,7 +48,7 @@ def quantise(vector: Vector, bits: int, block: int = 1024) -> Vector:
     for chunk, width in _iter_chunks(len(vector), block):
         codes, scale = _encode(vector[chunk].reshape(-1, width), bits)
         begin, end = chunk.start * bits // 8, -(-chunk.stop * bits // 8)
-        stream[begin:end] = joined(codes.reshape(-1), bits)
+        stream[begin:end] = pack_bits(codes.reshape(-1), bits)
         message[offset : offset + len(scale)] = scale
         offset += len(scale)
     return message
@@ -122,7 +122,7 @@ def fake_quantise(vector: Vector, bits: int, members: int = 1) -> Vector:
 
 def _count_words(size: int, bits: int, block: int) -> tuple[int, int]:
     """Return the number of 32-bit words occupied by the codes and by the scales."""
-    if bits not in SIZES or block < 8 or block % 8:
+    if bits not in BIT_WIDTHS or block < 8 or block % 8:
         raise ValueError(f"expected 1, 2, 4 or 8 bits and a block size of 8, 16, ...; got {bits=}, {block=}")
     return -(-size * bits // 32), -(-size // block)
 
@@ -154,7 +154,7 @@ def _encode(blocks: Vector, bits: int) -> tuple[npt.NDArray[np.uint8], Vector]:
     return codes.astype(np.uint8), scales
 
 
-def joined(codes: npt.NDArray[np.uint8], bits: int) -> npt.NDArray[np.uint8]:
+def pack_bits(codes: npt.NDArray[np.uint8], bits: int) -> npt.NDArray[np.uint8]:
     """Pack codes into bytes, least significant bits first."""
     per_byte = 8 // bits
     if padding := -len(codes) % per_byte:

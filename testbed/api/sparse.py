@@ -18,9 +18,9 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api.datatypes import Vector
-from testbed.api.quantisation import joined
+from testbed.api.quantisation import pack_bits
 
-CHUNK = 4096
+CHUNK_SIZE = 4096
 _BLOCK_SIZE = 1024
 """Number of values that share a codebook."""
 Indices = npt.NDArray[np.integer]
@@ -52,12 +52,12 @@ def sparse_vector(indices: Indices, values: Vector, *, bits: int | None = None) 
         raise ValueError(f"invalid bit width for a sparse vector: expected 2 or 32, got {bits}")
     order = np.argsort(indices, kind="stable")
     indices, values = indices[order], values[order].astype("<f4")
-    counts = np.bincount(indices // CHUNK)
+    counts = np.bincount(indices // CHUNK_SIZE)
     header = np.array([2 * len(counts) + (bits == 2)], "<u4")
     fields = [
         header,
         counts.astype("<u2"),
-        _pack_offsets(indices % CHUNK),
+        _pack_offsets(indices % CHUNK_SIZE),
         *(_encode_2bit(values) if bits == 2 else [values]),
     ]
     message = b"".join(piece.tobytes() for piece in fields)
@@ -79,11 +79,11 @@ def count_sparse_bytes(count: int, size: int, *, bits: int | None = None) -> int
     if bits is None:
         return 8 * count
     values = 16 * -(-count // _BLOCK_SIZE) + -(-count // 4) if bits == 2 else 4 * count
-    total = 4 + 2 * -(-size // CHUNK) + 3 * -(-count // 2) + values
+    total = 4 + 2 * -(-size // CHUNK_SIZE) + 3 * -(-count // 2) + values
     return 4 * (-(-total // 4) | 1)
 
 
-def count_top_k(size: int, count: int, chunk: int = CHUNK) -> int:
+def count_top_k(size: int, count: int, chunk: int = CHUNK_SIZE) -> int:
     """Count the entries that `top_k` would select.
 
     Args:
@@ -115,14 +115,14 @@ def split_sparse(packed: Vector) -> tuple[npt.NDArray[np.int32], Vector]:
     counts = message[4:end].view("<u2")
     count = int(counts.sum())
     begin, end = end, end + 3 * -(-count // 2)
-    indices = np.repeat(np.arange(num_chunks, dtype=np.int32) * CHUNK, counts) + _unpack_offsets(
+    indices = np.repeat(np.arange(num_chunks, dtype=np.int32) * CHUNK_SIZE, counts) + _unpack_offsets(
         message[begin:end], count
     )
     data = message[end:].copy()
     return indices, _decode_2bit(data, count) if quantised else data[: 4 * count].view("<f4")
 
 
-def top_k(vector: Vector, count: int, chunk: int = CHUNK) -> Indices:
+def top_k(vector: Vector, count: int, chunk: int = CHUNK_SIZE) -> Indices:
     """Select the entries of largest magnitude in each chunk of a vector.
 
     Args:
@@ -185,7 +185,7 @@ def _encode_2bit(values: Vector) -> tuple[Vector, Bytes]:
     codes = (centred > -edge).astype(np.uint8) + (centred > 0) + (centred > edge)
     bins = 4 * block + codes
     means = np.bincount(bins, values, 4 * len(sizes)) / np.maximum(np.bincount(bins, minlength=4 * len(sizes)), 1)
-    return means.astype("<f4"), joined(codes, 2)
+    return means.astype("<f4"), pack_bits(codes, 2)
 
 
 def _decode_2bit(packed: Bytes, count: int) -> Vector:

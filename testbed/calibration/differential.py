@@ -8,16 +8,16 @@ from dataclasses import dataclass
 from itertools import pairwise, permutations
 from random import Random
 
-from testbed.calibration.plan import FOLDER
+from testbed.calibration.plan import PROBE_DIR
 from testbed.network import presets
-from testbed.network.model import FRAME, SEGMENT, Channel, Network, Tcp
-from testbed.network.routes import site_paths
+from testbed.network.model import FRAME_SIZE, MSS, Channel, Network, Tcp
+from testbed.network.routes import find_site_paths
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, RunSpec, Workload
 
 MAX_TRAFFIC = 2e9
 """Maximum bytes per case, counted once per link traversed."""
-INITIAL_WINDOW = 10 * SEGMENT
+INITIAL_WINDOW = 10 * MSS
 """TCP initial window in bytes (RFC 6928)."""
 
 
@@ -51,8 +51,8 @@ class Case:
 
     def build_run(self, engine: str) -> RunSpec:
         """Build the run for `engine`. It ends when all messages have arrived."""
-        probe = AlgorithmChoice("transfers", "transfers", {"pattern": self.pattern}, str(FOLDER / "transfers.py"))
-        timeout = 600 + 20 * self.ideal_time()
+        probe = AlgorithmChoice("transfers", "transfers", {"pattern": self.pattern}, str(PROBE_DIR / "transfers.py"))
+        timeout = 600 + 20 * self.compute_ideal_time()
         return RunSpec(
             f"case-{self.seed}-{engine}", probe, 1, self.build_network(), Tcp(self.congestion),
             Workload("digits", "softmax", batch=1, lr=0.1, payload=self.size), Compute(0.0),
@@ -62,7 +62,7 @@ class Case:
     def route_messages(self) -> list[list[list[tuple[str, str]]]]:
         """Return, for each of the two phases, the directed links that each message crosses."""
         network = self.build_network()
-        workers, paths = network.workers, site_paths(network)
+        workers, paths = network.workers, find_site_paths(network)
         if self.pattern == "server":
             phases = [[("server", worker) for worker in workers], [(worker, "server") for worker in workers]]
         else:
@@ -71,11 +71,11 @@ class Case:
         site = {host: network.get_site(host).name for host in network.hosts}
         return [[list(pairwise(paths[site[a]][site[b]])) for a, b in phase] for phase in phases]
 
-    def traffic(self) -> int:
+    def count_bytes(self) -> int:
         """Return the bytes of all messages, counted once per link, or once if they stay within a site."""
         return self.size * sum(max(1, len(path)) for phase in self.route_messages() for path in phase)
 
-    def lower_bound(self) -> float:
+    def compute_lower_bound(self) -> float:
         """Return a lower bound on the completion time for any transport, in seconds.
 
         The busiest link must transmit all its bytes, and the longest path is traversed twice in succession.
@@ -83,11 +83,11 @@ class Case:
         paths = [path for phase in self.route_messages() for path in phase]
         busiest = max(Counter(link for path in paths for link in path).values())
         # A token bucket releases its burst (a frame plus 10 microseconds) and one GSO packet ahead of time.
-        burst_time = self._serialise(11 * SEGMENT) + 10e-6
+        burst_time = self._serialise(11 * MSS) + 10e-6
         longest = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._serialise(self.size) - burst_time)
         return max(longest, self._serialise(busiest * self.size) - burst_time)
 
-    def ideal_time(self) -> float:
+    def compute_ideal_time(self) -> float:
         """Return an upper bound in seconds for an ideal TCP, which doubles its window until the path is full.
 
         Each phase pays for slow start, propagation, store-and-forward and the busiest link, without any overlap.
@@ -105,7 +105,7 @@ class Case:
         return total
 
     def _serialise(self, payload: float) -> float:
-        return 8 * payload * FRAME / SEGMENT / self.rate
+        return 8 * payload * FRAME_SIZE / MSS / self.rate
 
 
 def generate_case(seed: int) -> Case:
@@ -123,5 +123,5 @@ def generate_case(seed: int) -> Case:
     rate, round_trip = draw(1e6, 1e10), 0.0 if rng.random() < 0.1 else draw(0.001, 0.3)
     while True:
         case = Case(seed, topology, pattern, round(draw(2, 32)), rate, round_trip, round(draw(1e4, 5e8)))
-        if case.traffic() <= MAX_TRAFFIC:
+        if case.count_bytes() <= MAX_TRAFFIC:
             return case

@@ -9,25 +9,29 @@ from dataclasses import replace
 
 from testbed.network.dynamics import Event
 from testbed.network.model import Network
-from testbed.network.routes import site_paths
+from testbed.network.routes import find_site_paths
 from testbed.spec.run import RunSpec
 
-KEY = "left_out"
+UNSUPPORTED_KEY = "left_out"
 """Key of the unsupported settings in the `env.json` of a simulated run."""
 LOSS = "loss"
 BBR = "what losses do to bbr"
 """Stored label for BBR's response to loss, of which only the retransmission delay is modelled."""
 
 
-def left_out(run: RunSpec) -> list[str]:
+def list_unsupported(run: RunSpec) -> list[str]:
     """Return the labels of the settings that a simulated run ignores, such as ["jitter", "red"]."""
     if not run.sim.slow_start:
-        return asked_for(run)
+        return list_packet_level_settings(run)
     loss_labels = [BBR] if run.tcp.congestion == "bbr" else []
-    return [label for setting in asked_for(run) for label in (loss_labels if setting == LOSS else [setting])]
+    return [
+        label
+        for setting in list_packet_level_settings(run)
+        for label in (loss_labels if setting == LOSS else [setting])
+    ]
 
 
-def asked_for(run: RunSpec) -> list[str]:
+def list_packet_level_settings(run: RunSpec) -> list[str]:
     """Return the labels of the run's settings that a flow model without congestion windows ignores."""
     links = [channel for link in run.network.links for channel in (link.forward, link.backward)]
     channels = links + [site.lan for site in run.network.sites]
@@ -52,4 +56,4 @@ def _can_reroute(network: Network, event: Event) -> bool:
         return False
     down = {frozenset(pair) for pair in event.links}
     remaining = replace(network, links=tuple(link for link in network.links if frozenset((link.a, link.b)) not in down))
-    return any(b in site_paths(remaining)[a] for a, b in event.links)
+    return any(b in find_site_paths(remaining)[a] for a, b in event.links)

@@ -15,18 +15,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.atomic_write import write_whole
-from testbed.paths import cache_folder
-from testbed.record.provenance.user_code import code_of_function, with_imports
+from testbed.atomic_write import write_atomically
+from testbed.paths import get_cache_dir
+from testbed.record.provenance.user_code import read_function_sources, read_with_imports
 from testbed.spec.run import RunSpec
-from testbed.spec.user_code import FILES, is_user_code
+from testbed.spec.user_code import USER_FILE_SUFFIXES, is_user_code
 
 Files: TypeAlias = Mapping[str, bytes]
 """File contents by path relative to the import root."""
 
 
 @dataclass(frozen=True)
-class Lot:
+class CodeBundle:
     """A source file referenced by a run, and the sibling modules that it imports."""
 
     name: str
@@ -38,21 +38,21 @@ class Lot:
     """Directory name on remote machines, unique per client host and reference."""
 
 
-def pack(run: RunSpec) -> list[Lot]:
+def pack(run: RunSpec) -> list[CodeBundle]:
     """Bundle all user code that a run needs."""
     workload, algorithm = run.workload, run.algorithm.file
     names = {algorithm: algorithm} if algorithm else {}
     for name in (workload.data, workload.model):
         if is_user_code(name):
             location = name.rpartition(":")[0]
-            names[name] = location if location.endswith(FILES) else ""
+            names[name] = location if location.endswith(USER_FILE_SUFFIXES) else ""
     return [
-        Lot(name, path, with_imports(Path(path)) if path else code_of_function(name), _hash_name(name))
+        CodeBundle(name, path, read_with_imports(Path(path)) if path else read_function_sources(name), _hash_name(name))
         for name, path in names.items()
     ]
 
 
-def unpack(run: RunSpec, bundles: Sequence[Lot]) -> RunSpec:
+def unpack(run: RunSpec, bundles: Sequence[CodeBundle]) -> RunSpec:
     """Write the bundles to the local cache and return `run` with its paths pointing to them."""
     local = {bundle.name: _extract(bundle) for bundle in bundles}
     data, model = (local.get(name, name) for name in (run.workload.data, run.workload.model))
@@ -64,13 +64,13 @@ def _hash_name(name: str) -> str:
     return hashlib.sha256(f"{platform.node()}:{name}".encode()).hexdigest()[:16]
 
 
-def _extract(bundle: Lot) -> str:
+def _extract(bundle: CodeBundle) -> str:
     """Write a bundle's files and return its local reference."""
-    folder = cache_folder() / "travelled" / bundle.dirname
+    folder = get_cache_dir() / "travelled" / bundle.dirname
     for name, content in bundle.files.items():
         file = folder / name
         if not file.exists() or file.read_bytes() != content:
-            write_whole(file, content)
+            write_atomically(file, content)
     if bundle.path:
         return str(folder / Path(bundle.path).name) + bundle.name.removeprefix(bundle.path)
     sys.path.append(str(folder))  # PYTHONPATH covers child processes

@@ -18,8 +18,8 @@ from typing import Any
 from distributed import CancelledError, Client, Future, KilledWorker
 
 from testbed.cluster.code_bundle import pack
-from testbed.cluster.result_transfer import land
-from testbed.cluster.worker_pool import JOIN_TIMEOUT, Roster, send
+from testbed.cluster.result_transfer import store_results
+from testbed.cluster.worker_pool import JOIN_TIMEOUT, WorkerPool, submit_request
 from testbed.engines.host.signals import defer_signals
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
@@ -27,13 +27,13 @@ from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
 
 log = logging.getLogger(__name__)
-TICK = 0.3
+POLL_INTERVAL = 0.3
 """Seconds between polls of the cluster."""
-MAX_LOST = 3
+MAX_ATTEMPTS = 3
 """Number of lost workers after which a run fails, since it may be the cause."""
 TRANSFER_TIMEOUT = 120.0
 """Seconds to wait for the transfer of results."""
-GRACE = 300.0
+GRACE_PERIOD = 300.0
 """Seconds to wait for results after a run's timeout has expired."""
 
 Work = tuple[RunSpec, RunFolder]
@@ -55,11 +55,11 @@ class ClusterEngine:
     """Dispatcher that reports run progress to `on_progress` and worker problems to `warn`."""
 
     def __init__(
-        self, client: Client, pool: Roster, on_progress: Callable[[Progress], None], warn: Callable[[str], None], *,
-        at_once: int | None = None, limit: float = 3600.0, keep_going: bool = False,
+        self, client: Client, pool: WorkerPool, on_progress: Callable[[Progress], None], warn: Callable[[str], None], *,
+        jobs: int | None = None, timeout: float = 3600.0, keep_going: bool = False,
     ) -> None:  # fmt: skip
         self._client, self._pool, self._on_progress, self._warn = client, pool, on_progress, warn
-        self._jobs, self._timeout, self._keep_going = at_once, limit, keep_going
+        self._jobs, self._timeout, self._keep_going = jobs, timeout, keep_going
         self._topic = f"wan-testbed-{client.id}"
         self._events: SimpleQueue[str] = SimpleQueue()
         self._pending: deque[Work] = deque()
@@ -117,14 +117,14 @@ class ClusterEngine:
         log.debug("dispatching %s seed %d to %s", run.title, run.seed, address)
         with defer_signals():  # a started run must end up DONE or FAILED
             folder.begin(run, {})
-            future = send(self._client, request, address)
+            future = submit_request(self._client, request, address)
             self._running[run.title, run.seed] = _RemoteRun(run, folder, address, future, time.monotonic(), progress)
         self._on_progress(progress)
 
     def _receive_progress(self) -> None:
         """Forward pending progress updates, blocking for up to one poll interval if there are none."""
         with suppress(Empty):
-            text = self._events.get(timeout=TICK)
+            text = self._events.get(timeout=POLL_INTERVAL)
             while True:
                 progress = Progress(**json.loads(text))
                 if (remote := self._running.get((progress.label, progress.seed))) is not None:
@@ -137,8 +137,10 @@ class ClusterEngine:
         if not remote.future.done():
             if remote.address not in self._pool.slots:
                 self._retry(key, remote)
-            elif time.monotonic() - remote.start_time > self._timeout + GRACE:
-                self._fail(key, remote, f"no results from {remote.address} within {GRACE:g} s of the run's timeout")
+            elif time.monotonic() - remote.start_time > self._timeout + GRACE_PERIOD:
+                self._fail(
+                    key, remote, f"no results from {remote.address} within {GRACE_PERIOD:g} s of the run's timeout"
+                )
             return
         try:
             response = remote.future.result(timeout=TRANSFER_TIMEOUT)
@@ -155,8 +157,10 @@ class ClusterEngine:
     def _retry(self, key: tuple[str, int], remote: _RemoteRun) -> None:
         """Requeue a run whose worker was lost, or fail it after `MAX_ATTEMPTS` attempts."""
         self._attempts[key] += 1
-        if self._attempts[key] == MAX_LOST:
-            self._fail(key, remote, f"lost {MAX_LOST} Dask workers during this run; check that they have enough memory")
+        if self._attempts[key] == MAX_ATTEMPTS:
+            self._fail(
+                key, remote, f"lost {MAX_ATTEMPTS} Dask workers during this run; check that they have enough memory"
+            )
             return
         del self._running[key]
         remote.future.release()
@@ -167,7 +171,7 @@ class ClusterEngine:
 
     def _store(self, key: tuple[str, int], remote: _RemoteRun, response: Mapping[str, Any]) -> None:
         try:
-            land(remote.run, remote.folder, response["files"])
+            store_results(remote.run, remote.folder, response["files"])
         except OSError as error:
             self._fail(key, remote, f"cannot write results: {error}")
             return

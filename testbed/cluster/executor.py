@@ -16,77 +16,77 @@ from distributed.comm.addressing import get_address_host_port
 
 from testbed.cluster.code_bundle import pack
 from testbed.cluster.dispatcher import ClusterEngine
-from testbed.cluster.fingerprint import Scope, traits
-from testbed.cluster.validation import option_name
-from testbed.cluster.worker_pool import ANSWER_TIMEOUT, Roster
-from testbed.errors import Unfinished, UserError
+from testbed.cluster.fingerprint import Scope, compute_fingerprint
+from testbed.cluster.validation import get_option_name
+from testbed.cluster.worker_pool import PROBE_TIMEOUT, WorkerPool
+from testbed.errors import IncompleteError, UserError
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
-from testbed.workload.datasets.registry import content
+from testbed.workload.datasets.registry import get_dataset_digest
 
-CONNECT = 10.0
+CONNECT_TIMEOUT = 10.0
 """Seconds to wait for the scheduler."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class DaskWorkers:
+class DaskExecutor:
     """Executor backed by Dask workers whose fingerprints match the local machine."""
 
     address: str
     client: Client
-    pool: Roster
-    at_once: int | None
-    limit: float
+    pool: WorkerPool
+    jobs: int | None
+    timeout: float
     """Wall-clock timeout per run, in seconds."""
     longest_first = True
 
-    def side_by_side(self, engine: str) -> int:
+    def count_slots(self, engine: str) -> int:
         slots = sum(self.pool.slots.values())
-        return min(self.at_once or slots, slots)
+        return min(self.jobs or slots, slots)
 
     def run(
         self, work: Sequence[tuple[RunSpec, RunFolder]], on_progress: Callable[[Progress], None], keep_going: bool
     ) -> int:
         """Execute all runs and return the number of failures."""
         engine = ClusterEngine(
-            self.client, self.pool, on_progress, log.warning, at_once=self.at_once, limit=self.limit,
+            self.client, self.pool, on_progress, log.warning, jobs=self.jobs, timeout=self.timeout,
             keep_going=keep_going,
         )  # fmt: skip
         try:
             return engine.run(work)
         except (OSError, TimeoutError) as error:
             hint = "finished runs are kept; run the same command again to resume"
-            raise Unfinished(f"lost the cluster at {self.address}: {error}; {hint}") from None
+            raise IncompleteError(f"lost the cluster at {self.address}: {error}; {hint}") from None
 
 
 @contextmanager
-def connected(
+def connect(
     address: str, runs: Sequence[RunSpec], kernel: Path | None, jobs: int | None, timeout: float
-) -> Iterator[DaskWorkers]:
+) -> Iterator[DaskExecutor]:
     """Connect to the Dask scheduler at `address`. `kernel` is the local guest kernel, if the runs need one.
 
     Raises:
         UserError: If no worker can execute the runs, or a worker's fingerprint differs from the local one.
     """
     with _open_client(address) as client:
-        scope = Scope.of(runs)
-        pool = Roster(client, _build_probe(runs, scope), traits(scope, kernel))
+        scope = Scope.from_runs(runs)
+        pool = WorkerPool(client, _build_probe(runs, scope), compute_fingerprint(scope, kernel))
         if not client.nthreads():
             log.info("waiting for Dask workers at %s; start one: dask worker %s", address, address)
         try:
-            errors = pool.gather()
+            errors = pool.wait_until_ready()
         except TimeoutError:
             if client.nthreads():
-                cause = f"no Dask worker of {address} responded within {ANSWER_TIMEOUT:g} s"
+                cause = f"no Dask worker of {address} responded within {PROBE_TIMEOUT:g} s"
                 raise UserError(f"{cause}; wait until one is idle, or start another: dask worker {address}") from None
             raise UserError(f"no Dask worker joined {address}; start one: dask worker {address}") from None
         if errors:
             raise UserError("\n".join(errors))
-        yield DaskWorkers(address, client, pool, jobs, timeout)
+        yield DaskExecutor(address, client, pool, jobs, timeout)
 
 
 @contextmanager
@@ -94,14 +94,14 @@ def _open_client(address: str) -> Iterator[Client]:
     try:
         endpoint = get_address_host_port(address)
     except ValueError as error:
-        raise UserError(f"{option_name(address)} {address}: {error}; expected e.g. tcp://scheduler:8786") from None
+        raise UserError(f"{get_option_name(address)} {address}: {error}; expected e.g. tcp://scheduler:8786") from None
     try:
         _wait_for_scheduler(endpoint, is_tcp=address.startswith("tcp:"))
-        client = Client(address, timeout=CONNECT, set_as_default=False)
+        client = Client(address, timeout=CONNECT_TIMEOUT, set_as_default=False)
     except (OSError, UnicodeError, OverflowError) as error:  # the last two indicate an invalid host or port
         raise UserError(f"cannot reach a Dask scheduler at {address} ({error}); start one: dask scheduler") from None
     except Exception as error:  # protocol-specific, e.g. TLS without certificates
-        raise UserError(f"{option_name(address)} {address} cannot be used: {error}") from None
+        raise UserError(f"{get_option_name(address)} {address} cannot be used: {error}") from None
     with client:
         yield client
 
@@ -112,10 +112,10 @@ def _wait_for_scheduler(endpoint: tuple[str, int], is_tcp: bool) -> None:
     Raises:
         OSError: If it does not respond within `CONNECT_TIMEOUT`.
     """
-    deadline = time.monotonic() + CONNECT
+    deadline = time.monotonic() + CONNECT_TIMEOUT
     while True:
         try:
-            with socket.create_connection(endpoint, timeout=CONNECT) as connection:
+            with socket.create_connection(endpoint, timeout=CONNECT_TIMEOUT) as connection:
                 if is_tcp and not connection.recv(1):  # a Dask scheduler sends its handshake first
                     raise ConnectionError("connection closed by peer")
             return
@@ -131,6 +131,7 @@ def _build_probe(runs: Sequence[RunSpec], scope: Scope) -> dict[str, Any]:
         (run.engine, run.workload.data, run.workload.model, run.torch.device, run.algorithm.file): run for run in runs
     }
     examples = [
-        (to_plain(run), [asdict(bundle) for bundle in pack(run)], content(run.workload.data)) for run in kinds.values()
+        (to_plain(run), [asdict(bundle) for bundle in pack(run)], get_dataset_digest(run.workload.data))
+        for run in kinds.values()
     ]
     return {"handler": "probe", "topic": "", "scope": to_plain(scope), "runs": examples}

@@ -8,19 +8,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.compute.numerics_fingerprint import last_digits
+from testbed.compute.numerics_fingerprint import compute_numerics_fingerprint
 from testbed.paths import ALGORITHMS, PACKAGE
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.environment import collect_environment
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
-Traits: TypeAlias = Mapping[str, str]
+Fingerprint: TypeAlias = Mapping[str, str]
 """Versions and digests, keyed by display name."""
 MISSING = "missing"
-DIGITS = "the CPU numerics digest"
+NUMERICS_KEY = "the CPU numerics digest"
 _KERNEL = "the guest kernel"
 _HINTS = {
-    DIGITS: "results would depend on the machine, so use machines with the same CPU type",
+    NUMERICS_KEY: "results would depend on the machine, so use machines with the same CPU type",
     _KERNEL: "build both with the same compiler, or copy one and set TESTBED_KERNEL to its path",
 }
 
@@ -35,7 +35,7 @@ class Scope:
     sdn: bool
 
     @classmethod
-    def of(cls, runs: Sequence[RunSpec]) -> Scope:
+    def from_runs(cls, runs: Sequence[RunSpec]) -> Scope:
         """Return the scope that covers all of `runs`."""
         return cls(
             tuple(sorted({run.algorithm.name for run in runs if not run.algorithm.file})),
@@ -44,10 +44,10 @@ class Scope:
         )
 
 
-def traits(scope: Scope, kernel: Path | None) -> Traits:
+def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
     """Return the local fingerprint. `kernel` is the guest kernel, if available."""
-    versions = environment(kernel, AlgorithmChoice("", ""))
-    result = {"Python": versions["python"], DIGITS: last_digits()}
+    versions = collect_environment(kernel, AlgorithmChoice("", ""))
+    result = {"Python": versions["python"], NUMERICS_KEY: compute_numerics_fingerprint()}
     result |= {name: version or MISSING for name, version in versions["packages"].items()}
     if not scope.sdn:
         del result["os-ken"]
@@ -59,7 +59,7 @@ def traits(scope: Scope, kernel: Path | None) -> Traits:
     return result
 
 
-def difference(local: Traits, remote: Traits) -> str:
+def find_mismatch(local: Fingerprint, remote: Fingerprint) -> str:
     """Describe the first mismatch and how to fix it, or return an empty string if the fingerprints match."""
     for key in dict.fromkeys((*local, *remote)):
         expected, actual = local.get(key, MISSING), remote.get(key, MISSING)

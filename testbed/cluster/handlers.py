@@ -10,25 +10,25 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from testbed.cluster.code_bundle import Lot, unpack
-from testbed.cluster.fingerprint import Scope, traits
+from testbed.cluster.code_bundle import CodeBundle, unpack
+from testbed.cluster.fingerprint import Scope, compute_fingerprint
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import Limits
-from testbed.engines.emulated.workdirs import PrivateFolder
-from testbed.engines.host.cleanup import without_leftovers
-from testbed.engines.host.resources import cores
+from testbed.engines.emulated.workdirs import WorkDir
+from testbed.engines.host.cleanup import clean_up_orphans
+from testbed.engines.host.resources import count_cpus
 from testbed.engines.preflight import require_kernel, require_workload
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.capacity import require_memory
-from testbed.engines.virtual.engine import VirtualEngine, how_many_at_once
+from testbed.engines.virtual.engine import VirtualEngine, choose_num_jobs
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
-from testbed.workload.backends.base import slow_imports
-from testbed.workload.datasets.registry import content, refresh_dataset
+from testbed.workload.backends.base import list_slow_imports
+from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
 
 REPORT_INTERVAL = 1.0
 """Seconds between progress reports while the state is unchanged."""
@@ -36,19 +36,19 @@ REPORT_INTERVAL = 1.0
 Report = Callable[[str], None]
 
 
-class OneByOne(VirtualEngine):
+class SingleRunEngine(VirtualEngine):
     """Virtual engine for a single run, which leaves the remaining cores to other tasks."""
 
-    def _service(self, runs: Sequence[RunSpec]) -> ComputeService:
-        return ComputeService(runs[0].torch.processes or 1, slow_imports(runs))
+    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
+        return ComputeService(runs[0].torch.processes or 1, list_slow_imports(runs))
 
 
-def describe(request: dict[str, Any], report: Report) -> dict[str, Any]:
+def handle_probe(request: dict[str, Any], report: Report) -> dict[str, Any]:
     """Return the local fingerprint and capacity, and any error that prevents the requested runs."""
     scope = from_plain(Scope, request["scope"])
-    response: dict[str, Any] = {"machine": platform.node(), "fingerprint": {}, "error": "", "jobs": cores()}
+    response: dict[str, Any] = {"machine": platform.node(), "fingerprint": {}, "error": "", "jobs": count_cpus()}
     try:
-        response["fingerprint"] = traits(scope, find_kernel() if scope.guests else None)
+        response["fingerprint"] = compute_fingerprint(scope, find_kernel() if scope.guests else None)
         for spec, bundles, data_digest in request["runs"]:
             run = _load_run(spec, bundles)
             refresh_dataset(run.workload.data)
@@ -56,8 +56,8 @@ def describe(request: dict[str, Any], report: Report) -> dict[str, Any]:
             if ENGINES[run.engine].needs_kernel:
                 require_kernel([run])
                 require_memory([run])
-                response["jobs"] = min(response["jobs"], how_many_at_once([run] * cores()))
-            if content(run.workload.data) != data_digest:
+                response["jobs"] = min(response["jobs"], choose_num_jobs([run] * count_cpus()))
+            if get_dataset_digest(run.workload.data) != data_digest:
                 hint = "its input files must be identical on every machine"
                 response["error"] = f"{spec['workload']['data']} returns different data on the worker; {hint}"
     except Exception as error:  # any failure makes this worker unusable
@@ -65,7 +65,7 @@ def describe(request: dict[str, Any], report: Report) -> dict[str, Any]:
     return response
 
 
-def carry_out(request: dict[str, Any], report: Report) -> dict[str, Any]:
+def handle_run(request: dict[str, Any], report: Report) -> dict[str, Any]:
     """Execute a run and return its result files and final progress."""
     last: list[Progress] = []
     last_report = 0.0
@@ -79,15 +79,17 @@ def carry_out(request: dict[str, Any], report: Report) -> dict[str, Any]:
             report(json.dumps(asdict(progress)))
 
     run, timeout = _load_run(request["run"], request["bundles"]), request["timeout"]
-    with without_leftovers():
-        workdir = PrivateFolder()
+    with clean_up_orphans():
+        workdir = WorkDir()
         try:
             folder = RunFolder(workdir.path / "run")
             if ENGINES[run.engine].simulated:
-                SimEngine(on_progress, at_once=1, limit=timeout).run([(run, folder)])
+                SimEngine(on_progress, jobs=1, timeout=timeout).run([(run, folder)])
             else:
-                limits, keep_going = Limits(whole=timeout), request["keep_going"]
-                engine = OneByOne(require_kernel([run]), on_progress, at_once=1, limits=limits, keep_going=keep_going)
+                limits, keep_going = Limits(total=timeout), request["keep_going"]
+                engine = SingleRunEngine(
+                    require_kernel([run]), on_progress, jobs=1, limits=limits, keep_going=keep_going
+                )
                 engine.run([(run, folder)])
             paths = filter(Path.is_file, folder.path.rglob("*"))
             files = {str(path.relative_to(folder.path)): path.read_bytes() for path in paths}
@@ -97,7 +99,7 @@ def carry_out(request: dict[str, Any], report: Report) -> dict[str, Any]:
 
 
 def _load_run(spec: dict[str, Any], bundles: list[dict[str, Any]]) -> RunSpec:
-    return unpack(from_plain(RunSpec, spec), [Lot(**bundle) for bundle in bundles])
+    return unpack(from_plain(RunSpec, spec), [CodeBundle(**bundle) for bundle in bundles])
 
 
-ORDERS = {"probe": describe, "run": carry_out}
+HANDLERS = {"probe": handle_probe, "run": handle_run}

@@ -7,16 +7,16 @@ import shutil
 from collections.abc import Mapping
 
 from testbed.engines.host.signals import defer_signals
-from testbed.record.run_dir import RunFolder, spec_and_environment
+from testbed.record.run_dir import RunFolder, serialise_metadata
 from testbed.spec.run import RunSpec
 
 
-def land(run: RunSpec, folder: RunFolder, files: Mapping[str, bytes]) -> None:
+def store_results(run: RunSpec, folder: RunFolder, files: Mapping[str, bytes]) -> None:
     """Replace the contents of a run directory with `files`.
 
     The spec is regenerated, because user files have different paths on the worker.
     """
-    files = {**files, **spec_and_environment(run, json.loads(files.get("env.json", b"{}")))}
+    files = {**files, **serialise_metadata(run, json.loads(files.get("env.json", b"{}")))}
     incoming = folder.path.with_name(f".{folder.path.name}.coming")
     shutil.rmtree(incoming, ignore_errors=True)  # left by a command that was killed
     try:

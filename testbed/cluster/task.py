@@ -15,17 +15,17 @@ from distributed.core import Status
 
 from testbed.engines.host.signals import KILL_WITH_PARENT
 
-TICK = 0.5
+POLL_INTERVAL = 0.5
 """Seconds between checks for cancellation."""
 TERMINATION_TIMEOUT = 15.0
 """Seconds to wait for the subprocess to exit after SIGTERM."""
 
 
-class ErrandFailed(Exception):
+class TaskError(Exception):
     """The subprocess exited without a response."""
 
 
-def go(request: dict[str, Any]) -> Any:
+def run_task(request: dict[str, Any]) -> Any:
     """Pass a request to `testbed.cluster.task_main` and return the response, or None if the task is cancelled."""
     worker = get_worker()
     task = worker.get_current_task()
@@ -36,13 +36,13 @@ def go(request: dict[str, Any]) -> Any:
     try:
         pipe.send(request)
         while _is_active(worker, task):
-            if pipe.poll(TICK):
+            if pipe.poll(POLL_INTERVAL):
                 kind, payload = pipe.recv()
                 if kind == "response":
                     return payload
                 worker.log_event(request["topic"], payload)
     except (EOFError, OSError):
-        raise ErrandFailed(f"task process exited with code {process.wait(TERMINATION_TIMEOUT)}") from None
+        raise TaskError(f"task process exited with code {process.wait(TERMINATION_TIMEOUT)}") from None
     finally:
         pipe.close()
         _terminate(process)

@@ -15,13 +15,13 @@ from types import FrameType
 
 def main() -> None:
     """Handle one request."""
-    from testbed.cluster.handlers import ORDERS  # deferred, because child processes re-import this module
+    from testbed.cluster.handlers import HANDLERS  # deferred, because child processes re-import this module
 
     signal.signal(signal.SIGTERM, _stop)
     pipe = Connection(int(sys.argv[1]))
     with suppress(KeyboardInterrupt, BrokenPipeError):  # the task was cancelled
         request = pipe.recv()
-        response = ORDERS[request["handler"]](request, lambda text: pipe.send(("event", text)))
+        response = HANDLERS[request["handler"]](request, lambda text: pipe.send(("event", text)))
         signal.signal(signal.SIGTERM, signal.SIG_IGN)  # do not interrupt the response
         pipe.send(("response", response))
 

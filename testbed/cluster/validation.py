@@ -13,26 +13,28 @@ from testbed.spec.engines import ENGINES
 if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
 
-VARIABLE = "TESTBED_CLUSTER"
+CLUSTER_ENV_VAR = "TESTBED_CLUSTER"
 
 
-def option_name(address: str) -> str:
+def get_option_name(address: str) -> str:
     """Return the name of the environment variable or option that supplied the address."""
-    return VARIABLE if os.environ.get(VARIABLE) == address else "--cluster"
+    return CLUSTER_ENV_VAR if os.environ.get(CLUSTER_ENV_VAR) == address else "--cluster"
 
 
-def require_repeatable(address: str, runs: Sequence[RunSpec]) -> None:
+def require_reproducible(address: str, runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a cluster is requested for runs whose results are machine-dependent."""
-    option = option_name(address)
+    option = get_option_name(address)
     if address and any(ENGINES[run.engine].real_time for run in runs):
         raise UserError(f"results of the live engine depend on the machine; omit {option}, or use another engine")
     if address and any(run.compute.measured for run in runs):
         raise UserError(f"measured step times depend on the machine; omit {option}, or set compute.step to a duration")
 
 
-def require_package() -> None:
+def require_dask() -> None:
     """Raise UserError if Dask is not installed."""
     if find_spec("distributed") is None:
-        from testbed.engines.host.dependencies import install
+        from testbed.engines.host.dependencies import format_install_command
 
-        raise UserError(f"--cluster needs the package distributed; install it with: {install('distributed')}")
+        raise UserError(
+            f"--cluster needs the package distributed; install it with: {format_install_command('distributed')}"
+        )

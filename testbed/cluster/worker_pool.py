@@ -9,18 +9,18 @@ from typing import Any
 
 from distributed import Client, Future
 
-from testbed.cluster.fingerprint import Traits, difference
-from testbed.cluster.task import go
+from testbed.cluster.fingerprint import Fingerprint, find_mismatch
+from testbed.cluster.task import run_task
 
 JOIN_TIMEOUT = 600.0
 """Seconds to wait for a usable worker. Batch systems may start workers late."""
-ANSWER_TIMEOUT = 120.0
+PROBE_TIMEOUT = 120.0
 """Seconds to wait for a worker's probe response after it joins."""
-PAUSE = 0.2
+POLL_INTERVAL = 0.2
 _ENV_HINT = "start the Dask worker in the testbed's environment"
 
 
-class Roster:
+class WorkerPool:
     """Pool that validates each Dask worker as it joins.
 
     Args:
@@ -32,7 +32,7 @@ class Roster:
         slots: Maximum number of concurrent runs for each usable worker, by address.
     """
 
-    def __init__(self, client: Client, request: Mapping[str, Any], fingerprint: Traits) -> None:
+    def __init__(self, client: Client, request: Mapping[str, Any], fingerprint: Fingerprint) -> None:
         self.slots: dict[str, int] = {}
         self._client, self._request, self._fingerprint = client, request, fingerprint
         self._probes: dict[str, Future[Any]] = {}
@@ -43,7 +43,7 @@ class Roster:
         """Probe new workers, drop disconnected ones, and return an error message for each rejected worker."""
         threads = self._client.nthreads()
         for address in threads.keys() - self._threads.keys():
-            self._probes[address] = send(self._client, self._request, address)
+            self._probes[address] = submit_request(self._client, self._request, address)
             self._last_join = time.monotonic()
         for address in self._threads.keys() - threads.keys():
             self._probes.pop(address, None)
@@ -52,7 +52,7 @@ class Roster:
         completed = [address for address, future in self._probes.items() if future.done()]
         return [problem for address in completed if (problem := self._admit(address, self._probes.pop(address)))]
 
-    def gather(self) -> list[str]:
+    def wait_until_ready(self) -> list[str]:
         """Wait for one usable worker and for all pending probes, and return the errors of rejected workers.
 
         Raises:
@@ -61,7 +61,7 @@ class Roster:
         join_deadline, errors = time.monotonic() + JOIN_TIMEOUT, self.update()
         deadline = math.inf
         while not errors and (not self.slots or self._probes):
-            probe_deadline = min(self._last_join, join_deadline) + ANSWER_TIMEOUT
+            probe_deadline = min(self._last_join, join_deadline) + PROBE_TIMEOUT
             if self.slots:  # late joiners must not extend the deadline
                 deadline = min(deadline, probe_deadline)
             else:
@@ -70,24 +70,24 @@ class Roster:
                 if self.slots:
                     break  # busy workers may respond later
                 raise TimeoutError
-            time.sleep(PAUSE)
+            time.sleep(POLL_INTERVAL)
             errors = self.update()
         return errors
 
     def _admit(self, address: str, future: Future[Any]) -> str:
         """Add a probed worker to the pool and return an empty string, or return the reason for rejecting it."""
         try:
-            response = future.result(timeout=ANSWER_TIMEOUT)
+            response = future.result(timeout=PROBE_TIMEOUT)
         except Exception as error:  # e.g. testbed is not importable on the worker
             return f"{address} cannot execute runs: {type(error).__name__}: {error}; {_ENV_HINT}"
         if response is None:
             return ""  # the worker is shutting down
-        if problem := difference(self._fingerprint, response["fingerprint"]) or response["error"]:
+        if problem := find_mismatch(self._fingerprint, response["fingerprint"]) or response["error"]:
             return f"{response['machine']} ({address}): {problem}"
         self.slots[address] = min(self._threads[address], response["jobs"])
         return ""
 
 
-def send(client: Client, request: Mapping[str, Any], address: str) -> Future[Any]:
+def submit_request(client: Client, request: Mapping[str, Any], address: str) -> Future[Any]:
     """Submit a request pinned to one worker."""
-    return client.submit(go, request, workers=[address], allow_other_workers=False, pure=False)
+    return client.submit(run_task, request, workers=[address], allow_other_workers=False, pure=False)

@@ -9,14 +9,14 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import WHAT, AtOnce, Limit, ResultsFolder
-from testbed.commands.run import interruptible
+from testbed.commands.options import EXPERIMENT, Jobs, ResultsDir, Timeout
+from testbed.commands.run import handle_interrupt
 from testbed.errors import UserError
-from testbed.record.provenance.invocation import choose_other_results
+from testbed.record.provenance.invocation import choose_reproduction_dir
 from testbed.spec.catalogue import is_path
-from testbed.terminal.console import say, say_whole
+from testbed.terminal.console import echo, echo_unwrapped
 
-_option = partial(typer.Option, rich_help_panel=WHAT)
+_option = partial(typer.Option, rich_help_panel=EXPERIMENT)
 
 
 def advise(
@@ -34,9 +34,9 @@ def advise(
     algorithms: Annotated[
         str, _option("--algorithms", "--among", metavar="NAMES", help="Algorithms to compare, such as ssgd,fedavg.")
     ] = "",
-    results: ResultsFolder = Path("results"),
-    jobs: AtOnce = None,
-    timeout: Limit = 3600,
+    results: ResultsDir = Path("results"),
+    jobs: Jobs = None,
+    timeout: Timeout = 3600,
 ) -> None:  # fmt: skip
     """Find the algorithm that trains fastest on a network.
 
@@ -45,32 +45,36 @@ def advise(
     """
     from testbed.runner.experiment import Options
     from testbed.runner.studies.advice import advise as find_fastest
-    from testbed.runner.studies.advice import experiment_in, name_of, training_on
-    from testbed.terminal.listener import RunsInTerminal
+    from testbed.runner.studies.advice import build_sections, derive_results_name, read_sections
+    from testbed.terminal.listener import ProgressListener
 
     entries = [name.strip() for name in algorithms.split(",") if name.strip()]
     names = [str(Path(name).resolve()) if is_path(name) else name for name in entries]
     if algorithms and not names:
         raise UserError("--algorithms is empty; expected a list such as ssgd,fedavg")
     file, folder = Path(network), Path.cwd()
-    sections = experiment_in(file)
+    sections = read_sections(file)
     if sections is None:
-        sections = training_on(network, payload or "44.7 MB", step or "200 ms")
+        sections = build_sections(network, payload or "44.7 MB", step or "200 ms")
     elif payload or step:
         raise UserError(f"{network} already defines the workload; omit --payload and --step-time")
     else:
         folder = file.resolve().parent
     values = {"--payload": payload, "--step-time": step, "--algorithms": algorithms, "--timeout": f"{timeout:g}"}
     flags = [f"{option}={value}" for option, value in values.items() if value]
-    command = shlex.join(["testbed", "advise", network, *flags, "--results", choose_other_results(results)])
-    options, name = Options(jobs, timeout, command=command), name_of(network, payload or "", step or "")
-    with interruptible():
-        advice = find_fastest(sections, name, folder, results, options, RunsInTerminal(), names)
-    say(f"Fastest of {advice.raced} algorithms: {advice.label}.")
-    say(f"On the emulated network, {advice.proof.answer}")
-    if reason := advice.proof.reason if advice.sure else "Three seeds show no significant difference between them.":
-        say(reason)
-    for caveat in advice.proof.swept.caveats:
-        say(f"{caveat}.")
-    say_whole(f"In an experiment: algorithms: [{advice.as_written}]")
-    say_whole(str(advice.proof.folder))
+    command = shlex.join(["testbed", "advise", network, *flags, "--results", choose_reproduction_dir(results)])
+    options, name = Options(jobs, timeout, command=command), derive_results_name(network, payload or "", step or "")
+    with handle_interrupt():
+        advice = find_fastest(sections, name, folder, results, options, ProgressListener(), names)
+    echo(f"Fastest of {advice.num_candidates} algorithms: {advice.label}.")
+    echo(f"On the emulated network, {advice.validation.answer}")
+    if (
+        reason := advice.validation.reason
+        if advice.is_conclusive
+        else "Three seeds show no significant difference between them."
+    ):
+        echo(reason)
+    for caveat in advice.validation.swept.caveats:
+        echo(f"{caveat}.")
+    echo_unwrapped(f"In an experiment: algorithms: [{advice.yaml_entry}]")
+    echo_unwrapped(str(advice.validation.folder))

@@ -19,11 +19,11 @@ def algorithms(
     """List the algorithms and their hyperparameters."""
     from testbed.node.algorithm_info import describe_algorithms
     from testbed.spec.catalogue import is_path
-    from testbed.terminal.algorithm_list import in_full, json_of, listed
+    from testbed.terminal.algorithm_list import format_json, render_algorithms, render_details
 
     requested = names or []
     descriptions = describe_algorithms(requested)
     if as_json:
-        print(json_of(descriptions))
+        print(format_json(descriptions))
     else:
-        show(listed(descriptions) if all(map(is_path, requested)) else in_full(descriptions))
+        show(render_algorithms(descriptions) if all(map(is_path, requested)) else render_details(descriptions))

@@ -7,24 +7,24 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import WHAT, AtOnce, Limit, OtherEngine, OutputPage, ResultsFolder
-from testbed.commands.run import interruptible
+from testbed.commands.options import EXPERIMENT, EngineOption, Jobs, OutputPage, ResultsDir, Timeout
+from testbed.commands.run import handle_interrupt
 from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS
-from testbed.terminal.console import say, say_whole
+from testbed.terminal.console import echo, echo_unwrapped
 
 
 def atlas(
     file: Annotated[Path, typer.Argument(help="An experiment file with a matrix.")] = EXPERIMENTS / "atlas.yaml",
     add: Annotated[
         str | None,
-        typer.Option(rich_help_panel=WHAT, metavar="NAME", help="Name or file of an algorithm to run and rank."),
+        typer.Option(rich_help_panel=EXPERIMENT, metavar="NAME", help="Name or file of an algorithm to run and rank."),
     ] = None,
-    engine: OtherEngine = None,
-    results: ResultsFolder = Path("results"),
+    engine: EngineOption = None,
+    results: ResultsDir = Path("results"),
     page: OutputPage = Path("atlas.md"),
-    jobs: AtOnce = None,
-    timeout: Limit = 3600,
+    jobs: Jobs = None,
+    timeout: Timeout = 3600,
 ) -> None:
     """Write a page that ranks algorithms by network.
 
@@ -33,19 +33,19 @@ def atlas(
     """
     from testbed.runner.experiment import Options
     from testbed.runner.studies.atlas import add_to_atlas, write_atlas
-    from testbed.terminal.listener import RunsInTerminal
+    from testbed.terminal.listener import ProgressListener
 
     if add is None:
         write_atlas(file, results, page, engine)
-        say_whole(str(page))
+        echo_unwrapped(str(page))
         return
     if not add.strip():
         raise UserError("--add is empty; expected an algorithm such as my_idea")
     if engine:
         raise UserError("--add always uses the engine in the experiment file; omit --engine")
-    from testbed.analysis.text.sweep import standing_in_words
+    from testbed.analysis.text.sweep import describe_standing
 
-    with interruptible():
-        standings = add_to_atlas(add, file, results, Options(jobs, timeout), RunsInTerminal())
+    with handle_interrupt():
+        standings = add_to_atlas(add, file, results, Options(jobs, timeout), ProgressListener())
     for standing in standings:
-        say(f"{', '.join(standing.values.values())}: {standing_in_words(standing)}")
+        echo(f"{', '.join(standing.values.values())}: {describe_standing(standing)}")

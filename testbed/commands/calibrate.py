@@ -6,27 +6,27 @@ from pathlib import Path
 
 import typer
 
-from testbed.commands.options import AtOnce, File, Limit, ResultsFolder
-from testbed.commands.run import interruptible
-from testbed.terminal.console import say, say_whole, show
+from testbed.commands.options import File, Jobs, ResultsDir, Timeout
+from testbed.commands.run import handle_interrupt
+from testbed.terminal.console import echo, echo_unwrapped, show
 
 
-def calibrate(file: File, results: ResultsFolder = Path("results"), jobs: AtOnce = None, timeout: Limit = 3600) -> None:
+def calibrate(file: File, results: ResultsDir = Path("results"), jobs: Jobs = None, timeout: Timeout = 3600) -> None:
     """Measure the timing error of the sim engine.
 
     Runs the experiment's first seed and a set of network probes on both the sim and virtual engines.
     """
     from testbed.runner.calibration import calibrate as run_calibration
-    from testbed.terminal.listener import Terminal
+    from testbed.terminal.listener import TerminalListener
 
-    with interruptible():
-        outcome = run_calibration(file, results, jobs, timeout, Terminal())
+    with handle_interrupt():
+        outcome = run_calibration(file, results, jobs, timeout, TerminalListener())
     if outcome.calibration is not None:
-        from testbed.terminal.calibration_table import calibration_table
+        from testbed.terminal.calibration_table import build_calibration_table
 
-        show(calibration_table(outcome.calibration))
-        say(f"{outcome.truth}.")
+        show(build_calibration_table(outcome.calibration))
+        echo(f"{outcome.caption}.")
         for path in outcome.files:
-            say_whole(str(path))
+            echo_unwrapped(str(path))
     if outcome.failed:
         raise typer.Exit(1)

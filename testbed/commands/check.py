@@ -6,13 +6,13 @@ import sys
 from pathlib import Path
 
 from testbed.analysis.text.formatting import format_count
-from testbed.commands.options import File, OtherEngine, ResultsFolder
+from testbed.commands.options import EngineOption, File, ResultsDir
 from testbed.errors import UserError
 from testbed.spec.engines import ENGINES
-from testbed.terminal.console import say
+from testbed.terminal.console import echo
 
 
-def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path("results")) -> None:
+def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("results")) -> None:
     """Validate an experiment file and summarise its runs.
 
     Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Writes nothing.
@@ -20,40 +20,40 @@ def check(file: File, engine: OtherEngine = None, results: ResultsFolder = Path(
     from testbed.engines.preflight import require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.loading import read_experiment, warn_about_ignored_settings
-    from testbed.runner.planning import missing_runs
+    from testbed.runner.planning import find_pending_runs
     from testbed.runner.scale_check import preview_scale_warning
-    from testbed.runner.smoke_test import try_own_algorithms
-    from testbed.runner.tuning import as_many_as_go_on, with_earlier_rates
-    from testbed.runner.tuning_trials import trials
+    from testbed.runner.smoke_test import run_smoke_tests
+    from testbed.runner.tuning import apply_stored_rates, assume_finalists
+    from testbed.runner.tuning_trials import build_trials
 
     sweep = read_experiment(file, engine)
     require_programs(sweep.runs)
-    try_own_algorithms(sweep.runs)
+    run_smoke_tests(sweep.runs)
     warn_about_ignored_settings(sweep)
-    experiment, runs, count = sweep.first, sweep.runs, len(as_many_as_go_on(sweep).runs)
+    experiment, runs, count = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
     times = " or ".join(dict.fromkeys(f"{part.experiment.horizon.time:g}" for part in sweep.parts))
     workers = format_count(len(runs[0].network.workers), "worker")
-    say(
+    echo(
         f"{file}: {format_count(count, 'run')} of {labels} over {format_count(len(experiment.seeds), 'seed')}, "
         f"{workers}, {times} {unit} each, on the {experiment.engine} engine"
     )
-    if sweep.swept:
+    if sweep.has_matrix:
         axes = {axis: dict.fromkeys(part.values[axis] for part in sweep.parts) for axis in sweep.parts[0].values}
         values = "; ".join(f"{axis}: {', '.join(values)}" for axis, values in axes.items())
-        say(f"{format_count(len(sweep.parts), 'experiment')} ({values})")
-    if tuning := trials(sweep):
+        echo(f"{format_count(len(sweep.parts), 'experiment')} ({values})")
+    if tuning := build_trials(sweep):
         num_trials = sum(len(trial.algorithms) * len(trial.seeds) for _, _, trial in tuning)
         purpose = ", which select the finalists" if count < len(runs) else ""
-        say(f"preceded by {format_count(num_trials, 'learning rate trial')}{purpose}")
+        echo(f"preceded by {format_count(num_trials, 'learning rate trial')}{purpose}")
     if runs[0].compute.measured:
-        say("Step times are measured on this machine, so runs are not reproducible.")
+        echo("Step times are measured on this machine, so runs are not reproducible.")
     if scaling := preview_scale_warning(sweep, results):
         print(f"{scaling}.", file=sys.stderr)
     try:
         require_workload(runs)
         require_memory(runs)
-        missing_runs(with_earlier_rates(sweep, results), results)
+        find_pending_runs(apply_stored_rates(sweep, results), results)
     except UserError as error:  # only a warning: the file itself is valid
         print(error, file=sys.stderr)

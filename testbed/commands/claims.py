@@ -7,23 +7,23 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import OtherEngine, ResultsFolder
+from testbed.commands.options import EngineOption, ResultsDir
 from testbed.paths import EXPERIMENTS
-from testbed.terminal.console import say, say_whole
+from testbed.terminal.console import echo, echo_unwrapped
 
 
 def claims(
     file: Annotated[Path, typer.Argument(help="A claims file.")] = EXPERIMENTS / "claims.yaml",
-    results: ResultsFolder = Path("results"),
-    engine: OtherEngine = None,
+    results: ResultsDir = Path("results"),
+    engine: EngineOption = None,
 ) -> None:
     """Check published claims against finished runs.
 
     Writes the verdicts to a Markdown page in the results directory, named after the claims file.
     """
-    from testbed.runner.studies.claims import judge_claims
+    from testbed.runner.studies.claims import evaluate_claims
 
-    evaluation = judge_claims(file, results, engine)
+    evaluation = evaluate_claims(file, results, engine)
     for line in evaluation.verdicts:
-        say(line)
-    say_whole(str(evaluation.page))
+        echo(line)
+    echo_unwrapped(str(evaluation.page))

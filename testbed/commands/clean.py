@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from testbed.commands.options import can_be
+from testbed.commands.options import check_path
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.engines.host.cleanup import Leftover
+    from testbed.engines.host.cleanup import Orphan
 
 
 def clean(
@@ -26,7 +26,7 @@ def clean(
     ] = False,
     results: Annotated[
         Path | None,
-        typer.Option(callback=lambda path: path and can_be(path), help="Results directory; default: results."),
+        typer.Option(callback=lambda path: path and check_path(path), help="Results directory; default: results."),
     ] = None,
 ) -> None:
     """Remove orphaned processes, containers and temporary files.
@@ -41,7 +41,7 @@ def clean(
     for orphan in _find_superseded(results) if superseded else _find_orphans():
         num_found += 1
         if dry_run:
-            print(f"would remove {orphan.what}")
+            print(f"would remove {orphan.description}")
         else:
             num_failed += not _remove(orphan)
     if not num_found:
@@ -50,43 +50,43 @@ def clean(
         raise typer.Exit(1)
 
 
-def _find_orphans() -> Iterator[Leftover]:
-    from testbed.engines.host.cleanup import leftovers
-    from testbed.engines.live.cleanup import NoDocker, left_containers
+def _find_orphans() -> Iterator[Orphan]:
+    from testbed.engines.host.cleanup import find_orphans
+    from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
 
     try:
-        yield from left_containers()
-    except NoDocker as error:
+        yield from find_orphaned_containers()
+    except DockerUnavailableError as error:
         typer.echo(f"containers were not checked: {error}", err=True)
-    yield from leftovers()
+    yield from find_orphans()
 
 
-def _find_superseded(results: Path) -> Iterator[Leftover]:
+def _find_superseded(results: Path) -> Iterator[Orphan]:
     """Yield superseded runs and unfinished reruns, each while its experiment is locked."""
-    from testbed.engines.host.cleanup import Leftover
-    from testbed.record.run_dir import InUse, RunFolder, experiment_lock, run_folders
+    from testbed.engines.host.cleanup import Orphan
+    from testbed.record.run_dir import DirectoryLockedError, RunFolder, find_run_folders, lock_experiment
     from testbed.record.superseded import find_superseded, is_rerun
 
     if not results.is_dir():
         raise UserError(f"{results}: no such directory; specify the results directory with --results")
-    for path in [*find_superseded(results), *filter(is_rerun, run_folders(results, reruns=True))]:
+    for path in [*find_superseded(results), *filter(is_rerun, find_run_folders(results, reruns=True))]:
         with ExitStack() as locks:
             try:
                 if experiment := next((root for root in path.resolve().parents if (root / ".lock").is_file()), None):
-                    locks.enter_context(experiment_lock(experiment))
-            except InUse:
+                    locks.enter_context(lock_experiment(experiment))
+            except DirectoryLockedError:
                 typer.echo(f"skipped {path}: its experiment is running", err=True)
                 continue
             if path.exists() and not (is_rerun(path) and RunFolder(path).done):
-                yield Leftover(str(path), partial(shutil.rmtree, path), f"rm -r {shlex.quote(str(path))}")
+                yield Orphan(str(path), partial(shutil.rmtree, path), f"rm -r {shlex.quote(str(path))}")
 
 
-def _remove(orphan: Leftover) -> bool:
+def _remove(orphan: Orphan) -> bool:
     """Remove a resource, print the outcome, and return whether it succeeded."""
     try:
         orphan.remove()
     except OSError as error:
-        print(f"{orphan.what} cannot be removed: {error.strerror or error}\n  -> {orphan.command}")
+        print(f"{orphan.description} cannot be removed: {error.strerror or error}\n  -> {orphan.command}")
         return False
-    print(f"removed {orphan.what}")
+    print(f"removed {orphan.description}")
     return True

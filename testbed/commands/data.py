@@ -11,13 +11,13 @@ import typer
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.workload.datasets.base import Source
+    from testbed.workload.datasets.base import DatasetInfo
 
-data_sets = typer.Typer(no_args_is_help=True, help="List and download datasets.")
+data_app = typer.Typer(no_args_is_help=True, help="List and download datasets.")
 
 
-@data_sets.command("list")
-def list_data_sets() -> None:
+@data_app.command("list")
+def list_datasets() -> None:
     """List the built-in datasets."""
     from testbed.workload.datasets.registry import DATASETS
 
@@ -31,8 +31,8 @@ def list_data_sets() -> None:
             print(f"\n{missing}")
 
 
-@data_sets.command("get")
-def get_data_sets(
+@data_app.command("get")
+def get_datasets(
     names: Annotated[
         list[str],
         typer.Argument(help="Datasets, or custom loaders (./data.py:load) to rerun.", show_default=False),
@@ -54,37 +54,37 @@ def get_data_sets(
 
 def _install(name: str, path: Path | None) -> str:
     """Install a dataset from `path`, or download it if `path` is None. Return a status line."""
-    from testbed.spec.user_code import is_user_code, resolved, unknown_name
-    from testbed.workload.datasets.base import DataMissing
-    from testbed.workload.datasets.registry import DATASETS, ORIGINS, get, load, source
+    from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
+    from testbed.workload.datasets.base import DatasetError
+    from testbed.workload.datasets.registry import DATASETS, INSTALLERS, get_dataset_info, install_dataset, load_dataset
 
     if is_user_code(name):
         if path is not None:
             raise UserError(f"{name} is a custom loader, which locates its own files; omit --from")
-        name = resolved(name, Path.cwd())
-        get(name)
-        return f"{name}: {describe(source(name))}"
+        name = resolve_reference(name, Path.cwd())
+        install_dataset(name)
+        return f"{name}: {describe_dataset(get_dataset_info(name))}"
     if name not in DATASETS:
-        raise UserError(unknown_name(name, "a dataset", DATASETS))
-    if name not in ORIGINS:
+        raise UserError(format_unknown_name(name, "a dataset", DATASETS))
+    if name not in INSTALLERS:
         if path is not None:
             raise UserError(f"{name} is not read from files; omit --from")
-        load(name)
+        load_dataset(name)
         return f"{name} is there already"
     if path is None:
-        with suppress(DataMissing):  # missing or corrupt
-            load(name)
+        with suppress(DatasetError):  # missing or corrupt
+            load_dataset(name)
             return f"{name} is there already"
-    get(name, path)
-    return f"{name}: {describe(DATASETS[name])}"
+    install_dataset(name, path)
+    return f"{name}: {describe_dataset(DATASETS[name])}"
 
 
-def describe(source: Source) -> str:
+def describe_dataset(source: DatasetInfo) -> str:
     """Describe the size, input shape and classes of a dataset."""
     text = f"{source.samples:,} samples for training, {source.kind} of {_format_shape(source)}"
     text += f" in {source.classes} classes" if source.classes else ""
     return text + (f", from {source.groups:,} groups" if source.groups else "")
 
 
-def _format_shape(source: Source) -> str:
+def _format_shape(source: DatasetInfo) -> str:
     return " x ".join(map(str, source.shape))

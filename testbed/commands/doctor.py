@@ -12,11 +12,11 @@ from rich.console import Console
 from rich.text import Text
 
 from testbed.analysis.text.formatting import format_count, join_names
-from testbed.engines.host.checks import Need, format_needs, unmet_needs
+from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
 from testbed.spec.engines import ENGINES
 
-DEFAULT = next(iter(ENGINES))
+DEFAULT_ENGINE = next(iter(ENGINES))
 _INDENT = " " * 9
 
 
@@ -42,64 +42,64 @@ def doctor(
 
     Also measures the capacity of this machine. Exits with 0 if the given engine (default: virtual) is available.
     """
-    from testbed.spec.parsing.diagnostics import unknown
+    from testbed.spec.parsing.diagnostics import format_unknown
 
     if engine is not None and engine not in ENGINES:
-        raise typer.BadParameter(unknown(engine, "an engine", ENGINES))
+        raise typer.BadParameter(format_unknown(engine, "an engine", ENGINES))
     with Console(stderr=True).status("checking this machine"):
         by_engine = {name: check_host(name) for name in ([engine] if engine else ENGINES)}
         machine = _measure(by_engine)
     if as_json:
         print(json.dumps(_to_json(by_engine, machine), indent=2))
     else:
-        show(by_engine, machine, Console(highlight=False))
-    if unmet_needs(by_engine[engine or DEFAULT]):
+        print_diagnosis(by_engine, machine, Console(highlight=False))
+    if get_failed_checks(by_engine[engine or DEFAULT_ENGINE]):
         raise typer.Exit(1)
 
 
-def _measure(by_engine: dict[str, list[Need]]) -> Machine:
+def _measure(by_engine: dict[str, list[Check]]) -> Machine:
     """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
-    from testbed.engines.host.resources import cores, free_memory
+    from testbed.engines.host.resources import count_cpus, get_free_memory
 
-    machine = Machine(cores(), free_memory())
+    machine = Machine(count_cpus(), get_free_memory())
     checks = by_engine.get("virtual")
-    if checks is None or unmet_needs(checks):
+    if checks is None or get_failed_checks(checks):
         return machine
-    from testbed.engines.virtual.benchmark import NoGuest, speed
-    from testbed.engines.virtual.capacity import max_guests, max_workers, memory_for_guests
-    from testbed.engines.virtual.checks import kernel_remedy
+    from testbed.engines.virtual.benchmark import BenchmarkError, measure_throughput
+    from testbed.engines.virtual.capacity import get_max_guests, get_max_workers, get_memory_budget
+    from testbed.engines.virtual.checks import suggest_kernel_fix
     from testbed.engines.virtual.kernel.build import find_kernel
 
     kernel = find_kernel()
     assert kernel is not None
     try:
-        traffic = speed(kernel)
-    except NoGuest as error:
-        checks.append(Need("guest boot", False, str(error), kernel_remedy(kernel)))
+        traffic = measure_throughput(kernel)
+    except BenchmarkError as error:
+        checks.append(Check("guest boot", False, str(error), suggest_kernel_fix(kernel)))
         return machine
-    memory = memory_for_guests()
-    return replace(machine, runs_at_once=max_guests(memory), most_workers=max_workers(memory), traffic=traffic)
+    memory = get_memory_budget()
+    return replace(machine, runs_at_once=get_max_guests(memory), most_workers=get_max_workers(memory), traffic=traffic)
 
 
-def _to_json(by_engine: dict[str, list[Need]], machine: Machine) -> dict[str, object]:
+def _to_json(by_engine: dict[str, list[Check]], machine: Machine) -> dict[str, object]:
     engines = {
-        name: {"works": not unmet_needs(checks), "needs": [asdict(check) for check in checks]}
+        name: {"works": not get_failed_checks(checks), "needs": [asdict(check) for check in checks]}
         for name, checks in by_engine.items()
     }
     return {"engines": engines, "machine": asdict(machine)}
 
 
-def show(by_engine: dict[str, list[Need]], machine: Machine, out: Console) -> None:
+def print_diagnosis(by_engine: dict[str, list[Check]], machine: Machine, out: Console) -> None:
     """Print the status of each engine, failed checks with hints, and the machine's capacity."""
     for name, checks in by_engine.items():
-        status = Text("unavailable", "red") if unmet_needs(checks) else Text("available", "green")
+        status = Text("unavailable", "red") if get_failed_checks(checks) else Text("available", "green")
         out.print(Text.assemble((f"{name:<8} ", "bold"), status, f": {ENGINES[name].description}"))
         if passed := ", ".join(_format_requirement(check) for check in checks if check.met):
             text = fill(f"found: {passed}", out.width - len(_INDENT), break_on_hyphens=False)
             out.print(indent(text, _INDENT), markup=False, style="dim")
     # List optional requirements only for engines that are available or were explicitly requested.
-    ready = {name: checks for name, checks in by_engine.items() if len(by_engine) == 1 or not unmet_needs(checks)}
-    _print_failures("", {name: unmet_needs(checks) for name, checks in by_engine.items()}, out)
+    ready = {name: checks for name, checks in by_engine.items() if len(by_engine) == 1 or not get_failed_checks(checks)}
+    _print_failures("", {name: get_failed_checks(checks) for name, checks in by_engine.items()}, out)
     _print_failures(
         " for some experiments",
         {name: list(filter(_is_optional_failure, checks)) for name, checks in ready.items()},
@@ -108,23 +108,23 @@ def show(by_engine: dict[str, list[Need]], machine: Machine, out: Console) -> No
     out.print(f"\n{_describe_machine(machine)}")
 
 
-def _is_optional_failure(check: Need) -> bool:
+def _is_optional_failure(check: Check) -> bool:
     return check.optional and not check.met
 
 
-def _print_failures(qualifier: str, missing: dict[str, list[Need]], out: Console) -> None:
+def _print_failures(qualifier: str, missing: dict[str, list[Check]], out: Console) -> None:
     """Print failed checks and their hints, grouped by the engines that they affect."""
-    affected: dict[Need, list[str]] = {}
+    affected: dict[Check, list[str]] = {}
     for name, checks in missing.items():
         for check in checks:
             affected.setdefault(check, []).append(name)
     for engines in dict.fromkeys(map(tuple, affected.values())):
         out.print(f"\n{join_names(engines)} need{'s' * (len(engines) == 1)}{qualifier}")
         group = [check for check, names in affected.items() if tuple(names) == engines]
-        out.print(format_needs(group), markup=False, soft_wrap=True)  # keep commands copyable
+        out.print(format_checks(group), markup=False, soft_wrap=True)  # keep commands copyable
 
 
-def _format_requirement(check: Need) -> str:
+def _format_requirement(check: Check) -> str:
     """Return the name of a requirement, with its version if known."""
     return f"{check.name} {check.found}" if check.found[:1].isdigit() else check.name
 

@@ -41,13 +41,13 @@ def execute(
     substituted in the command.
     """
     from testbed.engines.preflight import require_kernel
-    from testbed.engines.programs.prepare import prepare
+    from testbed.engines.programs.prepare import prepare_programs
     from testbed.engines.programs.supervisor import run_programs
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_programs
     from testbed.spec.run import OwnProgram
     from testbed.terminal.image_progress import unpack_image
-    from testbed.terminal.program_output import ending, printer
+    from testbed.terminal.program_output import create_printer, format_outcome
 
     run, choices = read_programs(file)
     run = replace(run, horizon=replace(run.horizon, time=_parse_duration(time, "--time")))
@@ -60,16 +60,16 @@ def execute(
     if command:
         hosts = tuple(name.strip() for name in host_list.split(",")) if host_list else ()
         selected = replace(run.algorithm, programs=(OwnProgram(shlex.join(command), hosts),))
-        programs = prepare(selected.programs, run, folder := os.getcwd(), env or ())
+        programs = prepare_programs(selected.programs, run, folder := os.getcwd(), env or ())
     else:
         selected = _select_programs(choices, only, host_list, file)
-        programs = prepare(selected.programs, run, folder := selected.folder, env or (), str(file))
+        programs = prepare_programs(selected.programs, run, folder := selected.folder, env or (), str(file))
     names = [process.name for program in programs for process in program.processes]
     run = replace(run, algorithm=selected, engine="virtual")
     require_memory([run])
-    outcome = run_programs(require_kernel([run]), run, programs, folder, limit=timeout, show=printer(names))
-    print(ending(outcome), file=sys.stderr)
-    raise typer.Exit(int(bool(outcome.running or outcome.fault or any(outcome.codes.values()))))
+    outcome = run_programs(require_kernel([run]), run, programs, folder, timeout=timeout, on_line=create_printer(names))
+    print(format_outcome(outcome), file=sys.stderr)
+    raise typer.Exit(int(bool(outcome.running or outcome.error or any(outcome.exit_codes.values()))))
 
 
 def _select_programs(choices: Sequence[AlgorithmChoice], only: str, host_list: str, file: Path) -> AlgorithmChoice:
@@ -91,9 +91,9 @@ def _select_programs(choices: Sequence[AlgorithmChoice], only: str, host_list: s
 
 
 def _parse_duration(text: str, option: str) -> float:
-    from testbed.spec.parsing.units import DURATION, parse
+    from testbed.spec.parsing.units import DURATION, parse_quantity
 
     try:
-        return parse(text, DURATION)
+        return parse_quantity(text, DURATION)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint=f"'{option}'") from None

@@ -8,33 +8,34 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from testbed.analysis.text.formatting import format_count
-from testbed.commands.options import OtherEngine, ResultsFolder, can_be, refuse_engine
+from testbed.commands.options import EngineOption, ResultsDir, check_path, reject_engine_option
 from testbed.errors import UserError
-from testbed.terminal.console import say_whole
+from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.trackers.catalogue import Tracker
 
 
 def _get_tracker(name: str) -> Tracker:
-    from testbed.spec.parsing.diagnostics import unknown
+    from testbed.spec.parsing.diagnostics import format_unknown
     from testbed.trackers.catalogue import TRACKERS
 
     if name not in TRACKERS:
-        raise typer.BadParameter(unknown(name, "a tracker", TRACKERS), param_hint="'--to'")
+        raise typer.BadParameter(format_unknown(name, "a tracker", TRACKERS), param_hint="'--to'")
     return TRACKERS[name]
 
 
 def export(
     source: Annotated[
-        Path, typer.Argument(metavar="FILE|DIR", callback=can_be, help="An experiment file or its results directory.")
+        Path,
+        typer.Argument(metavar="FILE|DIR", callback=check_path, help="An experiment file or its results directory."),
     ],
     to: Annotated[str, typer.Option(metavar="[tensorboard|wandb|mlflow]", help="Tracker to export to.")],
     output: Annotated[
         Path | None, typer.Option("--output", "--into", help="Directory; default: results/<experiment>/<tracker>.")
     ] = None,
-    engine: OtherEngine = None,
-    results: ResultsFolder = Path("results"),
+    engine: EngineOption = None,
+    results: ResultsDir = Path("results"),
 ) -> None:
     """Export runs to TensorBoard, Weights & Biases or MLflow.
 
@@ -43,15 +44,15 @@ def export(
     tracker = _get_tracker(to)
     tracker.require_packages()
     from testbed.runner.comparison import compare, compare_folder
-    from testbed.runner.experiment import begun
-    from testbed.trackers.tracked_run import tracked_runs
+    from testbed.runner.experiment import read_with_results
+    from testbed.trackers.tracked_run import build_tracked_runs
 
     if source.is_dir():
-        refuse_engine(source, engine)
+        reject_engine_option(source, engine)
         folder = source
         comparison = compare_folder(folder.resolve())
     else:
-        sweep = begun(source, engine, results)
+        sweep = read_with_results(source, engine, results)
         folder = results / sweep.name
         comparison = compare(sweep, results)
     if comparison is None:
@@ -59,9 +60,11 @@ def export(
     figures = [folder / name for name in ("time_to_accuracy.png", "sweep.png") if (folder / name).is_file()]
     figure = next(iter(figures), folder / "time_to_accuracy.png")
     runs = [
-        run for values, part in comparison.parts for run in tracked_runs(comparison.folder.name, values, part, figure)
+        run
+        for values, part in comparison.parts
+        for run in build_tracked_runs(comparison.folder.name, values, part, figure)
     ]
     target = output or folder / tracker.name
     tracker.write(runs, target)
-    say_whole(f"{target}: {format_count(len(runs), 'run')}")
-    say_whole(f"View them with: {tracker.view.format(folder=target)}")
+    echo_unwrapped(f"{target}: {format_count(len(runs), 'run')}")
+    echo_unwrapped(f"View them with: {tracker.view_command.format(folder=target)}")

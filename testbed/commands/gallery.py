@@ -7,14 +7,14 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import OtherEngine, OutputPage, ResultsFolder
-from testbed.terminal.console import say_whole
+from testbed.commands.options import EngineOption, OutputPage, ResultsDir
+from testbed.terminal.console import echo_unwrapped
 
 
 def gallery(
     files: Annotated[list[Path], typer.Argument(help="Experiment files.", show_default=False, metavar="FILE")],
-    results: ResultsFolder = Path("results"),
-    engine: OtherEngine = None,
+    results: ResultsDir = Path("results"),
+    engine: EngineOption = None,
     page: OutputPage = Path("gallery.md"),
 ) -> None:
     """Write a page with the results and figures of experiments.
@@ -25,4 +25,4 @@ def gallery(
     from testbed.runner.studies.gallery import write_gallery
 
     write_gallery(files, results, page, engine)
-    say_whole(str(page))
+    echo_unwrapped(str(page))

@@ -7,7 +7,7 @@ import subprocess
 import typer
 
 from testbed.errors import UserError
-from testbed.paths import PACKAGE, SETUP
+from testbed.paths import PACKAGE, SETUP_COMMAND
 
 kernel = typer.Typer(no_args_is_help=True, help="Build the guest kernel or print its path.")
 
@@ -28,11 +28,11 @@ def build_kernel() -> None:
 
 
 @kernel.command("path")
-def kernel_path() -> None:
+def print_kernel_path() -> None:
     """Print the path of the guest kernel."""
     from testbed.engines.virtual.kernel.build import find_kernel
 
     path = find_kernel()
     if path is None:
-        raise UserError(f"the guest kernel is not built yet; build it with: {SETUP}")
+        raise UserError(f"the guest kernel is not built yet; build it with: {SETUP_COMMAND}")
     print(path)

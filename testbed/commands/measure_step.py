@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from testbed.errors import UserError
-from testbed.terminal.console import say_whole
+from testbed.terminal.console import echo_unwrapped
 
 
 def measure_step(
@@ -23,24 +23,24 @@ def measure_step(
 ) -> None:
     """Time a training step, compression and aggregation."""
     from testbed.compute.step_benchmark import measure_steps
-    from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
+    from testbed.compute.step_profile import StepProfile, check_profile_path, choose_batch_sizes
     from testbed.compute.throughput_benchmark import measure_throughputs
 
     model, data = _resolve_names(model, data, batch_size)
-    if output and (message := path_fault(output)):
+    if output and (message := check_profile_path(output)):
         raise UserError(message)
     try:
-        steps = measure_steps(model, data, sizes_around(batch_size) if output else [batch_size])
+        steps = measure_steps(model, data, choose_batch_sizes(batch_size) if output else [batch_size])
     except Exception as error:  # a custom model can raise any exception
         raise UserError(f"{model} cannot be measured with {data}: {' '.join(str(error).split())}") from error
     throughputs = measure_throughputs()
-    *lines, step = steps[batch_size].report(model, data, batch_size)
+    *lines, step = steps[batch_size].format_report(model, data, batch_size)
     keys = [f"  {key}" for key in throughputs.format_keys()]
     lines += ["single-thread throughputs (optional keys of compute):", *keys, step]
     if output:
         lines += StepProfile(model, data, steps, throughputs).write(output)
     for line in lines:
-        say_whole(line)
+        echo_unwrapped(line)
 
 
 def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
@@ -49,17 +49,17 @@ def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
     Raises:
         UserError: If either is unavailable, or they are incompatible.
     """
-    from testbed.spec.user_code import is_user_code, resolved, unknown_name
-    from testbed.workload.datasets.registry import DATASETS, source
-    from testbed.workload.layout import model_fault
+    from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
+    from testbed.workload.datasets.registry import DATASETS, get_dataset_info
+    from testbed.workload.layout import check_model
     from testbed.workload.models.registry import MODELS
 
     if not is_user_code(model) and model not in MODELS:
-        raise UserError(unknown_name(model, "a model", MODELS))
+        raise UserError(format_unknown_name(model, "a model", MODELS))
     if not is_user_code(data) and data not in DATASETS:
-        raise UserError(unknown_name(data, "a dataset", DATASETS))
-    model, data = resolved(model, Path.cwd()), resolved(data, Path.cwd())
-    if message := source(data).missing() or model_fault(model, data, batch_size):
+        raise UserError(format_unknown_name(data, "a dataset", DATASETS))
+    model, data = resolve_reference(model, Path.cwd()), resolve_reference(data, Path.cwd())
+    if message := get_dataset_info(data).missing() or check_model(model, data, batch_size):
         raise UserError(message)
     return model, data
 
@@ -69,8 +69,8 @@ def profiles() -> None:
 
     To use one in an experiment, write compute: {step: p100/resnet-50} or energy: orange-pi-5.
     """
-    from testbed.spec.sections.profiles import published
+    from testbed.spec.sections.profiles import load_builtin_profiles
     from testbed.terminal.console import show
-    from testbed.terminal.profile_table import listed
+    from testbed.terminal.profile_table import render_profiles
 
-    show(listed(published()))
+    show(render_profiles(load_builtin_profiles()))

@@ -17,7 +17,7 @@ from testbed.errors import UserError
 
 
 @dataclass(frozen=True)
-class Described:
+class ModelInfo:
     """Size of a model for a given dataset. Field names are JSON keys."""
 
     name: str
@@ -38,52 +38,52 @@ def models(
     """List the models with their parameter counts and sizes."""
     from testbed.terminal.console import show
 
-    infos = described(data)
+    infos = describe_models(data)
     if as_json:
         print(json.dumps([dataclasses.asdict(info) for info in infos], indent=1))
         return
-    table = listed(infos)
-    if omitted := left_out(infos):
+    table = build_model_table(infos)
+    if omitted := list_omitted_models(infos):
         table = Group(table, Text(f"\nIncompatible with {data}: {', '.join(omitted)}"))
     show(table)
 
 
-def described(data: str | None) -> list[Described]:
+def describe_models(data: str | None) -> list[ModelInfo]:
     """Describe each model that is compatible with `data`, or all models on their default datasets if it is None.
 
     Raises:
         UserError: If the dataset is unknown.
     """
-    from testbed.spec.user_code import resolved, unknown_name
-    from testbed.workload.datasets.registry import DATASETS, source
-    from testbed.workload.layout import dimension, layout_path
+    from testbed.spec.user_code import format_unknown_name, resolve_reference
+    from testbed.workload.datasets.registry import DATASETS, get_dataset_info
+    from testbed.workload.layout import count_parameters, get_layout_path
     from testbed.workload.models.registry import MODELS
 
-    data = data and resolved(data, Path.cwd())
+    data = data and resolve_reference(data, Path.cwd())
     try:
-        metadata = source(data) if data else None
+        metadata = get_dataset_info(data) if data else None
     except KeyError:
-        raise UserError(unknown_name(str(data), "a dataset", DATASETS)) from None
-    pairs = {name: data or model.usual for name, model in MODELS.items()}
+        raise UserError(format_unknown_name(str(data), "a dataset", DATASETS)) from None
+    pairs = {name: data or model.default_dataset for name, model in MODELS.items()}
     if data and metadata:
-        pairs = {name: data for name in pairs if not MODELS[name].misfit(data, metadata)}
-    if not all(layout_path(*pair).exists() for pair in pairs.items()):
+        pairs = {name: data for name in pairs if not MODELS[name].check_dataset(data, metadata)}
+    if not all(get_layout_path(*pair).exists() for pair in pairs.items()):
         import torch  # noqa: F401  avoids starting a subprocess per model
-    sizes = {name: dimension(name, dataset) for name, dataset in pairs.items()}
+    sizes = {name: count_parameters(name, dataset) for name, dataset in pairs.items()}
     return [
-        Described(name, pairs[name], size, 4 * size, tuple(MODELS[name].takes), MODELS[name].about)
+        ModelInfo(name, pairs[name], size, 4 * size, tuple(MODELS[name].modalities), MODELS[name].description)
         for name, size in sizes.items()
     ]
 
 
-def left_out(infos: list[Described]) -> list[str]:
+def list_omitted_models(infos: list[ModelInfo]) -> list[str]:
     """Return the names of the built-in models that are not in `infos`."""
     from testbed.workload.models.registry import MODELS
 
     return [name for name in MODELS if name not in [info.name for info in infos]]
 
 
-def listed(infos: list[Described]) -> RenderableType:
+def build_model_table(infos: list[ModelInfo]) -> RenderableType:
     """Return the models as a table."""
     from testbed.spec.parsing.units import SIZE, format_quantity
 

@@ -9,12 +9,12 @@ import typer
 
 from testbed.errors import UserError
 from testbed.paths import NETWORKS
-from testbed.terminal.console import out, say, show
+from testbed.terminal.console import CONSOLE, echo, show
 
 if TYPE_CHECKING:
     from testbed.spec.network.topology import Topology
 
-MAX_FORMER_NAMES = 30
+MAX_LEGACY_NAMES = 30
 """Maximum number of legacy site names. Above this, none are printed."""
 
 network = typer.Typer(no_args_is_help=True, help="List, describe and validate networks.")
@@ -24,9 +24,11 @@ network = typer.Typer(no_args_is_help=True, help="List, describe and validate ne
 def list_networks() -> None:
     """List the built-in networks."""
     from testbed.spec.network.topology import load_topology
-    from testbed.terminal.network_table import listed
+    from testbed.terminal.network_table import build_network_table
 
-    show(listed(load_topology(path) for path in sorted(NETWORKS.glob("*.yaml"), key=lambda path: path.stem)))
+    show(
+        build_network_table(load_topology(path) for path in sorted(NETWORKS.glob("*.yaml"), key=lambda path: path.stem))
+    )
 
 
 @network.command("show")
@@ -37,17 +39,17 @@ def show_network(
     output: Annotated[Path, typer.Option(help="Output directory for the map.")] = Path("results/networks"),
 ) -> None:
     """Describe a network and plot its map."""
-    from testbed.analysis.figures.network_map import draw_network
-    from testbed.terminal.network_table import summary
+    from testbed.analysis.figures.network_map import save_network_map
+    from testbed.terminal.network_table import render_network
 
     topology = _load_network(name)
-    show(summary(topology, out.width))
+    show(render_network(topology, CONSOLE.width))
     print()
-    if 0 < len(topology.former) <= MAX_FORMER_NAMES:
-        names = ", ".join(f"{alias} ({site})" for alias, site in topology.former.items())
-        say(f"Site names from version 0.1.0 are also accepted: {names}.\n")
+    if 0 < len(topology.legacy_names) <= MAX_LEGACY_NAMES:
+        names = ", ".join(f"{alias} ({site})" for alias, site in topology.legacy_names.items())
+        echo(f"Site names from version 0.1.0 are also accepted: {names}.\n")
     try:
-        paths = draw_network(topology, output)
+        paths = save_network_map(topology, output)
     except OSError as error:
         raise UserError(f"{output}: {error.strerror}; use another --output directory") from None
     for path in paths:
@@ -57,11 +59,14 @@ def show_network(
 @network.command("check")
 def check_network(file: Annotated[Path, typer.Argument(help="A network file.", show_default=False)]) -> None:
     """Validate and summarise a network file. Writes nothing."""
-    from testbed.analysis.text.network import headline
+    from testbed.analysis.text.network import describe_topology
     from testbed.spec.network.topology import load_topology
 
     topology = load_topology(file)
-    print(f"{file}: {headline(topology)}" + ("; the experiment must set the bandwidth" if topology.lacks_rates else ""))
+    print(
+        f"{file}: {describe_topology(topology)}"
+        + ("; the experiment must set the bandwidth" if topology.lacks_rates else "")
+    )
 
 
 def _load_network(name: str) -> Topology:
@@ -72,13 +77,13 @@ def _load_network(name: str) -> Topology:
     """
     from pydantic import ValidationError
 
-    from testbed.spec.network.topology import is_network_file, load_topology, partial_topology
-    from testbed.spec.parsing.diagnostics import faults_of
+    from testbed.spec.network.topology import is_network_file, load_topology, parse_partial_topology
+    from testbed.spec.parsing.diagnostics import to_diagnostics
 
     if is_network_file(name):
         return load_topology(Path(name))
     try:
-        return partial_topology(name, [NETWORKS])
+        return parse_partial_topology(name, [NETWORKS])
     except ValidationError as error:
-        diagnostics = faults_of(error, "", lambda location: 1)
+        diagnostics = to_diagnostics(error, "", lambda location: 1)
         raise UserError("\n".join(str(item) if item.file else item.message for item in diagnostics)) from None

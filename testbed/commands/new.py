@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from testbed.terminal.console import say_whole
+from testbed.terminal.console import echo_unwrapped
 
 new = typer.Typer(no_args_is_help=True, help="Create an algorithm or experiment from a template.")
 
@@ -22,10 +22,10 @@ def new_algorithm(
     ] = None,
 ) -> None:
     """Create a working, commented algorithm and its test."""
-    from testbed.templates.generate import start_algorithm
+    from testbed.templates.generate import create_algorithm
 
-    for line in start_algorithm(name, Path.cwd(), folder).advice():
-        say_whole(line)
+    for line in create_algorithm(name, Path.cwd(), folder).format_summary():
+        echo_unwrapped(line)
 
 
 @new.command("experiment")
@@ -34,10 +34,10 @@ def new_experiment(
     template: Annotated[str, typer.Option("--template", "--like", help="Built-in experiment to copy.")] = "template",
 ) -> None:
     """Create a working experiment file with commented settings."""
-    from testbed.templates.generate import start_experiment
+    from testbed.templates.generate import create_experiment
 
-    path = start_experiment(file, template)
-    say_whole(f"wrote {path}")
+    path = create_experiment(file, template)
+    echo_unwrapped(f"wrote {path}")
     quoted = shlex.quote(str(path))
-    say_whole(f"simulate (fast): testbed run {quoted} --engine sim")
-    say_whole(f"emulate:         testbed run {quoted}")
+    echo_unwrapped(f"simulate (fast): testbed run {quoted} --engine sim")
+    echo_unwrapped(f"emulate:         testbed run {quoted}")

@@ -10,7 +10,7 @@ import typer
 
 from testbed.errors import UserError
 
-WHAT, WHERE = "Experiment options", "Execution options"
+EXPERIMENT, EXECUTION = "Experiment options", "Execution options"
 """Help section headings for commands with many options."""
 
 
@@ -23,14 +23,14 @@ class Engine(StrEnum):
 
 
 def _parse_engine(name: str) -> Engine:
-    from testbed.spec.parsing.diagnostics import unknown
+    from testbed.spec.parsing.diagnostics import format_unknown
 
     if name not in list(Engine):
-        raise typer.BadParameter(unknown(name, "an engine", Engine))
+        raise typer.BadParameter(format_unknown(name, "an engine", Engine))
     return Engine(name)
 
 
-def can_be(path: Path) -> Path:
+def check_path(path: Path) -> Path:
     """Return `path`, rejecting names that the file system cannot look up, such as overlong ones."""
     try:
         path.exists()
@@ -42,23 +42,23 @@ def can_be(path: Path) -> Path:
 File = Annotated[Path, typer.Argument(help="An experiment file.", show_default=False)]
 
 
-def refuse_engine(folder: Path, engine: Engine | None) -> None:
+def reject_engine_option(folder: Path, engine: Engine | None) -> None:
     """Reject `--engine` when the argument is a results directory."""
     if engine is not None:
         raise UserError(f"--engine requires an experiment file, but {folder} is a results directory")
 
 
-OtherEngine = Annotated[
+EngineOption = Annotated[
     Engine | None,
     typer.Option(
         "--engine", parser=_parse_engine, metavar=f"[{'|'.join(Engine)}]",
-        rich_help_panel=WHAT, help="Override the file's engine; results are stored in <experiment>-<engine>.",
+        rich_help_panel=EXPERIMENT, help="Override the file's engine; results are stored in <experiment>-<engine>.",
     ),
 ]  # fmt: skip
-ResultsFolder = Annotated[
-    Path, typer.Option("--results", callback=can_be, rich_help_panel=WHERE, help="Results directory.")
+ResultsDir = Annotated[
+    Path, typer.Option("--results", callback=check_path, rich_help_panel=EXECUTION, help="Results directory.")
 ]
-AtOnce = Annotated[
+Jobs = Annotated[
     int | None,
     typer.Option(
         "--jobs",
@@ -66,14 +66,14 @@ AtOnce = Annotated[
         "--at-once",
         min=1,
         metavar="N",
-        rich_help_panel=WHERE,
+        rich_help_panel=EXECUTION,
         help="Parallel runs; default: CPU count.",
     ),
 ]
-Limit = Annotated[
+Timeout = Annotated[
     float,
     typer.Option(
-        "--timeout", "--limit", min=1, metavar="SECONDS", rich_help_panel=WHERE, help="Wall-clock limit per run."
+        "--timeout", "--limit", min=1, metavar="SECONDS", rich_help_panel=EXECUTION, help="Wall-clock limit per run."
     ),
 ]
-OutputPage = Annotated[Path, typer.Option("--output", "--page", callback=can_be, help="Markdown file to write.")]
+OutputPage = Annotated[Path, typer.Option("--output", "--page", callback=check_path, help="Markdown file to write.")]

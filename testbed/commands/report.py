@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from testbed.commands.options import Engine, OtherEngine, ResultsFolder, can_be, refuse_engine
+from testbed.commands.options import Engine, EngineOption, ResultsDir, check_path, reject_engine_option
 from testbed.errors import UserError
-from testbed.terminal.console import say_whole
+from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.runner.comparison import Comparison
 
 
 def report(
-    file: Annotated[Path, typer.Argument(callback=can_be, help="An experiment file or its results directory.")],
-    results: ResultsFolder = Path("results"),
-    engine: OtherEngine = None,
+    file: Annotated[Path, typer.Argument(callback=check_path, help="An experiment file or its results directory.")],
+    results: ResultsDir = Path("results"),
+    engine: EngineOption = None,
     target: Annotated[
         str | None,
         typer.Option(metavar="TARGET", help='Override the target (75%, 0.75, "loss 0.5"); writes to a subdirectory.'),
@@ -36,35 +36,35 @@ def report(
         comparison = _report_experiment(file, results, engine, target or "")
     if paper:
         folder, count = comparison.write_paper()
-        say_whole(f"{folder}: {count} files")
+        echo_unwrapped(f"{folder}: {count} files")
 
 
 def _report_experiment(file: Path, results: Path, engine: Engine | None, target: str) -> Comparison:
-    from testbed.runner.experiment import begun, conclude
-    from testbed.runner.loading import run_command
-    from testbed.terminal.listener import Terminal
+    from testbed.runner.experiment import read_with_results, report_experiment
+    from testbed.runner.loading import format_run_command
+    from testbed.terminal.listener import TerminalListener
 
-    sweep = begun(file, engine, results)
-    comparison = conclude(sweep, results, Terminal(), target)
+    sweep = read_with_results(file, engine, results)
+    comparison = report_experiment(sweep, results, TerminalListener(), target)
     if comparison is None:
-        command = run_command(file, engine, results)
+        command = format_run_command(file, engine, results)
         raise UserError(f"{results / sweep.name} contains no finished runs; run the experiment again: {command}")
     return comparison
 
 
 def _report_directory(source: Path, engine: Engine | None, target: str) -> Comparison:
-    from testbed.runner.comparison import compare_one
-    from testbed.runner.experiment import tell
-    from testbed.terminal.listener import Terminal
+    from testbed.runner.comparison import compare_experiment
+    from testbed.runner.experiment import report_comparison
+    from testbed.terminal.listener import TerminalListener
 
     folder = source.resolve()  # "." has no name
-    refuse_engine(source, engine)
+    reject_engine_option(source, engine)
     if not any(folder.glob("*/seed=*")):
         part = next((path.parents[1] for path in sorted(folder.glob("*/*/seed=*"))), None)
         if part is None:
             raise UserError(f"{source} contains no runs; pass the results directory of an experiment")
         raise UserError(f"{source} contains several experiments; pass one, such as {source / part.name}, or its file")
-    comparison = compare_one(folder)
+    comparison = compare_experiment(folder)
     if comparison is None:
         raise UserError(f"{source} contains no readable finished runs; run the experiment again")
-    return tell(comparison, Terminal(), target)
+    return report_comparison(comparison, TerminalListener(), target)

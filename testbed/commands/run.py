@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from testbed.analysis.text.formatting import format_count
-from testbed.commands.options import WHAT, WHERE, AtOnce, File, Limit, OtherEngine, ResultsFolder
-from testbed.terminal.console import say, say_whole
+from testbed.commands.options import EXECUTION, EXPERIMENT, EngineOption, File, Jobs, ResultsDir, Timeout
+from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.runner.experiment import Options
@@ -20,27 +20,27 @@ if TYPE_CHECKING:
 
 def run(
     file: File,
-    engine: OtherEngine = None,
+    engine: EngineOption = None,
     rerun_stale: Annotated[
-        bool, typer.Option("--rerun-stale", "--again", rich_help_panel=WHAT, help="Rerun runs from other versions.")
+        bool, typer.Option("--rerun-stale", "--again", rich_help_panel=EXPERIMENT, help="Rerun runs from other versions.")
     ] = False,
     keep_going: Annotated[
         bool,
         typer.Option(
-            "--keep-going", rich_help_panel=WHAT,
+            "--keep-going", rich_help_panel=EXPERIMENT,
             help="Continue if the network fails its fidelity check, and mark the run as degraded.",
         ),
     ] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", rich_help_panel=WHAT, help="Only list the runs and time estimates.")
+        bool, typer.Option("--dry-run", rich_help_panel=EXPERIMENT, help="Only list the runs and time estimates.")
     ] = False,
-    results: ResultsFolder = Path("results"),
-    jobs: AtOnce = None,
-    timeout: Limit = 3600,
+    results: ResultsDir = Path("results"),
+    jobs: Jobs = None,
+    timeout: Timeout = 3600,
     cluster: Annotated[
         str,
         typer.Option(
-            envvar="TESTBED_CLUSTER", metavar="ADDRESS", rich_help_panel=WHERE,
+            envvar="TESTBED_CLUSTER", metavar="ADDRESS", rich_help_panel=EXECUTION,
             help="Dask scheduler to submit the runs to.",
         ),
     ] = "",
@@ -52,21 +52,21 @@ def run(
     """
     from testbed.runner.experiment import Options, run_experiment
     from testbed.runner.loading import read_experiment
-    from testbed.terminal.listener import Terminal
+    from testbed.terminal.listener import TerminalListener
 
     sweep = read_experiment(file, engine)
     options = Options(jobs, timeout, keep_going, rerun_stale, cluster)
     if dry_run:
         _list_runs(sweep, results, options)
         return
-    with interruptible():
-        outcome = run_experiment(sweep, results, options, Terminal())
+    with handle_interrupt():
+        outcome = run_experiment(sweep, results, options, TerminalListener())
     if outcome.failed:
         raise typer.Exit(1)
 
 
 @contextmanager
-def interruptible() -> Iterator[None]:
+def handle_interrupt() -> Iterator[None]:
     """Handle Ctrl-C by printing how to resume and exiting with code 130."""
     try:
         yield
@@ -77,24 +77,24 @@ def interruptible() -> Iterator[None]:
 
 def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
     """Print the estimated wall-clock time of each run, longest first, and the total."""
-    from testbed.analysis.durations import in_words
-    from testbed.runner.executor import ThisMachine
-    from testbed.runner.experiment import plan
-    from testbed.runner.forecast import beyond_limit, forecast_of
+    from testbed.analysis.durations import format_duration
+    from testbed.runner.executor import LocalExecutor
+    from testbed.runner.experiment import plan_experiment
+    from testbed.runner.forecast import build_forecast, format_timeout_warning
 
-    planned = plan(sweep, results, options)
+    planned = plan_experiment(sweep, results, options)
     runs = planned.specs
     if planned.trials and any(part.experiment.tune and part.experiment.tune.finalists for part in sweep.parts):
-        say("tuning has not selected the finalists yet; the estimate assumes the first algorithms listed")
-    forecast = forecast_of(sweep.runs, results)
-    runs.sort(key=forecast.seconds, reverse=True)
+        echo("tuning has not selected the finalists yet; the estimate assumes the first algorithms listed")
+    forecast = build_forecast(sweep.runs, results)
+    runs.sort(key=forecast.predict, reverse=True)
     for run in runs:
-        say_whole(f"{in_words(forecast.seconds(run)):>8}  {run.title} seed {run.seed}")
-    jobs = ThisMachine(None, options.at_once, options.limit).side_by_side(sweep.first.engine)
-    total = in_words(forecast.makespan(runs, jobs))
-    caveat = "" if forecast.learnt else "; a rough estimate, as no similar run has finished yet"
-    say(f"{format_count(len(runs), 'run')}, about {total} with {jobs} in parallel{caveat}")
-    if warning := beyond_limit(runs, forecast, options.limit):
-        say(warning)
+        echo_unwrapped(f"{format_duration(forecast.predict(run)):>8}  {run.title} seed {run.seed}")
+    jobs = LocalExecutor(None, options.jobs, options.timeout).count_slots(sweep.first.engine)
+    total = format_duration(forecast.predict_makespan(runs, jobs))
+    caveat = "" if forecast.calibrated else "; a rough estimate, as no similar run has finished yet"
+    echo(f"{format_count(len(runs), 'run')}, about {total} with {jobs} in parallel{caveat}")
+    if warning := format_timeout_warning(runs, forecast, options.timeout):
+        echo(warning)
     if options.cluster:
-        say(f"the estimate is for this machine; {options.cluster} was not contacted")
+        echo(f"the estimate is for this machine; {options.cluster} was not contacted")

@@ -13,16 +13,16 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import can_be
+from testbed.commands.options import check_path
 from testbed.errors import UserError
 
-USUAL = Path("results")
-GRACE = 3
+DEFAULT_RESULTS = Path("results")
+SHUTDOWN_TIMEOUT = 3
 """Seconds to wait for pending requests at shutdown."""
 
 
 def serve(
-    results: Annotated[Path, typer.Argument(callback=can_be, help="Results directory.")] = USUAL,
+    results: Annotated[Path, typer.Argument(callback=check_path, help="Results directory.")] = DEFAULT_RESULTS,
     host: Annotated[str, typer.Option(help="The address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option(min=0, max=65535, help="The port to listen on; 0 picks a free port.")] = 8000,
     allow_host: Annotated[
@@ -39,7 +39,7 @@ def serve(
         from uvicorn import Config, Server
 
         from testbed.web.host_check import ANY_ADDRESS
-        from testbed.web.server import LOOPBACK, application
+        from testbed.web.server import LOOPBACK, create_app
 
         address, bound_port = listener.getsockname()[:2]
         loopback = ip_address(address).is_loopback
@@ -48,8 +48,8 @@ def serve(
         )
         typer.echo(f"http://{url_host}:{bound_port} is serving {results}; press Ctrl-C to stop")
         external = [] if loopback else [ANY_ADDRESS, gethostname(), f"{gethostname()}.local", getfqdn()]
-        app = application(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])
-        config = Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=GRACE)
+        app = create_app(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])
+        config = Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=SHUTDOWN_TIMEOUT)
         try:
             Server(config).run([listener])
         except KeyboardInterrupt:

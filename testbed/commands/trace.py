@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from testbed.commands.options import Engine, OtherEngine, ResultsFolder, refuse_engine
+from testbed.commands.options import Engine, EngineOption, ResultsDir, reject_engine_option
 from testbed.errors import UserError
-from testbed.terminal.console import say, say_whole
+from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.record.run_dir import RunFolder
@@ -21,8 +21,8 @@ def trace(
     algorithm: Annotated[str | None, typer.Option(help="Algorithm to trace; default: the first.")] = None,
     seed: Annotated[int | None, typer.Option(help="Seed to trace; default: the first finished seed.")] = None,
     output: Annotated[Path, typer.Option("--output", "--out", help="Output file.")] = Path("trace.json"),
-    engine: OtherEngine = None,
-    results: ResultsFolder = Path("results"),
+    engine: EngineOption = None,
+    results: ResultsDir = Path("results"),
 ) -> None:
     """Export a run as a timeline for a trace viewer.
 
@@ -39,8 +39,8 @@ def trace(
         events = write_trace(folder, output)
     except (ValueError, OSError) as error:
         raise UserError(f"cannot write a timeline: {(str(error) or 'a file is corrupt').splitlines()[0]}") from None
-    say_whole(f"{output}: {folder.path}, {events:,} events")
-    say("Open it in https://ui.perfetto.dev or chrome://tracing.")
+    echo_unwrapped(f"{output}: {folder.path}, {events:,} events")
+    echo("Open it in https://ui.perfetto.dev or chrome://tracing.")
 
 
 def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFolder]:
@@ -50,17 +50,17 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFo
         UserError: If there are none.
     """
     from testbed.record.run_dir import RunFolder
-    from testbed.spec.experiment import named_after
-    from testbed.spec.parsing.yaml_loader import read
+    from testbed.spec.experiment import derive_name
+    from testbed.spec.parsing.yaml_loader import read_yaml
 
     folder = source
     if os.path.isdir(source):
-        refuse_engine(source, engine)
+        reject_engine_option(source, engine)
     else:
-        content = read(source).value
+        content = read_yaml(source).value
         content = content if isinstance(content, dict) else {}
         override = engine is not None and engine != content.get("engine", Engine.virtual)
-        folder = results / (str(content.get("name") or named_after(source)) + (f"-{engine}" if override else ""))
+        folder = results / (str(content.get("name") or derive_name(source)) + (f"-{engine}" if override else ""))
     paths = [folder] if (folder / "spec.yaml").exists() else folder.glob("*/seed=*/")
     runs = [RunFolder(path) for path in paths if RunFolder(path).done]
     if runs:
@@ -72,11 +72,11 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFo
 
 
 def _select_run(runs: list[RunFolder], algorithm: str | None, seed: int | None) -> RunFolder:
-    from testbed.spec.parsing.diagnostics import unknown
+    from testbed.spec.parsing.diagnostics import format_unknown
 
     labels = list(dict.fromkeys(run.path.parent.name for run in runs))
     if algorithm is not None and algorithm not in labels:
-        raise UserError(unknown(algorithm, "an algorithm with a finished run", labels))
+        raise UserError(format_unknown(algorithm, "an algorithm with a finished run", labels))
     candidates = [run for run in runs if algorithm in (None, run.path.parent.name)]
     matches = [run for run in candidates if seed in (None, _parse_seed(run))]
     if not matches:

@@ -14,33 +14,33 @@ from rich.console import Group
 from rich.live import Live
 
 from testbed.errors import UserError
-from testbed.terminal.console import out, say, say_whole
+from testbed.terminal.console import CONSOLE, echo, echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
     from testbed.record.progress_file import Command, Report
-    from testbed.terminal.watch import Watched
+    from testbed.terminal.watch import CommandStatus
 
-EVERY = 1.0
+POLL_INTERVAL = 1.0
 """Seconds between updates."""
 START_TIMEOUT = 60.0
 """Seconds to wait for the first run when stdout is not a terminal."""
-BETWEEN = 30.0
+BATCH_TIMEOUT = 30.0
 """Seconds to wait for a command's next batch of runs, for example after its tuning trials."""
-USUAL = Path("results")
+DEFAULT_RESULTS = Path("results")
 """Default results directory. It may not exist before the first run."""
 
 
-def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment directory.")] = USUAL) -> None:
+def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment directory.")] = DEFAULT_RESULTS) -> None:
     """Follow the progress of active runs until they finish.
 
     Waits for a run to start if none is active. Ctrl-C stops watching without affecting the runs.
     """
-    from testbed.analysis.measures.run_status import outcome
+    from testbed.analysis.measures.run_status import get_display_status
 
-    if folder != USUAL and not os.path.isdir(folder):  # Path.is_dir raises on overlong names
+    if folder != DEFAULT_RESULTS and not os.path.isdir(folder):  # Path.is_dir raises on overlong names
         raise UserError(f"{folder} is not a directory; pass the directory that the runs are written to")
-    statuses: list[Watched] = []
+    statuses: list[CommandStatus] = []
     try:
         _wait_for_run(folder)
         with _Screen() as screen:
@@ -49,55 +49,55 @@ def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment dir
     except KeyboardInterrupt:
         raise typer.Exit(130) from None
     if not statuses:
-        say(f"no active runs in {folder}")
-    if any(outcome(run.state, run.detail)[0] == "failed" for status in statuses for run in status.progress):
+        echo(f"no active runs in {folder}")
+    if any(get_display_status(run.state, run.detail)[0] == "failed" for status in statuses for run in status.progress):
         raise typer.Exit(1)
 
 
 def _wait_for_run(folder: Path) -> None:
     """Block until there is an active or killed run. Without a terminal, give up after `START_TIMEOUT`."""
-    from testbed.terminal.watch import look
+    from testbed.terminal.watch import scan_commands
 
-    deadline = math.inf if out.is_terminal else time.monotonic() + START_TIMEOUT
+    deadline = math.inf if CONSOLE.is_terminal else time.monotonic() + START_TIMEOUT
     announced = False
-    while time.monotonic() < deadline and not any(status.going or status.killed for status in look(folder)):
+    while time.monotonic() < deadline and not any(status.active or status.killed for status in scan_commands(folder)):
         if not announced:
-            say_whole(f"waiting for a run to start in {folder}")
+            echo_unwrapped(f"waiting for a run to start in {folder}")
             announced = True
-        time.sleep(EVERY)
+        time.sleep(POLL_INTERVAL)
 
 
-def _poll(folder: Path) -> Iterator[list[Watched]]:
+def _poll(folder: Path) -> Iterator[list[CommandStatus]]:
     """Yield the status of the active commands at every poll, until all have finished.
 
     If none is active initially, yield the commands that were killed and not resumed.
     """
-    from testbed.terminal.watch import look
+    from testbed.terminal.watch import scan_commands
 
     followed: set[Command] = set()
     last_active = time.monotonic()
     while True:
-        scanned = look(folder)
-        followed |= {status.command for status in scanned if status.going}
+        scanned = scan_commands(folder)
+        followed |= {status.command for status in scanned if status.active}
         followed = followed or {status.command for status in scanned if status.killed}
         statuses = [status for status in scanned if status.command in followed]
         yield statuses
-        if any(status.going for status in statuses):
+        if any(status.active for status in statuses):
             last_active = time.monotonic()
-        elif time.monotonic() > last_active + BETWEEN or not any(_may_continue(status) for status in statuses):
+        elif time.monotonic() > last_active + BATCH_TIMEOUT or not any(_may_continue(status) for status in statuses):
             return
-        time.sleep(EVERY)
+        time.sleep(POLL_INTERVAL)
 
 
-def _may_continue(status: Watched) -> bool:
-    return status.lives and all(run.state == "done" for run in status.progress)
+def _may_continue(status: CommandStatus) -> bool:
+    return status.alive and all(run.state == "done" for run in status.progress)
 
 
 class _Screen:
     """A live display, or plain lines without a terminal."""
 
     def __init__(self) -> None:
-        self._live = Live(console=out, auto_refresh=False) if out.is_terminal else None
+        self._live = Live(console=CONSOLE, auto_refresh=False) if CONSOLE.is_terminal else None
         self._printed: dict[tuple[str, str, int], Progress] = {}
 
     def __enter__(self) -> _Screen:
@@ -109,10 +109,10 @@ class _Screen:
         if self._live:
             self._live.stop()
 
-    def show(self, statuses: list[Watched]) -> None:
+    def show(self, statuses: list[CommandStatus]) -> None:
         if self._live:
-            height = out.height // max(1, len(statuses))
-            self._live.update(Group(*(status.shown(out, height) for status in statuses)), refresh=True)
+            height = CONSOLE.height // max(1, len(statuses))
+            self._live.update(Group(*(status.render(CONSOLE, height) for status in statuses)), refresh=True)
             return
         for status in statuses:
             for report in status.reports:
@@ -121,15 +121,15 @@ class _Screen:
     def _print(self, experiment: str, report: Report) -> None:
         """Print a run when it is first seen, when its state changes, and periodically in between."""
         from testbed.spec.metric import METRICS
-        from testbed.terminal.progress import PLAIN_EVERY, plain_line
+        from testbed.terminal.progress import STATUS_INTERVAL, format_progress
 
         current = report.progress
         previous = self._printed.get((experiment, current.label, current.seed))
         if (
             previous
             and previous.state == current.state
-            and current.machine_seconds - previous.machine_seconds < PLAIN_EVERY
+            and current.machine_seconds - previous.machine_seconds < STATUS_INTERVAL
         ):
             return
         self._printed[experiment, current.label, current.seed] = current
-        say_whole(f"{experiment}: {plain_line(current, report.horizon, METRICS[report.metric])}")
+        echo_unwrapped(f"{experiment}: {format_progress(current, report.horizon, METRICS[report.metric])}")

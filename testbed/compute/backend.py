@@ -8,7 +8,7 @@ from testbed.api import Tensor, Vector
 from testbed.compute.shared_memory import Job
 
 
-class Computer(Protocol):
+class ComputeBackend(Protocol):
     """Compute backend of a node. At most one job is in progress at a time."""
 
     initial: Vector
@@ -17,10 +17,10 @@ class Computer(Protocol):
     samples: int
     """Number of training samples assigned to this node."""
 
-    def begin(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
         """Start a gradient or training job at `offset` in the worker's sample stream."""
 
-    async def done(self, due: float | None = None) -> None:
+    async def wait(self, due: float | None = None) -> None:
         """Wait for the job to finish. Returns immediately in virtual time.
 
         `due` is the modelled completion time on the event loop's clock.
@@ -34,14 +34,14 @@ class Computer(Protocol):
         """
 
     @property
-    def cost(self) -> float:
+    def cpu_time(self) -> float:
         """CPU time of the last collected job, in seconds."""
 
     @property
     def processed(self) -> int:
         """Number of samples processed by all workers."""
 
-    def count(self, samples: int) -> None:
+    def add_samples(self, samples: int) -> None:
         """Increase this node's count of processed samples."""
 
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:

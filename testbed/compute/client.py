@@ -8,26 +8,26 @@ import struct
 from collections.abc import Sequence
 
 from testbed.api import Tensor, Vector
-from testbed.compute.job_channel import Bell
-from testbed.compute.shared_memory import Job, Slot, Slots
+from testbed.compute.job_channel import JobChannel
+from testbed.compute.shared_memory import Job, Slot, SlotLayout
 from testbed.spec.run import RunSpec
 
-DOORBELL = "/dev/doorbell"
-SHARED = "/dev/mmapper"
+DOORBELL_DEVICE = "/dev/doorbell"
+SHARED_MEMORY_DEVICE = "/dev/mmapper"
 
 
-def open_slots(layout: Slots) -> list[Slot]:
+def open_slots(layout: SlotLayout) -> list[Slot]:
     """Map the shared slots in a guest."""
-    fd = os.open(SHARED, os.O_RDWR)
+    fd = os.open(SHARED_MEMORY_DEVICE, os.O_RDWR)
     try:
         return layout.map(fd)
     finally:
         os.close(fd)
 
 
-def host_clock() -> tuple[int, int]:
+def read_host_clock() -> tuple[int, int]:
     """Return the guest's total paused time and the host's clock, in nanoseconds, for profiling."""
-    fd = os.open(DOORBELL, os.O_RDWR)
+    fd = os.open(DOORBELL_DEVICE, os.O_RDWR)
     try:
         paused, now = struct.unpack("QQ", os.read(fd, 16))
         return paused, now
@@ -35,7 +35,7 @@ def host_clock() -> tuple[int, int]:
         os.close(fd)
 
 
-class Doorbell(Bell):
+class DoorbellChannel(JobChannel):
     """Job channel from a guest to the compute service on the host, through the doorbell device."""
 
     stops_clock = True
@@ -43,7 +43,7 @@ class Doorbell(Bell):
     def __init__(self, slot: Slot) -> None:
         super().__init__(slot)
         self._request = struct.pack("I", slot.index)
-        self._fd = os.open(DOORBELL, os.O_RDWR)
+        self._fd = os.open(DOORBELL_DEVICE, os.O_RDWR)
 
     def _start(self) -> None:
         os.write(self._fd, self._request)
@@ -52,15 +52,15 @@ class Doorbell(Bell):
         os.read(self._fd, 4)
 
 
-def processed(slots: Sequence[Slot]) -> int:
+def count_processed(slots: Sequence[Slot]) -> int:
     """Return the number of samples processed by all workers, summed over their job slots."""
     return sum(int(slot.integers[Slot.SAMPLES]) for slot in slots[:-1:2])
 
 
-class Spectator:
+class RunObserver:
     """Observer that captures replicas and exchanges run status with the host through the last slot."""
 
-    def __init__(self, run: RunSpec, slots: Sequence[Slot], channel: Bell) -> None:
+    def __init__(self, run: RunSpec, slots: Sequence[Slot], channel: JobChannel) -> None:
         self._run, self._slots, self._channel = run, slots, channel
 
     def capture_replicas(self, time: float, final: bool = False) -> None:
@@ -79,85 +79,85 @@ class Spectator:
         if not any(slot.integers[Slot.KIND] for slot in replicas):
             return
         self._channel.slot.floats[Slot.TIME] = time
-        self._channel.slot.integers[Slot.SAMPLES] = processed(self._slots)
+        self._channel.slot.integers[Slot.SAMPLES] = count_processed(self._slots)
         per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
-        self._channel.ring(Job.REPLICAS, steps=per_worker)
+        self._channel.submit(Job.REPLICAS, steps=per_worker)
         self._channel.wait()
-        self._channel.slot.integers[Slot.SHOWN] += 1
+        self._channel.slot.integers[Slot.SUBMITTED] += 1
 
-    def target_reached(self) -> bool:
+    def is_target_reached(self) -> bool:
         """Return whether any model has reached the target.
 
         In virtual time, this waits for all pending evaluations. In real time, only completed ones count.
         """
         header = self._channel.slot.integers
-        num_submitted = sum(int(slot.integers[Slot.SHOWN]) for slot in self._slots)
+        num_submitted = sum(int(slot.integers[Slot.SUBMITTED]) for slot in self._slots)
         while self._channel.stops_clock and header[Slot.EVALUATED] < num_submitted:
-            self._channel.ring(Job.SETTLE)
+            self._channel.submit(Job.FLUSH)
             self._channel.wait()
         return bool(header[Slot.REACHED])
 
-    def report_fullest_ports(self, utilisation: Sequence[float | None]) -> None:
+    def report_busiest_ports(self, utilisation: Sequence[float | None]) -> None:
         """Publish the ports with the highest recent utilisation for `testbed.compute.live_status`."""
         slot, loads = self._channel.slot, [load or 0.0 for load in utilisation]
         busiest = sorted(range(len(loads)), key=loads.__getitem__, reverse=True)[: len(slot.integers[Slot.PORTS])]
         slot.integers[Slot.PORTS][: len(busiest)] = busiest
-        slot.floats[Slot.USED][: len(busiest)] = [loads[port] for port in busiest]
+        slot.floats[Slot.UTILISATION][: len(busiest)] = [loads[port] for port in busiest]
 
 
-class SlotComputer:
+class SlotBackend:
     """`ComputeBackend` that uses a node's job and snapshot slots. `rank` is -1 for non-workers."""
 
     def __init__(
-        self, slots: Sequence[Slot], rank: int, tensors: tuple[Tensor, ...], jobs: Bell, snapshots: Bell
+        self, slots: Sequence[Slot], rank: int, tensors: tuple[Tensor, ...], jobs: JobChannel, snapshots: JobChannel
     ) -> None:
         self._slots, self._rank, self.tensors = slots, rank, tensors
         self._jobs, self._snapshots = jobs, snapshots
-        self._jobs.ring(Job.INITIAL, rank=rank)
+        self._jobs.submit(Job.INITIAL, rank=rank)
         self.initial = self._jobs.wait().copy()
         self.samples = int(self._jobs.slot.integers[Slot.SAMPLES])
         self._jobs.slot.integers[Slot.SAMPLES] = 0  # reused as the count of processed samples
         self._start_time = 0.0
 
-    def begin(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
         self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
-        self._jobs.slot.given[:] = model
+        self._jobs.slot.input[:] = model
         self._jobs.slot.integers[Slot.PROCESSED] = self.processed
-        self._jobs.ring(kind, rank=self._rank, first=offset, steps=steps, batch=batch, reset=reset, lr=lr)
+        self._jobs.submit(kind, rank=self._rank, offset=offset, steps=steps, batch=batch, reset=reset, lr=lr)
 
-    async def done(self, due: float | None = None) -> None:
-        await self._jobs.done()
+    async def wait(self, due: float | None = None) -> None:
+        await self._jobs.wait_async()
 
     def collect(self) -> tuple[Vector, float]:
         vector = self._jobs.wait().copy()
         return vector, float(self._jobs.slot.floats[Slot.LOSS])
 
     @property
-    def cost(self) -> float:
-        return float(self._jobs.slot.floats[Slot.COST])
+    def cpu_time(self) -> float:
+        return float(self._jobs.slot.floats[Slot.CPU_TIME])
 
     @property
     def processed(self) -> int:
-        return processed(self._slots)
+        return count_processed(self._slots)
 
-    def count(self, samples: int) -> None:
+    def add_samples(self, samples: int) -> None:
         self._jobs.slot.integers[Slot.SAMPLES] += samples
         self._jobs.slot.floats[Slot.BUSY] += asyncio.get_running_loop().time() - self._start_time
 
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         slot = self._snapshots.slot
-        slot.given[:] = model
+        slot.input[:] = model
         slot.text = node
         slot.floats[Slot.TIME] = time
         slot.integers[Slot.VERSION] = version
         slot.integers[Slot.SAMPLES] = self.processed if samples is None else samples
-        self._snapshots.ring(Job.SNAPSHOT)
+        self._snapshots.submit(Job.SNAPSHOT)
         self._snapshots.wait()
-        slot.integers[Slot.SHOWN] += 1
+        slot.integers[Slot.SUBMITTED] += 1
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
         slot = self._snapshots.slot
-        slot.set_given(model)
+        slot.write_input(model)
         slot.text = node
         slot.integers[Slot.VERSION] = version
         slot.integers[Slot.KIND] = Job.REPLICA

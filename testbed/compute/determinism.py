@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-SETTINGS = {
+DETERMINISTIC_ENV = {
     "ATEN_CPU_CAPABILITY": "avx2", "ONEDNN_MAX_CPU_ISA": "AVX2", "MKL_CBWR": "COMPATIBLE",
     "OPENBLAS_CORETYPE": "Haswell", "NPY_DISABLE_CPU_FEATURES": "X86_V4 AVX512F AVX512_SKX AVX512_ICL AVX512_SPR",
     "OMP_NUM_THREADS": "1",
@@ -16,6 +16,6 @@ CPU feature names differ between NumPy versions, which ignore unknown names.
 """
 
 
-def pin_arithmetic() -> None:
+def enable_determinism() -> None:
     """Set the environment variables. Must be called before PyTorch and NumPy are first imported."""
-    os.environ.update(SETTINGS)
+    os.environ.update(DETERMINISTIC_ENV)

@@ -10,29 +10,31 @@ import numpy as np
 from testbed.api import ComputeFailed, Vector
 from testbed.compute.shared_memory import Job
 from testbed.compute.snapshot import Snapshot
-from testbed.workload.objective import NotFinite, Objective
+from testbed.workload.objective import NonFiniteError, Objective
 from testbed.workload.optimiser import Optimiser
 
 
-class Counter:
+class SampleCounter:
     """Number of samples processed by all workers of a run."""
 
     def __init__(self) -> None:
         self.samples = 0
 
 
-class InlineComputer:
+class InlineBackend:
     """`ComputeBackend` that calls an objective shared by all nodes."""
 
-    def __init__(self, objective: Objective, rank: int, counter: Counter, sink: Callable[[Snapshot], None]) -> None:
+    def __init__(
+        self, objective: Objective, rank: int, counter: SampleCounter, sink: Callable[[Snapshot], None]
+    ) -> None:
         self.initial, self.tensors = objective.initial, objective.tensors
         self.samples = len(objective.parts[rank]) if rank >= 0 else 0
         self._objective, self._rank, self._counter, self._sink = objective, rank, counter, sink
         self._optimiser = Optimiser(objective.workload)
-        self._result: tuple[Vector, float] | NotFinite | None = None
-        self.cost = 0.0
+        self._result: tuple[Vector, float] | NonFiniteError | None = None
+        self.cpu_time = 0.0
 
-    def begin(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
         start = time.thread_time()
         try:
             if kind in (Job.GRADIENT, Job.RAW_GRADIENT):
@@ -45,16 +47,16 @@ class InlineComputer:
                 global_batch = batch * len(self._objective.parts)
                 rates = self._objective.workload.scheduled_lrs(steps, self._counter.samples, global_batch) or lr
                 self._result = self._objective.train(model, self._rank, offset, steps, batch, self._optimiser, rates)
-        except NotFinite as error:
+        except NonFiniteError as error:
             self._result = error
-        self.cost = time.thread_time() - start
+        self.cpu_time = time.thread_time() - start
 
-    async def done(self, due: float | None = None) -> None:
+    async def wait(self, due: float | None = None) -> None:
         """Return immediately, since `submit` runs the job synchronously."""
 
     def collect(self) -> tuple[Vector, float]:
         assert self._result is not None
-        if isinstance(self._result, NotFinite):
+        if isinstance(self._result, NonFiniteError):
             raise ComputeFailed(f"computation failed: {self._result}") from self._result
         return self._result
 
@@ -62,12 +64,12 @@ class InlineComputer:
     def processed(self) -> int:
         return self._counter.samples
 
-    def count(self, samples: int) -> None:
+    def add_samples(self, samples: int) -> None:
         self._counter.samples += samples
 
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         if not np.isfinite(model).all():
-            error = NotFinite("the model contains values that are not finite")
+            error = NonFiniteError("the model contains values that are not finite")
             raise ComputeFailed(str(error)) from error
         self._sink(Snapshot(node, time, version, self.processed if samples is None else samples, model.copy()))
 

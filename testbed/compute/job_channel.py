@@ -8,7 +8,7 @@ from testbed.api import ComputeFailed, Vector
 from testbed.compute.shared_memory import Job, Slot, Status
 
 
-class Bell(ABC):
+class JobChannel(ABC):
     """Submission and completion channel for one slot. At most one job is in progress at a time."""
 
     stops_clock = False
@@ -17,14 +17,14 @@ class Bell(ABC):
     def __init__(self, slot: Slot) -> None:
         self.slot = slot
 
-    def ring(
-        self, kind: Job, *, rank: int = 0, first: int = 0, steps: int = 0, batch: int = 0, reset: bool = True,
+    def submit(
+        self, kind: Job, *, rank: int = 0, offset: int = 0, steps: int = 0, batch: int = 0, reset: bool = True,
         lr: float = 0.0,
     ) -> None:  # fmt: skip
         """Start a job whose input vector is already in the slot."""
         header = self.slot.integers
         header[Slot.KIND], header[Slot.RANK] = kind, rank
-        header[Slot.FIRST], header[Slot.STEPS] = first, steps
+        header[Slot.OFFSET], header[Slot.STEPS] = offset, steps
         header[Slot.BATCH], header[Slot.RESET] = batch, reset
         self.slot.floats[Slot.LR] = lr
         self._start()
@@ -39,9 +39,9 @@ class Bell(ABC):
         self._block()
         if self.slot.integers[Slot.STATUS] != Status.OK:
             raise ComputeFailed(self.slot.text)
-        return self.slot.made
+        return self.slot.output
 
-    async def done(self) -> None:
+    async def wait_async(self) -> None:
         """Wait for the job without blocking the event loop. Returns immediately if waiting pauses the clock."""
         return
 

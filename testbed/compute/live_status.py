@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.shared_memory import Slot, Slots
+from testbed.compute.shared_memory import Slot, SlotLayout
 
 
 class LiveStatus:
     """Status view of the shared-memory file `memory`. `ports` must be in the order used by the guest."""
 
-    def __init__(self, memory: Path, layout: Slots, workers: Sequence[str], ports: Sequence[str]) -> None:
+    def __init__(self, memory: Path, layout: SlotLayout, workers: Sequence[str], ports: Sequence[str]) -> None:
         with memory.open("r+b") as file:
             slots = layout.map(file.fileno())
         # Each node has two slots, with workers last. The observer's slot follows.
@@ -27,9 +27,9 @@ class LiveStatus:
         self._status.integers[Slot.REACHED] = reached  # write first: the run polls EVALUATED
         self._status.integers[Slot.EVALUATED] = evaluated
 
-    def at(self, time: float) -> dict[str, dict[str, Any]]:
+    def read_progress(self, time: float) -> dict[str, dict[str, Any]]:
         """Return the `samples`, `computing` and `fullest` fields of `Progress` at `time` seconds."""
-        busiest = zip(self._status.integers[Slot.PORTS], self._status.floats[Slot.USED], strict=True)
+        busiest = zip(self._status.integers[Slot.PORTS], self._status.floats[Slot.UTILISATION], strict=True)
         return {
             "samples": {name: int(slot.integers[Slot.SAMPLES]) for name, slot in self._workers.items()},
             "computing": {

@@ -11,26 +11,28 @@ import os
 import subprocess
 import sys
 
-from testbed.compute.determinism import SETTINGS, pin_arithmetic
+from testbed.compute.determinism import DETERMINISTIC_ENV, enable_determinism
 
 _TIMEOUT = 60.0
 """Timeout in seconds. An idle machine needs about one second."""
 
 
-def last_digits() -> str:
+def compute_numerics_fingerprint() -> str:
     """Compute the fingerprint in a subprocess, since PyTorch reads its settings only at import."""
     command = [sys.executable, "-m", "testbed.compute.numerics_fingerprint"]
-    return subprocess.check_output(command, env={**os.environ, **SETTINGS}, text=True, timeout=_TIMEOUT).strip()
+    return subprocess.check_output(
+        command, env={**os.environ, **DETERMINISTIC_ENV}, text=True, timeout=_TIMEOUT
+    ).strip()
 
 
 def _compute_digest() -> str:
     """Hash the gradients of three small networks that exercise the same kernels as the built-in models."""
-    pin_arithmetic()
+    enable_determinism()
     import numpy as np
     import torch
     from torch import nn
 
-    from testbed.workload.backends.numpy_mlp import DenseNet
+    from testbed.workload.backends.numpy_mlp import NumpyMLP
     from testbed.workload.datasets.registry import DATASETS
 
     torch.set_num_threads(1)
@@ -45,9 +47,9 @@ def _compute_digest() -> str:
         for gradient in torch.autograd.grad(loss, list(net.parameters())):
             digest.update(gradient.numpy().tobytes())
     dataset = DATASETS["mnist"]
-    mlp = DenseNet("mlp", dataset, 1)
+    mlp = NumpyMLP("mlp", dataset, 1)
     inputs = np.random.default_rng(1).normal(size=(32, *dataset.shape)).astype(np.float32)
-    digest.update(mlp.gradient(mlp.initial, inputs, np.arange(32) % 10)[0].tobytes())
+    digest.update(mlp.compute_gradient(mlp.initial, inputs, np.arange(32) % 10)[0].tobytes())
     return digest.hexdigest()[:12]
 
 

@@ -23,11 +23,11 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from testbed.compute.jobs import do_job
-from testbed.compute.replicas import Replicas, evaluate_shown
-from testbed.compute.shared_memory import PAUSE, Job, Slot, Slots, Status
+from testbed.compute.jobs import run_job
+from testbed.compute.replicas import Replicas, evaluate_submission
+from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
-from testbed.compute.spool import claim, take
+from testbed.compute.spool import claim_files, consume_file
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import from_plain
 from testbed.workload.objective import Objective
@@ -88,7 +88,7 @@ class ComputeProcess:
             objective = Objective(workload, len(config["sites"]), config["seed"], config["sites"], config["device"])
             if config["measured"]:
                 objective.warm_up()
-            slots = Slots(**config["slots"]).map(memory_fd)
+            slots = SlotLayout(**config["slots"]).map(memory_fd)
         except Exception as error:  # fail this guest only
             os.close(request_fd)
             os.close(response_fd)
@@ -109,7 +109,7 @@ class ComputeProcess:
         except BlockingIOError:
             return  # another process took the job
         if guest.spool is not None:
-            self._pending += [(guest.name, path) for path in claim(guest.spool)]
+            self._pending += [(guest.name, path) for path in claim_files(guest.spool)]
         if not raw:
             self._selector.unregister(guest.request_fd)
             os.close(guest.request_fd)
@@ -120,11 +120,11 @@ class ComputeProcess:
             return
         index = struct.unpack("I", raw)[0]
         header = guest.slots[index].integers
-        if header[Slot.KIND] == Job.SETTLE:
+        if header[Slot.KIND] == Job.FLUSH:
             self._flush()
             header[Slot.STATUS] = Status.OK
         else:
-            do_job(guest.objective, guest.slots, index, lambda snapshot: self._pending.append((guest.name, snapshot)))
+            run_job(guest.objective, guest.slots, index, lambda snapshot: self._pending.append((guest.name, snapshot)))
         with suppress(BrokenPipeError):  # the guest exited; EOF on its request pipe follows
             os.write(guest.response_fd, raw)
 
@@ -134,17 +134,17 @@ class ComputeProcess:
         The guest polls until all its models are evaluated, so other guests are served in between.
         """
         if self._current is None and not self._pending:
-            time.sleep(PAUSE)
+            time.sleep(RETRY_INTERVAL)
         self._evaluate_chunk()
 
     def _evaluate_chunk(self) -> None:
         if self._current is None and self._pending:
             name, item = self._pending.popleft()
             try:
-                snapshot = take(item) if isinstance(item, Path) else item
+                snapshot = consume_file(item) if isinstance(item, Path) else item
             except FileNotFoundError:
                 return  # the run failed and its spool was removed
-            self._current = name, evaluate_shown(self._guests[name].objective, snapshot)
+            self._current = name, evaluate_submission(self._guests[name].objective, snapshot)
         if self._current is None:
             return
         name, rows = self._current

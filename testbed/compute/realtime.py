@@ -15,9 +15,9 @@ from contextlib import suppress
 from typing import NoReturn
 
 from testbed.api import ComputeFailed, Tensor
-from testbed.compute.client import SlotComputer
-from testbed.compute.job_channel import Bell
-from testbed.compute.jobs import Keep, do_job
+from testbed.compute.client import SlotBackend
+from testbed.compute.job_channel import JobChannel
+from testbed.compute.jobs import SnapshotSink, run_job
 from testbed.compute.shared_memory import Slot
 from testbed.workload.objective import Objective
 
@@ -25,21 +25,21 @@ NICENESS = 5
 """Nice increment of training processes, which gives priority to network I/O."""
 
 
-class ImmediateBell(Bell):
+class InlineChannel(JobChannel):
     """Job channel that runs jobs in the calling process. Used for snapshots and initialisation."""
 
-    def __init__(self, slots: Sequence[Slot], index: int, objective: Objective, sink: Keep) -> None:
+    def __init__(self, slots: Sequence[Slot], index: int, objective: Objective, sink: SnapshotSink) -> None:
         super().__init__(slots[index])
         self._slots, self._objective, self._sink = slots, objective, sink
 
     def _start(self) -> None:
-        do_job(self._objective, self._slots, self.slot.index, self._sink)
+        run_job(self._objective, self._slots, self.slot.index, self._sink)
 
     def _block(self) -> None:
         """Return immediately, since jobs run synchronously."""
 
 
-class Trainer(Bell):
+class ProcessChannel(JobChannel):
     """Job channel to a child process that exits with its parent."""
 
     def __init__(self, slots: Sequence[Slot], index: int, objective: Objective) -> None:
@@ -60,7 +60,7 @@ class Trainer(Bell):
     def busy(self) -> bool:
         return self._pending and not self._poll(0)
 
-    async def done(self) -> None:
+    async def wait_async(self) -> None:
         """Wait for the training process to reply.
 
         Raises:
@@ -104,7 +104,7 @@ def _train(control: socket.socket, slots: Sequence[Slot], index: int, objective:
         os.closerange(control.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
         os.nice(NICENESS)
         while control.recv(1):
-            do_job(objective, slots, index, _reject_snapshot)
+            run_job(objective, slots, index, _reject_snapshot)
             control.send(b".")
     except (BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
         pass  # the worker has exited
@@ -116,26 +116,30 @@ def _reject_snapshot(snapshot: object) -> NoReturn:
     raise ValueError("a training process cannot evaluate models")
 
 
-class RealTimeComputer(SlotComputer):
+class RealTimeBackend(SlotBackend):
     """Compute backend that records how often and by how much jobs overrun their modelled time."""
 
     def __init__(
         self, slots: Sequence[Slot], index: int, rank: int, tensors: tuple[Tensor, ...], objective: Objective,
-        sink: Keep,
+        sink: SnapshotSink,
     ) -> None:  # fmt: skip
-        jobs = Trainer(slots, 2 * index, objective) if rank >= 0 else ImmediateBell(slots, 2 * index, objective, sink)
-        super().__init__(slots, rank, tensors, jobs, ImmediateBell(slots, 2 * index + 1, objective, sink))
+        jobs = (
+            ProcessChannel(slots, 2 * index, objective)
+            if rank >= 0
+            else InlineChannel(slots, 2 * index, objective, sink)
+        )
+        super().__init__(slots, rank, tensors, jobs, InlineChannel(slots, 2 * index + 1, objective, sink))
 
-    async def done(self, due: float | None = None) -> None:
+    async def wait(self, due: float | None = None) -> None:
         """Wait for the job and record any overrun of `due`, its modelled completion time on the loop's clock."""
         clock, counters, seconds = asyncio.get_running_loop().time, self._jobs.slot.integers, self._jobs.slot.floats
         wake_time, busy = clock(), self._jobs.busy
-        await self._jobs.done()
+        await self._jobs.wait_async()
         counters[Slot.STEPS_DUE] += 1
         if due is None:
             return
         counters[Slot.STEPS_LATE] += busy
         seconds[Slot.MODELLED] += due - self._start_time
-        seconds[Slot.OVERTIME] += clock() - wake_time
-        seconds[Slot.WOKEN_LATE] += max(0.0, wake_time - due)
-        seconds[Slot.WOKEN_LATEST] = max(seconds[Slot.WOKEN_LATEST], wake_time - due)
+        seconds[Slot.OVERRUN] += clock() - wake_time
+        seconds[Slot.WAKE_LATENCY] += max(0.0, wake_time - due)
+        seconds[Slot.MAX_WAKE_LATENCY] = max(seconds[Slot.MAX_WAKE_LATENCY], wake_time - due)

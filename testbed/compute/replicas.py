@@ -16,7 +16,7 @@ from testbed.api import Vector
 from testbed.compute.snapshot import Evaluation, Snapshot, evaluate
 from testbed.record.tables import MEAN
 from testbed.spec.run import RunSpec
-from testbed.workload.objective import NotFinite, Objective
+from testbed.workload.objective import NonFiniteError, Objective
 
 
 @dataclass(frozen=True)
@@ -31,16 +31,16 @@ class Replicas:
     versions: tuple[int, ...]
     models: npt.NDArray[np.float32]
     """Parameters, with one row per node."""
-    each: bool
+    per_worker: bool
     """Whether to evaluate each replica as well as the mean, at the cost of one evaluation per replica."""
 
     def __post_init__(self) -> None:
         for node, model in zip(self.nodes, self.models, strict=True):
             if not np.isfinite(model).all():
-                raise NotFinite(f"the model of {node} contains values that are not finite")
+                raise NonFiniteError(f"the model of {node} contains values that are not finite")
 
 
-def evaluate_together(objective: Objective, replicas: Replicas) -> Iterator[Evaluation | None]:
+def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Evaluation | None]:
     """Yield the evaluation of the mean model and, if requested, of each replica. Yield None between chunks.
 
     A replica's `distance` is its Euclidean distance from the mean. The mean model's is the root mean square of these
@@ -55,7 +55,7 @@ def evaluate_together(objective: Objective, replicas: Replicas) -> Iterator[Eval
     distances = [float(np.linalg.norm(model - mean)) for model in replicas.models]
     rms = float(np.sqrt(np.mean(np.square(distances))))
     entries: list[tuple[str, int, Vector, float]] = [(MEAN, max(replicas.versions), mean.astype(np.float32), rms)]
-    if replicas.each:
+    if replicas.per_worker:
         entries += zip(replicas.nodes, replicas.versions, replicas.models, distances, strict=True)
     cache: dict[bytes, Evaluation] = {}
     for node, version, model, distance in entries:
@@ -70,9 +70,9 @@ def evaluate_together(objective: Objective, replicas: Replicas) -> Iterator[Eval
         yield replace(row, node=node, version=version, distance=distance)
 
 
-def evaluate_shown(objective: Objective, item: Snapshot | Replicas) -> Iterator[Evaluation | None]:
+def evaluate_submission(objective: Objective, item: Snapshot | Replicas) -> Iterator[Evaluation | None]:
     """Evaluate a snapshot or a set of replicas, yielding None between chunks."""
-    return evaluate_together(objective, item) if isinstance(item, Replicas) else evaluate(objective, item)
+    return evaluate_replicas(objective, item) if isinstance(item, Replicas) else evaluate(objective, item)
 
 
 class LatestReplicas:
@@ -86,7 +86,7 @@ class LatestReplicas:
         """Set the worker's replica."""
         self._latest[snapshot.node] = snapshot
 
-    def at(self, time: float, samples: int, final: bool = False) -> Replicas | None:
+    def capture(self, time: float, samples: int, final: bool = False) -> Replicas | None:
         """Return the replicas of the workers alive at `time` in rank order, or None if there are none.
 
         If `final` is true, they are marked for individual evaluation.

@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.determinism import SETTINGS
-from testbed.compute.shared_memory import Slots
+from testbed.compute.determinism import DETERMINISTIC_ENV
+from testbed.compute.shared_memory import SlotLayout
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
 
-IDLE = ("chrt", "--idle", "0")
+IDLE_PREFIX = ("chrt", "--idle", "0")
 
 
-class ServiceDied(Exception):
+class ComputeServiceError(Exception):
     """Raised when a compute process exits unexpectedly, which fails all runs in progress."""
 
 
@@ -34,8 +34,8 @@ class ServiceHandles:
     """Resources inherited by the guest kernel. The caller must close both descriptors after starting the guest."""
 
     memory: Path
-    ring: int
-    answer: int
+    request_fd: int
+    response_fd: int
 
 
 class ComputeService:
@@ -54,9 +54,9 @@ class ComputeService:
         self._pids: dict[socket.socket, int] = {}
         fds = [child_socket.fileno() for _, child_socket in pairs]
         self._leader = subprocess.Popen(
-            [*(IDLE if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, fds)],
+            [*(IDLE_PREFIX if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, fds)],
             pass_fds=fds,
-            env={**os.environ, **SETTINGS, "PYTHONHASHSEED": "0"},
+            env={**os.environ, **DETERMINISTIC_ENV, "PYTHONHASHSEED": "0"},
             stdin=subprocess.DEVNULL,
             process_group=0,  # only the main process handles SIGINT; it then closes the sockets
         )
@@ -83,7 +83,7 @@ class ComputeService:
         return self._sockets
 
     def add_guest(
-        self, guest: str, run: RunSpec, memory: Path, slots: Slots, spool: Path | None = None
+        self, guest: str, run: RunSpec, memory: Path, slots: SlotLayout, spool: Path | None = None
     ) -> ServiceHandles:
         """Create the shared-memory file `memory` and register a guest with every process.
 
@@ -108,7 +108,7 @@ class ComputeService:
             except (BrokenPipeError, ConnectionResetError) as error:
                 os.close(request_write)
                 os.close(response_read)
-                raise ServiceDied(self._describe_exit(sock)) from error
+                raise ComputeServiceError(self._describe_exit(sock)) from error
             finally:
                 # Close these copies so that each side sees EOF when the other exits.
                 os.close(request_read)
@@ -126,7 +126,7 @@ class ComputeService:
         except ConnectionResetError:
             raw = b""
         if not raw:
-            raise ServiceDied(self._describe_exit(sock))
+            raise ComputeServiceError(self._describe_exit(sock))
         message: dict[str, Any] = json.loads(raw)
         if "pid" in message:
             self._pids[sock] = message["pid"]

@@ -15,8 +15,8 @@ import numpy as np
 
 from testbed.api import Vector
 
-PAGE = 4096
-TRIES, PAUSE = 1000, 0.001
+PAGE_SIZE = 4096
+MAX_READ_ATTEMPTS, RETRY_INTERVAL = 1000, 0.001
 """Maximum attempts to read a vector during a concurrent write, and the interval between them in seconds."""
 _NUM_FIELDS = 64  # int64 and float64 header fields, 512 bytes per type
 _TEXT_OFFSET = 1024  # within the header page
@@ -37,7 +37,7 @@ class Job(IntEnum):
     """Marker for a slot that holds a live worker's latest model."""
     REPLICAS = 6
     """Queue the models in all REPLICA slots for evaluation."""
-    SETTLE = 7
+    FLUSH = 7
     """Process queued evaluations."""
     RAW_GRADIENT = 8
     """Like GRADIENT, but without clipping and the L2 penalty."""
@@ -51,11 +51,11 @@ class Status(IntEnum):
 
 
 def _page_align(size: int) -> int:
-    return -(-size // PAGE) * PAGE
+    return -(-size // PAGE_SIZE) * PAGE_SIZE
 
 
 @dataclass(frozen=True)
-class Slots:
+class SlotLayout:
     """Shared-memory layout: a job slot and a snapshot slot per node, followed by one observer slot.
 
     Snapshot slots have no output vector and the observer slot has only a header, so that large models do not exhaust
@@ -65,7 +65,7 @@ class Slots:
     nodes: int
     dimension: int
     """Number of model parameters."""
-    remembers: bool
+    stateful: bool
     """Whether job slots include two additional vectors for the optimiser state."""
 
     @property
@@ -75,12 +75,12 @@ class Slots:
     @property
     def size(self) -> int:
         """Total bytes."""
-        return self.offset(self.count - 1) + PAGE
+        return self.get_offset(self.count - 1) + PAGE_SIZE
 
-    def offset(self, index: int) -> int:
+    def get_offset(self, index: int) -> int:
         """Return the byte offset of a slot."""
-        vector_bytes, state_bytes = _page_align(4 * self.dimension), _page_align(8 * self.dimension) * self.remembers
-        return index * (PAGE + vector_bytes) + -(-index // 2) * (vector_bytes + state_bytes)
+        vector_bytes, state_bytes = _page_align(4 * self.dimension), _page_align(8 * self.dimension) * self.stateful
+        return index * (PAGE_SIZE + vector_bytes) + -(-index // 2) * (vector_bytes + state_bytes)
 
     def map(self, fd: int) -> list[Slot]:
         """Map the slots of an open file or of the guest's /dev/mmapper."""
@@ -91,52 +91,52 @@ class Slots:
 class Slot:
     """Array views of one slot. The class constants are indices into `integers` and `floats`."""
 
-    KIND, RANK, FIRST, STEPS, STATUS, VERSION, SAMPLES, BATCH, RESET, OPTIMISED = range(10)
-    LOSS, TIME, LR, COST, BUSY = range(5)
-    CHANGES = 12
+    KIND, RANK, OFFSET, STEPS, STATUS, VERSION, SAMPLES, BATCH, RESET, OPTIMISER_STEPS = range(10)
+    LOSS, TIME, LR, CPU_TIME, BUSY = range(5)
+    SEQUENCE = 12
     """Integer: sequence lock of the input vector, odd while a write is in progress."""
     STEPS_DUE, STEPS_LATE = 10, 11
     """Integers for real-time runs: the number of timed jobs and of overruns."""
-    MODELLED, OVERTIME, WOKEN_LATE, WOKEN_LATEST = range(5, 9)
+    MODELLED, OVERRUN, WAKE_LATENCY, MAX_WAKE_LATENCY = range(5, 9)
     """Floats for real-time runs, in seconds: modelled time, overrun time, and total and maximum wake-up latency."""
-    SHOWN = 13
+    SUBMITTED = 13
     """Integer: number of evaluations requested through this slot."""
     EVALUATED, REACHED = 14, 15
     """Integers set by the main process in the observer slot: completed evaluations, and the target-reached flag."""
     PROCESSED = 20
     """Integer: samples processed by all workers when the job was submitted."""
-    PORTS, USED = slice(16, 19), slice(16, 19)
+    PORTS, UTILISATION = slice(16, 19), slice(16, 19)
     """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 
-    def __init__(self, memory: mmap.mmap, index: int, layout: Slots) -> None:
-        base, dimension = layout.offset(index), layout.dimension
+    def __init__(self, memory: mmap.mmap, index: int, layout: SlotLayout) -> None:
+        base, dimension = layout.get_offset(index), layout.dimension
         input_size = 0 if index == layout.count - 1 else dimension
         output_size = dimension * (index % 2 == 0 and input_size > 0)
         self.index = index
         self.integers = np.frombuffer(memory, np.int64, _NUM_FIELDS, base)
         self.floats = np.frombuffer(memory, np.float64, _NUM_FIELDS, base + 8 * _NUM_FIELDS)
-        self.given: Vector = np.frombuffer(memory, np.float32, input_size, base + PAGE if input_size else 0)
-        offset = base + PAGE + _page_align(4 * dimension)
-        self.made: Vector = np.frombuffer(memory, np.float32, output_size, offset if output_size else 0)
-        state_size, offset = 2 * output_size * layout.remembers, offset + _page_align(4 * dimension)
+        self.input: Vector = np.frombuffer(memory, np.float32, input_size, base + PAGE_SIZE if input_size else 0)
+        offset = base + PAGE_SIZE + _page_align(4 * dimension)
+        self.output: Vector = np.frombuffer(memory, np.float32, output_size, offset if output_size else 0)
+        state_size, offset = 2 * output_size * layout.stateful, offset + _page_align(4 * dimension)
         self.moments: Vector = np.frombuffer(memory, np.float32, state_size, offset if state_size else 0)
         """Optimiser state, preserved between training jobs along with OPTIMISER_STEPS."""
-        self._text = np.frombuffer(memory, np.uint8, PAGE - _TEXT_OFFSET, base + _TEXT_OFFSET)
+        self._text = np.frombuffer(memory, np.uint8, PAGE_SIZE - _TEXT_OFFSET, base + _TEXT_OFFSET)
 
-    def set_given(self, vector: Vector) -> None:
+    def write_input(self, vector: Vector) -> None:
         """Write the input vector under the sequence lock."""
-        self.integers[Slot.CHANGES] += 1
-        self.given[:] = vector
-        self.integers[Slot.CHANGES] += 1
+        self.integers[Slot.SEQUENCE] += 1
+        self.input[:] = vector
+        self.integers[Slot.SEQUENCE] += 1
 
-    def consistent_copy(self) -> Vector:
+    def read_input(self) -> Vector:
         """Copy the input vector under the sequence lock. The copy may be torn if the writer died mid-write."""
-        for _ in range(TRIES):
-            sequence = int(self.integers[Slot.CHANGES])
-            vector = self.given.copy()
-            if sequence % 2 == 0 and self.integers[Slot.CHANGES] == sequence:
+        for _ in range(MAX_READ_ATTEMPTS):
+            sequence = int(self.integers[Slot.SEQUENCE])
+            vector = self.input.copy()
+            if sequence % 2 == 0 and self.integers[Slot.SEQUENCE] == sequence:
                 break
-            time.sleep(PAUSE)
+            time.sleep(RETRY_INTERVAL)
         return vector
 
     @property

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from testbed.api import Vector
 from testbed.workload.objective import Objective
 
-SLICE = 1000
+EVAL_CHUNK_SIZE = 1000
 """Number of test samples evaluated before yielding to other jobs."""
 
 
@@ -51,10 +51,10 @@ def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | 
     total, model = len(objective.data.test_labels), snapshot.model
     statistics = objective.recalibrate(model)
     yield None
-    sums = objective.evaluate(model, 0, min(SLICE, total), statistics)
+    sums = objective.evaluate(model, 0, min(EVAL_CHUNK_SIZE, total), statistics)
     yield None
-    for start in range(SLICE, total, SLICE):
-        sums += objective.evaluate(model, start, min(start + SLICE, total), statistics)
+    for start in range(EVAL_CHUNK_SIZE, total, EVAL_CHUNK_SIZE):
+        sums += objective.evaluate(model, start, min(start + EVAL_CHUNK_SIZE, total), statistics)
         yield None
     scores = objective.strata.scores(sums)
     yield Evaluation(

@@ -15,7 +15,7 @@ import numpy as np
 from testbed.compute.replicas import Replicas
 from testbed.compute.snapshot import Snapshot
 
-ENDING = ".models"
+SPOOL_SUFFIX = ".models"
 
 
 class Spool:
@@ -24,31 +24,31 @@ class Spool:
     def __init__(self, folder: Path, writer: str) -> None:
         self._folder, self._writer, self._ids = folder, writer, count()
 
-    def keep(self, item: Snapshot | Replicas) -> None:
+    def put(self, item: Snapshot | Replicas) -> None:
         """Queue a snapshot or a set of replicas for evaluation."""
         path = self._folder / f"{self._writer}-{next(self._ids)}"
         if isinstance(item, Replicas):
             models = item.models
-            header = {"nodes": item.nodes, "versions": item.versions, "per_worker": item.each}
+            header = {"nodes": item.nodes, "versions": item.versions, "per_worker": item.per_worker}
         else:
             models = item.model
             header = {"node": item.node, "version": item.version}
         with path.open("wb") as file:
             file.write(json.dumps({"time": item.time, "samples": item.samples, **header}).encode() + b"\n")
             file.write(models.data)
-        path.rename(path.with_suffix(ENDING))
+        path.rename(path.with_suffix(SPOOL_SUFFIX))
 
 
-def claim(folder: Path) -> list[Path]:
+def claim_files(folder: Path) -> list[Path]:
     """Claim all complete files and return them oldest first. A missing directory counts as empty."""
     try:
-        paths = sorted(folder.glob(f"*{ENDING}"), key=lambda path: path.stat().st_mtime_ns)
+        paths = sorted(folder.glob(f"*{SPOOL_SUFFIX}"), key=lambda path: path.stat().st_mtime_ns)
         return [path.rename(path.with_suffix(".claimed")) for path in paths]
     except FileNotFoundError:
         return []
 
 
-def take(path: Path) -> Snapshot | Replicas:
+def consume_file(path: Path) -> Snapshot | Replicas:
     """Read and delete a claimed file."""
     with path.open("rb") as file:
         header = json.loads(file.readline())

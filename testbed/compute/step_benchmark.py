@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from testbed.compute.determinism import pin_arithmetic
+from testbed.compute.determinism import enable_determinism
 from testbed.spec.run import Workload
-from testbed.spec.sections.profiles import short
+from testbed.spec.sections.profiles import format_step_time
 
 if TYPE_CHECKING:
     from testbed.workload.objective import Objective
 
-WARM_UP = 0.5
+WARMUP_SECONDS = 0.5
 """Untimed seconds for page faults, kernel selection and CPU frequency scaling."""
 MIN_STEPS = 5
 """Minimum number of timed steps."""
-MIN_SHARE = 0.9
+MIN_UTILISATION = 0.9
 """CPU utilisation below which the machine is considered busy."""
 
 
@@ -39,18 +39,18 @@ class MeasuredStep:
     high: float
     """95th percentile."""
     steps: int
-    share: float
+    utilisation: float
     """Ratio of CPU time to wall-clock time."""
 
-    def report(self, model: str, data: str, batch: int) -> list[str]:
+    def format_report(self, model: str, data: str, batch: int) -> list[str]:
         """Return a summary line, a warning if the machine was busy, and a line for an experiment file."""
         lines = [
-            f"{model} on {data}, batch {batch}: {short(self.median)} per step on one CPU thread "
-            f"(median of {self.steps}; 90% between {short(self.low)} and {short(self.high)})"
+            f"{model} on {data}, batch {batch}: {format_step_time(self.median)} per step on one CPU thread "
+            f"(median of {self.steps}; 90% between {format_step_time(self.low)} and {format_step_time(self.high)})"
         ]
-        if self.share < MIN_SHARE:
+        if self.utilisation < MIN_UTILISATION:
             lines.append("The machine was busy, so cache and memory contention may inflate this; rerun when idle.")
-        return [*lines, f"compute: {{step: {short(self.median)}}}"]
+        return [*lines, f"compute: {{step: {format_step_time(self.median)}}}"]
 
 
 def measure_steps(model: str, data: str, batches: Sequence[int], seconds: float = 3.0) -> dict[int, MeasuredStep]:
@@ -61,7 +61,7 @@ def measure_steps(model: str, data: str, batches: Sequence[int], seconds: float 
     Raises:
         KeyError: If the model or dataset is unknown.
     """
-    pin_arithmetic()  # match the settings of a run, which may be slower than the defaults
+    enable_determinism()  # match the settings of a run, which may be slower than the defaults
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         return pool.submit(_measure_steps, model, data, batches, seconds).result()
 
@@ -76,7 +76,7 @@ def _measure_steps(model: str, data: str, batches: Sequence[int], seconds: float
 def _time_batch(objective: Objective, batch: int, seconds: float) -> MeasuredStep:
     start = time.perf_counter()
     warmup_steps = 0
-    while warmup_steps == 0 or time.perf_counter() - start < WARM_UP:
+    while warmup_steps == 0 or time.perf_counter() - start < WARMUP_SECONDS:
         objective.gradient(objective.initial, 0, warmup_steps * batch, batch)
         warmup_steps += 1
     times: list[float] = []

@@ -10,17 +10,17 @@ from pathlib import Path
 
 from testbed.compute.step_benchmark import MeasuredStep
 from testbed.compute.throughput_benchmark import Throughputs
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.environment import collect_environment
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.sections.profiles import PerSample, fitted, short
+from testbed.spec.sections.profiles import StepModel, fit_step_model, format_step_time
 
 
-def sizes_around(batch: int) -> list[int]:
+def choose_batch_sizes(batch: int) -> list[int]:
     """Return three batch sizes a factor of four apart, including `batch`, to separate fixed and per-sample costs."""
     return [batch // 4, batch, 4 * batch] if batch >= 8 else [batch, 4 * batch, 16 * batch]
 
 
-def path_fault(path: Path) -> str:
+def check_profile_path(path: Path) -> str:
     """Return an error message if a profile cannot be written to `path`, otherwise an empty string."""
     if path.suffix not in (".yaml", ".yml"):
         return f"{path}: a profile must have the extension .yaml; use {path}.yaml"
@@ -41,24 +41,24 @@ class StepProfile:
         self, model: str, data: str, steps: Mapping[int, MeasuredStep], throughputs: Throughputs | None = None
     ) -> None:
         self._model, self._data, self._steps, self._throughputs = model, data, steps, throughputs
-        self.line: PerSample = fitted({batch: step.median for batch, step in steps.items()})
-        self.off = max(abs(self.line.of(batch) / step.median - 1) for batch, step in steps.items())
+        self.fit: StepModel = fit_step_model({batch: step.median for batch, step in steps.items()})
+        self.max_error = max(abs(self.fit.predict(batch) / step.median - 1) for batch, step in steps.items())
         """Maximum relative error of the fit."""
 
     def write(self, path: Path) -> list[str]:
         """Write the profile and return summary lines."""
         path.write_text(self._format_yaml(path.name), encoding="utf-8")
         return [
-            f"batch sizes {', '.join(map(str, self._steps))}: {self.line}, maximum error {self.off:.1%}",
+            f"batch sizes {', '.join(map(str, self._steps))}: {self.fit}, maximum error {self.max_error:.1%}",
             f"wrote {path}; in an experiment file in the same directory, use  compute: {{step: ./{path.name}}}",
         ]
 
     def _format_yaml(self, name: str) -> str:
         # Reuse the environment record of a run, with a placeholder algorithm.
-        env = environment(None, AlgorithmChoice("", ""))
+        env = collect_environment(None, AlgorithmChoice("", ""))
         machine = env["machine"]
         rows = [
-            f"  - {{batch: {batch}, median: {short(s.median)}, low: {short(s.low)}, high: {short(s.high)}}}"
+            f"  - {{batch: {batch}, median: {format_step_time(s.median)}, low: {format_step_time(s.low)}, high: {format_step_time(s.high)}}}"
             for batch, s in self._steps.items()
         ]
         lines = [
@@ -68,8 +68,8 @@ class StepProfile:
             f"cores: {machine['cores']}",
             f"model: {json.dumps(self._model)}",
             f"data: {json.dumps(self._data)}",
-            f"# base + sample x batch, fitted to the medians below (maximum error {self.off:.1%})",
-            f"step: {{base: {short(self.line.base)}, sample: {short(self.line.sample)}}}",
+            f"# base + sample x batch, fitted to the medians below (maximum error {self.max_error:.1%})",
+            f"step: {{base: {format_step_time(self.fit.base)}, sample: {format_step_time(self.fit.sample)}}}",
             *(self._throughputs.format_keys() if self._throughputs else ()),
             "measured:   # `low` and `high` are the 5th and 95th percentiles",
             *rows,

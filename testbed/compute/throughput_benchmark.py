@@ -12,10 +12,10 @@ from multiprocessing import get_context
 import numpy as np
 
 from testbed.api import Vector, largest, packed, sparse_mean, sparse_vector, unpacked
-from testbed.compute.determinism import pin_arithmetic
+from testbed.compute.determinism import enable_determinism
 from testbed.spec.throughput import Compression, format_throughput
 
-SIDE = 2048
+MATRIX_SIZE = 2048
 """Rows and columns of the float32 test matrix (16.8 MB)."""
 REPEATS = 5
 TIMEOUT = 300.0
@@ -36,13 +36,13 @@ class Throughputs:
 
 def measure_throughputs() -> Throughputs:
     """Measure all throughputs on one thread of a new process, from the median CPU time after a warm-up."""
-    pin_arithmetic()
+    enable_determinism()
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         return pool.submit(_measure_all).result(TIMEOUT)
 
 
 def _measure_all() -> Throughputs:
-    vector = np.random.default_rng(0).standard_normal(SIDE * SIDE, np.float32)
+    vector = np.random.default_rng(0).standard_normal(MATRIX_SIZE * MATRIX_SIZE, np.float32)
     total = np.zeros_like(vector)
 
     def measure(operation: Callable[[Vector], object]) -> float:
@@ -69,7 +69,7 @@ def _sparsify(vector: Vector) -> Vector:
 
 
 def _factorise(vector: Vector) -> object:
-    matrix = vector.reshape(SIDE, SIDE)
+    matrix = vector.reshape(MATRIX_SIZE, MATRIX_SIZE)
     basis = np.linalg.qr(matrix @ matrix[:2].T)[0]
     return basis @ (matrix.T @ basis).T
 

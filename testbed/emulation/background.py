@@ -10,11 +10,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from testbed.emulation.build import address, namespace_fd
+from testbed.emulation.build import get_address, get_namespace_fd
 from testbed.emulation.namespaces import connect
 from testbed.network.traffic import Traffic
 
-PORT = 6000
+BASE_PORT = 6000
 """TCP port of the first flow. Subsequent flows use consecutive ports."""
 _CONNECT_TIMEOUT = 30.0
 """Connection timeout in seconds."""
@@ -35,14 +35,14 @@ class _Sender:
         self.next_transfer = next(self.transfers)
 
 
-class Background:
+class BackgroundTraffic:
     """Background flows on a running network. The connections are idle until `send` is called."""
 
     def __init__(
         self, net: Any, traffic: Sequence[Traffic], schedules: Sequence[Iterator[tuple[float, int]]], congestion: str
     ) -> None:
         self._senders = [
-            _Sender(*_connect(net, flow, PORT + index, congestion), schedule)
+            _Sender(*_connect(net, flow, BASE_PORT + index, congestion), schedule)
             for index, (flow, schedule) in enumerate(zip(traffic, schedules, strict=True))
         ]
 
@@ -75,7 +75,7 @@ class Background:
 def _connect(net: Any, traffic: Traffic, port: int, congestion: str) -> tuple[socket.socket, socket.socket]:
     """Connect source and target, and return the sending and the receiving socket, each in its host's namespace."""
     source, target = net[traffic.source], net[traffic.target]
-    tx, rx = connect(namespace_fd(source), namespace_fd(target), (address(target), port), _CONNECT_TIMEOUT)
+    tx, rx = connect(get_namespace_fd(source), get_namespace_fd(target), (get_address(target), port), _CONNECT_TIMEOUT)
     rx.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, _CHUNK_SIZE)
     tx.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, congestion.encode())
     # A link may be down for longer than TCP keeps retransmitting by default.

@@ -15,11 +15,11 @@ from types import MappingProxyType
 from typing import Any
 
 from testbed.emulation import netlink
-from testbed.emulation.links import LOOPBACK, NlLink, add_address, operating
+from testbed.emulation.links import LOOPBACK, NlLink, add_address, read_oper_states
 from testbed.emulation.mininet_compat import Mininet
-from testbed.emulation.netlink import attribute
+from testbed.emulation.netlink import pack_attr
 from testbed.emulation.nodes import NlHost, NlNode, NlRouter
-from testbed.network.plan import End, Plan
+from testbed.network.plan import Plan, VethEnd
 from testbed.network.sysctl import TCP_MEMORY_FRACTION
 
 _RTA_DST, _RTA_GATEWAY, _RTA_PREFSRC = 1, 5, 7
@@ -83,7 +83,7 @@ def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> N
         for host in plan.hosts:
             net.addHost(host.name, ip=None, namespace=namespaces.get(host.name))
         _write_sysctls(net, plan)
-        for veth in plan.wires:
+        for veth in plan.veth_pairs:
             net.addLink(veth.a.node, veth.b.node, cls=NlLink, wire=veth)
         _flush(net)
         _add_neighbours_and_routes(net, plan)
@@ -100,7 +100,7 @@ def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> N
     return net
 
 
-def widen_tcp_memory() -> None:
+def raise_network_limits() -> None:
     """Raise the global limits that Linux sizes for a single host: TCP memory and the CPU's packet backlog.
 
     Only for a dedicated machine such as a guest. The first two thresholds of `tcp_mem` are equal, because between them
@@ -114,12 +114,12 @@ def widen_tcp_memory() -> None:
         file.write(str(_MAX_BACKLOG))
 
 
-def address(host: NlNode) -> str:
+def get_address(host: NlNode) -> str:
     """Return the IPv4 address of a node."""
     return str(host.IP())
 
 
-def namespace_fd(node: NlNode) -> int:
+def get_namespace_fd(node: NlNode) -> int:
     """Return the node's network namespace descriptor, for setns(2). The caller must not close it."""
     return node.namespace
 
@@ -152,7 +152,7 @@ def _write_sysctls(net: NlMininet, plan: Plan) -> None:
 
 
 def _add_neighbours_and_routes(net: NlMininet, plan: Plan) -> None:
-    for veth in plan.wires:
+    for veth in plan.veth_pairs:
         for local, peer in ((veth.a, veth.b), (veth.b, veth.a)):
             if net.get(local.node).has_ip:
                 _add_neighbour(net.get(local.node), local, peer)
@@ -161,15 +161,15 @@ def _add_neighbours_and_routes(net: NlMininet, plan: Plan) -> None:
         if net.get(router.name).has_ip:
             add_address(net.get(router.name), LOOPBACK, router.address, 32)
     for route in plan.routes:
-        _add_route(net.get(route.node), route.prefix, route.bits, route.gateway, addresses[route.node])
+        _add_route(net.get(route.node), route.prefix, route.prefix_length, route.gateway, addresses[route.node])
     for host in plan.hosts:
         _add_route(net.get(host.name), "0.0.0.0", 0, host.gateway, host.address)
 
 
-def _add_neighbour(node: NlNode, local: End, peer: End) -> None:
+def _add_neighbour(node: NlNode, local: VethEnd, peer: VethEnd) -> None:
     body = struct.pack("=BxxxiHBB", socket.AF_INET, local.index, _NUD_PERMANENT, 0, 0)
-    body += attribute(_NDA_DST, socket.inet_aton(peer.address))
-    body += attribute(_NDA_LLADDR, bytes.fromhex(peer.mac.replace(":", "")))
+    body += pack_attr(_NDA_DST, socket.inet_aton(peer.address))
+    body += pack_attr(_NDA_LLADDR, bytes.fromhex(peer.mac.replace(":", "")))
     label = f"{node.name}: neighbour {peer.address} on {local.interface}"
     node.netlink.post(netlink.NEWNEIGH, netlink.CREATE | netlink.REPLACE, body, label)
 
@@ -180,16 +180,16 @@ def _add_route(node: NlNode, prefix: str, prefix_length: int, gateway: str, sour
         "=8BI", socket.AF_INET, prefix_length, 0, 0, _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST, 0
     )
     if prefix_length:
-        body += attribute(_RTA_DST, socket.inet_aton(prefix))
-    body += attribute(_RTA_GATEWAY, socket.inet_aton(gateway))
-    body += attribute(_RTA_PREFSRC, socket.inet_aton(source))
+        body += pack_attr(_RTA_DST, socket.inet_aton(prefix))
+    body += pack_attr(_RTA_GATEWAY, socket.inet_aton(gateway))
+    body += pack_attr(_RTA_PREFSRC, socket.inet_aton(source))
     label = f"{node.name}: route {prefix}/{prefix_length} via {gateway}"
     node.netlink.post(netlink.NEWROUTE, netlink.CREATE | netlink.EXCL, body, label)
 
 
 def _limit_segments(net: NlMininet, plan: Plan) -> None:
     hosts = {host.name for host in plan.hosts}
-    for veth in plan.wires:
+    for veth in plan.veth_pairs:
         for end in (veth.a, veth.b):
             if end.node in hosts:
                 net.get(end.node).nameToIntf[end.interface].limit_segments(plan.segments)
@@ -199,7 +199,7 @@ def _wait_until_up(net: NlMininet) -> None:
     """Wait until all interfaces are operational. They silently drop packets until the kernel detects the carrier."""
     deadline = time.monotonic() + _UP_TIMEOUT
     pending = list({node.netlink: node for node in net.values()}.values())  # switches share a namespace
-    while pending := [node for node in pending if not all(operating(node).values())]:
+    while pending := [node for node in pending if not all(read_oper_states(node).values())]:
         if time.monotonic() > deadline:
             names = ", ".join(str(node) for node in pending)
             raise TimeoutError(f"interfaces still down after {_UP_TIMEOUT:.0f} s on {names}")

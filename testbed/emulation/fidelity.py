@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from testbed.emulation import probe
-from testbed.emulation.probe import Disagreement
+from testbed.emulation.probe import Mismatch
 from testbed.network.plan import Plan
 from testbed.spec.run import Fidelity
 from testbed.spec.serialisation import to_plain
@@ -39,7 +39,7 @@ def measure(
     seed: int,
     on_probe: Callable[[], None] = lambda: None,
     settings: ProbeSettings = DEFAULT_SETTINGS,
-) -> tuple[dict[str, Any], list[Disagreement]]:
+) -> tuple[dict[str, Any], list[Mismatch]]:
     """Measure a network and compare it with its plan.
 
     `seed` selects the sampled ports of a large network. `on_probe` is called before each transfer.
@@ -47,21 +47,21 @@ def measure(
     Returns:
         The contents of `fidelity.json`, and the measurements that are out of tolerance.
     """
-    rtts = probe.round_trips(net, plan, min_samples=settings.echoes)
+    rtts = probe.measure_rtts(net, plan, min_samples=settings.echoes)
     flows = []
-    for pair in probe.bottleneck_pairs(plan, tolerance.flows, seed):
+    for pair in probe.select_bottleneck_pairs(plan, tolerance.flows, seed):
         for _ in range(settings.attempts):
             on_probe()
-            flow = probe.goodput(net, plan, pair.source, pair.target, max_seconds=settings.max_seconds)
-            if not probe.disagreements((), (flow,), tolerance):
+            flow = probe.measure_goodput(net, plan, pair.source, pair.target, max_seconds=settings.max_seconds)
+            if not probe.find_mismatches((), (flow,), tolerance):
                 break
         flows.append(flow)
     for _ in range(settings.attempts - 1):  # retry last, after other processes have finished starting
-        if not probe.disagreements(rtts, (), tolerance):
+        if not probe.find_mismatches(rtts, (), tolerance):
             break
         on_probe()
-        rtts = probe.round_trips(net, plan, min_samples=settings.echoes)
-    mismatches = probe.disagreements(rtts, tuple(flows), tolerance)
+        rtts = probe.measure_rtts(net, plan, min_samples=settings.echoes)
+    mismatches = probe.find_mismatches(rtts, tuple(flows), tolerance)
     record = {
         "round_trips": to_plain(rtts),
         "goodputs": to_plain(flows),

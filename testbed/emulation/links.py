@@ -13,9 +13,9 @@ from typing import Any
 
 from testbed.emulation import netlink
 from testbed.emulation.mininet_compat import Intf, Link
-from testbed.emulation.netlink import attribute, attributes, number, text
+from testbed.emulation.netlink import pack_attr, pack_string, pack_u32, parse_attrs
 from testbed.emulation.nodes import NlNode
-from testbed.network.plan import FIRST_INDEX, PREFIX, Wire
+from testbed.network.plan import FIRST_INDEX, PREFIX_LENGTH, VethPair
 
 _IFF_UP = 1
 _IFLA_ADDRESS, _IFLA_NAME, _IFLA_OPERSTATE, _IFLA_LINKINFO, _IFLA_NET_NS_FD = 1, 3, 16, 18, 28
@@ -57,19 +57,21 @@ class NlIntf(Intf):  # type: ignore[misc]
     def setMAC(self, macstr: str) -> None:
         """Change the MAC address."""
         self.mac = macstr
-        body = netlink.link(self.index) + attribute(_IFLA_ADDRESS, _pack_mac(macstr))
+        body = netlink.pack_ifinfomsg(self.index) + pack_attr(_IFLA_ADDRESS, _pack_mac(macstr))
         self._change(body, f"hardware address {macstr}")
 
     def isUp(self, setUp: bool = False) -> bool:
         """Return whether the interface is operational, or bring it up if `setUp` is true."""
         if setUp:
-            self._change(netlink.link(self.index, _IFF_UP, _IFF_UP), "up")
+            self._change(netlink.pack_ifinfomsg(self.index, _IFF_UP, _IFF_UP), "up")
             return True
-        return operating(self.node).get(self.index, False)
+        return read_oper_states(self.node).get(self.index, False)
 
     def limit_segments(self, segments: int) -> None:
         """Set the maximum number of segments per GSO packet."""
-        self._change(netlink.link(self.index) + number(_IFLA_GSO_MAX_SEGS, segments), f"{segments} segments")
+        self._change(
+            netlink.pack_ifinfomsg(self.index) + pack_u32(_IFLA_GSO_MAX_SEGS, segments), f"{segments} segments"
+        )
 
     def _change(self, body: bytes, label: str) -> None:
         self.node.netlink.post(netlink.NEWLINK, 0, body, f"{self.node.name} {self.name}: {label}")
@@ -90,23 +92,23 @@ class NlIntf(Intf):  # type: ignore[misc]
         """Delete the veth pair, unless it was already deleted through its peer."""
         if self.link is not None:
             self.node.netlink.flush()
-            if self.index in operating(self.node):
+            if self.index in read_oper_states(self.node):
                 label = f"{self.node.name} {self.name}: delete"
-                self.node.netlink.post(netlink.DELLINK, 0, netlink.link(self.index), label)
+                self.node.netlink.post(netlink.DELLINK, 0, netlink.pack_ifinfomsg(self.index), label)
                 self.node.netlink.flush()
         self.node.delIntf(self)
         self.link = None
 
     def status(self) -> str:
         """Return OK, DOWN or MISSING."""
-        state = operating(self.node).get(self.index)
+        state = read_oper_states(self.node).get(self.index)
         return "MISSING" if state is None else "OK" if state else "DOWN"
 
 
 class NlLink(Link):  # type: ignore[misc]
     """A veth pair, created directly in its two namespaces by a single netlink request."""
 
-    def __init__(self, node1: Any, node2: Any, wire: Wire | None = None, **params: Any) -> None:
+    def __init__(self, node1: Any, node2: Any, wire: VethPair | None = None, **params: Any) -> None:
         """Create the link as specified by `wire`, or with generated names and indices and no addresses."""
         params["intf"] = NlIntf
         ends: list[dict[str, Any]] = [dict(params.pop(f"params{n}", None) or {}) for n in (1, 2)]
@@ -114,7 +116,7 @@ class NlLink(Link):  # type: ignore[misc]
             params |= {"intfName1": wire.a.interface, "intfName2": wire.b.interface}
             params |= {"addr1": wire.a.mac, "addr2": wire.b.mac}
             ends = [
-                {**options, "index": end.index, "ip": f"{end.address}/{PREFIX}" if node.has_ip else None}
+                {**options, "index": end.index, "ip": f"{end.address}/{PREFIX_LENGTH}" if node.has_ip else None}
                 for options, node, end in zip(ends, (node1, node2), (wire.a, wire.b), strict=True)
             ]
         for end in ends:
@@ -127,11 +129,15 @@ class NlLink(Link):  # type: ignore[misc]
     ) -> None:
         """Create the veth pair synchronously. Called by the base class constructor."""
         index1, index2 = self._indices
-        peer = netlink.link(index2) + text(_IFLA_NAME, name2) + attribute(_IFLA_ADDRESS, _pack_mac(mac2))
-        peer += number(_IFLA_NET_NS_FD, node2.namespace)
-        link_info = text(_INFO_KIND, "veth") + attribute(_INFO_DATA, attribute(_VETH_PEER, peer))
-        body = netlink.link(index1) + text(_IFLA_NAME, name1) + attribute(_IFLA_ADDRESS, _pack_mac(mac1))
-        body += attribute(_IFLA_LINKINFO, link_info)
+        peer = (
+            netlink.pack_ifinfomsg(index2) + pack_string(_IFLA_NAME, name2) + pack_attr(_IFLA_ADDRESS, _pack_mac(mac2))
+        )
+        peer += pack_u32(_IFLA_NET_NS_FD, node2.namespace)
+        link_info = pack_string(_INFO_KIND, "veth") + pack_attr(_INFO_DATA, pack_attr(_VETH_PEER, peer))
+        body = (
+            netlink.pack_ifinfomsg(index1) + pack_string(_IFLA_NAME, name1) + pack_attr(_IFLA_ADDRESS, _pack_mac(mac1))
+        )
+        body += pack_attr(_IFLA_LINKINFO, link_info)
         label = f"link {node1.name} {name1} to {node2.name} {name2}"
         node1.netlink.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, body, label)
         node1.netlink.flush()
@@ -141,17 +147,17 @@ def add_address(node: NlNode, index: int, address: str, prefix_length: int) -> N
     """Queue an IPv4 address for interface `index`."""
     packed = socket.inet_aton(address)
     body = struct.pack("=BBBBI", socket.AF_INET, prefix_length, 0, 0, index)
-    body += attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
+    body += pack_attr(_IFA_LOCAL, packed) + pack_attr(_IFA_ADDRESS, packed)
     label = f"{node.name}: address {address}/{prefix_length}"
     node.netlink.post(netlink.NEWADDR, netlink.CREATE | netlink.REPLACE, body, label)
 
 
-def operating(node: NlNode) -> dict[int, bool]:
+def read_oper_states(node: NlNode) -> dict[int, bool]:
     """Return whether each interface is operational (IF_OPER_UP), by index. IFF_UP alone does not imply this."""
     states = {}
-    for body in node.netlink.dump(netlink.GETLINK, netlink.link(0), f"{node.name}: interfaces"):
+    for body in node.netlink.dump(netlink.GETLINK, netlink.pack_ifinfomsg(0), f"{node.name}: interfaces"):
         (index,) = struct.unpack_from("=i", body, 4)
-        state = attributes(body[16:]).get(_IFLA_OPERSTATE, b"\0")[0]
+        state = parse_attrs(body[16:]).get(_IFLA_OPERSTATE, b"\0")[0]
         states[index] = index == LOOPBACK or state == _OPER_UP
     return states
 

@@ -12,7 +12,7 @@ from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
 
-def serve_prompt(plan_data: dict[str, Any]) -> None:
+def run_mininet_cli(plan_data: dict[str, Any]) -> None:
     """Build and shape the network, then run the Mininet CLI until EOF or `exit`."""
     plan = from_plain(Plan, plan_data)
     net = build(plan)

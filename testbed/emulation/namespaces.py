@@ -31,25 +31,25 @@ def enter(fd: int) -> None:
     _check_errno(_libc.setns(fd, CLONE_NEWNET), "entering a network namespace")
 
 
-def current() -> int:
+def open_current() -> int:
     """Return a new descriptor of the calling thread's network namespace."""
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 
 def create() -> int:
     """Create a network namespace and return its descriptor, leaving the caller's namespace unchanged."""
-    original = current()
+    original = open_current()
     try:
         _check_errno(_libc.unshare(CLONE_NEWNET), "creating a network namespace")
         try:
-            return current()
+            return open_current()
         finally:
             enter(original)
     finally:
         os.close(original)
 
 
-def name_host(name: str) -> None:
+def set_private_hostname(name: str) -> None:
     """Move the calling process into a new UTS namespace and set its hostname."""
     _check_errno(_libc.unshare(CLONE_NEWUTS), "creating a UTS namespace")
     socket.sethostname(name)
@@ -72,7 +72,7 @@ def mount(source: str, target: str, fstype: str = "", options: str = "", flags: 
     _check_errno(result, f"mounting {source} on {target}")
 
 
-def separate() -> None:
+def isolate_process() -> None:
     """Move the calling process into new mount, UTS and IPC namespaces, with private mount propagation."""
     _check_errno(_libc.unshare(_CLONE_NEWNS | CLONE_NEWUTS | _CLONE_NEWIPC), "creating mount, UTS and IPC namespaces")
     mount("", "/", flags=_MS_REC | _MS_PRIVATE)
@@ -96,7 +96,7 @@ def join(namespace: str) -> None:
 
 
 @contextmanager
-def forking_apart(namespace: str = "") -> Iterator[None]:
+def use_pid_namespace(namespace: str = "") -> Iterator[None]:
     """Fork children into the PID namespace at the given path, or into a new one, within this context."""
     if namespace:
         join(namespace)
@@ -109,9 +109,9 @@ def forking_apart(namespace: str = "") -> Iterator[None]:
 
 
 @contextmanager
-def inside(fd: int) -> Iterator[None]:
+def use_netns(fd: int) -> Iterator[None]:
     """Temporarily enter the network namespace referred to by `fd`."""
-    original = current()
+    original = open_current()
     try:
         enter(fd)
         try:
@@ -124,11 +124,11 @@ def inside(fd: int) -> Iterator[None]:
 
 def connect(source: int, target: int, address: tuple[str, int], timeout: float) -> tuple[socket.socket, socket.socket]:
     """Open a TCP connection between two namespaces and return the non-blocking (sender, receiver) sockets."""
-    with inside(target):
+    with use_netns(target):
         listener = socket.create_server(address)
     with listener:
         listener.settimeout(timeout)
-        with inside(source):
+        with use_netns(source):
             sender = socket.create_connection(address, timeout=timeout)
         receiver, _ = listener.accept()
     sender.setblocking(False)

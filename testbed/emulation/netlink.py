@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Iterator
 
-from testbed.emulation.namespaces import inside
+from testbed.emulation.namespaces import use_netns
 
 NEWLINK, DELLINK, GETLINK = 16, 17, 18
 NEWADDR = 20
@@ -36,22 +36,22 @@ _TIMEOUT = 10.0
 """Socket timeout in seconds. The kernel replies immediately, so a timeout indicates an error."""
 
 
-def attribute(kind: int, payload: bytes) -> bytes:
+def pack_attr(kind: int, payload: bytes) -> bytes:
     """Encode an attribute (struct rtattr), padded to four bytes."""
     return _ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
 
 
-def number(kind: int, value: int) -> bytes:
+def pack_u32(kind: int, value: int) -> bytes:
     """Encode a 32-bit unsigned integer attribute."""
-    return attribute(kind, struct.pack("=I", value & 0xFFFFFFFF))
+    return pack_attr(kind, struct.pack("=I", value & 0xFFFFFFFF))
 
 
-def text(kind: int, value: str) -> bytes:
+def pack_string(kind: int, value: str) -> bytes:
     """Encode a null-terminated string attribute."""
-    return attribute(kind, value.encode() + b"\0")
+    return pack_attr(kind, value.encode() + b"\0")
 
 
-def attributes(data: bytes) -> dict[int, bytes]:
+def parse_attrs(data: bytes) -> dict[int, bytes]:
     """Parse attributes into payloads by type. If a type repeats, the last one wins."""
     result: dict[int, bytes] = {}
     while len(data) >= 4:
@@ -63,12 +63,12 @@ def attributes(data: bytes) -> dict[int, bytes]:
     return result
 
 
-def link(index: int, flags: int = 0, change: int = 0) -> bytes:
+def pack_ifinfomsg(index: int, flags: int = 0, change: int = 0) -> bytes:
     """Encode the header of a link message (struct ifinfomsg)."""
     return struct.pack("=BxHiII", socket.AF_UNSPEC, 0, index, flags, change)
 
 
-def traffic(index: int, handle: int = 0, parent: int = 0) -> bytes:
+def pack_tcmsg(index: int, handle: int = 0, parent: int = 0) -> bytes:
     """Encode the header of a qdisc or class message (struct tcmsg)."""
     return struct.pack("=BxxxiIII", socket.AF_UNSPEC, index, handle, parent, 0)
 
@@ -77,7 +77,7 @@ class Netlink:
     """A NETLINK_ROUTE socket bound to one network namespace."""
 
     def __init__(self, namespace: int) -> None:
-        with inside(namespace):
+        with use_netns(namespace):
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
         self._socket.settimeout(_TIMEOUT)
         self._socket.setsockopt(_SOL_NETLINK, _CAP_ACK, 1)
@@ -168,6 +168,6 @@ def _parse_error(body: bytes, flags: int, label: str) -> OSError | None:
     if code == 0:
         return None
     # Layout: error code, request header, attributes.
-    message = attributes(body[4 + _HEADER.size :]).get(1, b"") if flags & 0x200 else b""
+    message = parse_attrs(body[4 + _HEADER.size :]).get(1, b"") if flags & 0x200 else b""
     detail = f" ({message.rstrip(bytes(1)).decode(errors='replace')})" if message else ""
     return OSError(-code, f"{label}: {os.strerror(-code)}{detail}")

@@ -36,7 +36,9 @@ class NlNode(Node):  # type: ignore[misc]
         existing = self.params.get("namespace")
         self.namespace = namespaces.create() if existing is None else existing
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(netlink.NEWLINK, 0, netlink.link(_LOOPBACK, _IFF_UP, _IFF_UP), f"{self.name}: lo up")
+        self.netlink.post(
+            netlink.NEWLINK, 0, netlink.pack_ifinfomsg(_LOOPBACK, _IFF_UP, _IFF_UP), f"{self.name}: lo up"
+        )
 
     def mountPrivateDirs(self) -> None:
         """Reject private directories, which would require a mount namespace."""
@@ -83,7 +85,7 @@ class NlNode(Node):  # type: ignore[misc]
     def _popen(self, cmd: list[str], **params: Any) -> subprocess.Popen[Any]:
         """Start a process in the node's namespace, in a new session to shield it from Ctrl-C."""
         params.setdefault("start_new_session", True)
-        with namespaces.inside(self.namespace):
+        with namespaces.use_netns(self.namespace):
             return subprocess.Popen(cmd, **params)
 
     def popen(self, *args: Any, **kwargs: Any) -> Any:
@@ -133,7 +135,7 @@ class NlNode(Node):  # type: ignore[misc]
             OSError: If the value read back differs.
         """
         path, write_error = f"/proc/sys/{key}", None
-        with namespaces.inside(self.namespace):
+        with namespaces.use_netns(self.namespace):
             try:
                 with open(path, "w") as file:
                     file.write(value)

@@ -9,7 +9,7 @@ import time
 from dataclasses import dataclass, field
 from typing import Any
 
-from testbed.emulation.namespaces import inside
+from testbed.emulation.namespaces import use_netns
 from testbed.network.plan import Expectation
 
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
@@ -19,7 +19,7 @@ _HEADER = struct.Struct("!BBHHHQ")
 """Echo message: type, code, checksum, identifier, sequence number, and the probe ID as payload."""
 _GRACE_PERIOD = 0.5
 """Time beyond the expected RTT after which a ping counts as lost, in seconds."""
-PACKET = 14 + 20 + _HEADER.size
+ECHO_SIZE = 14 + 20 + _HEADER.size
 """Size of an echo frame in bytes."""
 
 
@@ -33,7 +33,7 @@ class Probe:
     """Measured RTTs in seconds."""
 
 
-class Echoes:
+class Pinger:
     """A context manager that owns one raw ICMP socket per host."""
 
     def __init__(self, net: Any, hosts: tuple[str, ...]) -> None:
@@ -42,7 +42,7 @@ class Echoes:
         self._poll = select.poll()
         self._by_fd: dict[int, socket.socket] = {}
         for name in hosts:
-            with inside(net.get(name).namespace):
+            with use_netns(net.get(name).namespace):
                 sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
             sock.setblocking(False)
             sock.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", ~(1 << _ECHO_REPLY) & 0xFFFFFFFF))
@@ -50,7 +50,7 @@ class Echoes:
             self._sockets[name] = self._by_fd[sock.fileno()] = sock
             self._poll.register(sock, select.POLLIN)
 
-    def __enter__(self) -> Echoes:
+    def __enter__(self) -> Pinger:
         return self
 
     def __exit__(self, *_: object) -> None:

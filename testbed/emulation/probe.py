@@ -18,23 +18,23 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from testbed.emulation.namespaces import connect, inside
-from testbed.emulation.ping import PACKET, Echoes, Probe
-from testbed.network.model import FRAME, SEGMENT, Channel
+from testbed.emulation.namespaces import connect, use_netns
+from testbed.emulation.ping import ECHO_SIZE, Pinger, Probe
+from testbed.network.model import FRAME_SIZE, MSS, Channel
 from testbed.network.plan import Expectation, Plan
 from testbed.spec.run import Fidelity
 
-_MAX_PINGS = FRAME // (2 * PACKET)
+_MAX_PINGS = FRAME_SIZE // (2 * ECHO_SIZE)
 """Maximum pings in flight. Requests and replies total less than one full frame, which avoids queueing."""
 _JITTER_SAMPLES = 30
 _PORT = 50_001
-DEFAULT = Fidelity()
+DEFAULT_TOLERANCE = Fidelity()
 _CHUNK_SIZE = 256 * 1024
 _WARMUP_WINDOWS = 3
 """Windows sent before measuring. Slow start ends after two."""
 _MEASURED_BYTES = 3_000_000
 """Bytes measured per transfer, large enough to hide the granularity of GSO packets."""
-_TAIL_BYTES = 20 * SEGMENT
+_TAIL_BYTES = 20 * MSS
 """Bytes sent after the measured interval, since the tail of a transfer may be delayed by one RTT."""
 _PACING_MARGIN = 0.1
 """Maximum fraction by which the pacing rate exceeds the link rate, to saturate it with a short queue."""
@@ -75,7 +75,7 @@ class Goodput:
     """Total transfer size, including the warm-up."""
 
 
-def round_trips(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_samples: int = 1) -> tuple[RoundTrip, ...]:
+def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_samples: int = 1) -> tuple[RoundTrip, ...]:
     """Measure the RTT of every ordered host pair.
 
     Each result is the median of `min_samples` pings, or the mean of `samples` pings on paths with jitter.
@@ -83,8 +83,8 @@ def round_trips(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_sample
     probes = [Probe(expectation, index) for index, expectation in enumerate(_interleave_paths(plan))]
     lossy = any(port.channel.loss > 0 for port in plan.ports)
     rates = [port.channel.rate for port in plan.ports if port.channel.rate is not None]
-    pause = FRAME * 8 / min(rates) if rates else 0.0
-    with Echoes(net, tuple(host.name for host in plan.hosts)) as pinger:
+    pause = FRAME_SIZE * 8 / min(rates) if rates else 0.0
+    with Pinger(net, tuple(host.name for host in plan.hosts)) as pinger:
         for index in range(samples):
             pending = [probe for probe in probes if probe.expectation.jitter > 0 or index < min_samples]
             for _ in range(20 if lossy else 2):
@@ -98,7 +98,7 @@ def _interleave_paths(plan: Plan) -> list[Expectation]:
     return sorted(plan.expectations, key=lambda e: ((rank[e.target] - rank[e.source]) % len(rank), rank[e.source]))
 
 
-def _ping_all(pinger: Echoes, probes: list[Probe], pause: float) -> list[Probe]:
+def _ping_all(pinger: Pinger, probes: list[Probe], pause: float) -> list[Probe]:
     """Ping each path once, in small batches, and return the unanswered probes."""
     lost = []
     for start in range(0, len(probes), _MAX_PINGS):
@@ -116,7 +116,7 @@ def _summarise_rtt(probe: Probe) -> RoundTrip:
     return RoundTrip(expected.source, expected.target, expected.round_trip, measured, error, count)
 
 
-def goodput(
+def measure_goodput(
     net: Any, plan: Plan, source: str, target: str, size: int | None = None, max_seconds: float = math.inf
 ) -> Goodput:
     """Run a TCP transfer of `size` bytes and measure the goodput of its second half.
@@ -131,12 +131,12 @@ def goodput(
     expected = {(e.source, e.target): e for e in plan.expectations}[source, target]
     rate = expected.rate or 1e9
     bdp = rate * expected.round_trip / 8
-    ideal = None if expected.rate is None else expected.rate * SEGMENT / FRAME
+    ideal = None if expected.rate is None else expected.rate * MSS / FRAME_SIZE
     if bdp > _MAX_IN_FLIGHT:
         return Goodput(source, target, expected.bottleneck, ideal, None, 0)
     bottleneck = {port.name: port.channel for port in plan.ports}.get(expected.bottleneck or "", Channel())
     queue = bottleneck.queue or _CHUNK_SIZE
-    window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK_SIZE)) * SEGMENT / FRAME)
+    window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK_SIZE)) * MSS / FRAME_SIZE)
     warmup = _WARMUP_WINDOWS * window if size is None else size // 2
     size = warmup + round(min(_MEASURED_BYTES, rate / 8 * max_seconds)) if size is None else size
     timeout = 30 + 20 * expected.round_trip + 5 * size * 8 / rate
@@ -148,7 +148,7 @@ def goodput(
     with sender, receiver:
         # While the window opens, traffic above the link rate accumulates in the queue.
         margin = min(_PACING_MARGIN, queue / 4 / bdp) if bdp else _PACING_MARGIN
-        _clamp_window(sender, receiver, rate * SEGMENT / FRAME * (1 + margin), window)
+        _clamp_window(sender, receiver, rate * MSS / FRAME_SIZE * (1 + margin), window)
         try:
             measured = _transfer(sender, receiver, warmup, size, time.monotonic() + timeout)
         except TimeoutError:
@@ -158,7 +158,7 @@ def goodput(
     return Goodput(source, target, expected.bottleneck, ideal, measured, size)
 
 
-def bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[Expectation, ...]:
+def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[Expectation, ...]:
     """Select one host pair per bottleneck port, whose goodput measures that port's rate.
 
     Transfers cost about one CPU second per GB. If there are more than `limit` pairs, a sample of that size is drawn,
@@ -190,12 +190,12 @@ def _allow_window(namespace: int, plan: Plan, window: int) -> Iterator[None]:
         yield
         return
     setting = Path("/proc/sys", key)
-    with inside(namespace):
+    with use_netns(namespace):
         setting.write_text(f"{limits[0]} {limits[1]} {2 * window}")
     try:
         yield
     finally:
-        with inside(namespace):
+        with use_netns(namespace):
             setting.write_text(" ".join(limits))
 
 
@@ -253,7 +253,7 @@ def _send(sender: socket.socket, payload: memoryview) -> int:
 
 
 @dataclass(frozen=True)
-class Disagreement:
+class Mismatch:
     """A measurement outside the tolerance."""
 
     source: str
@@ -266,28 +266,28 @@ class Disagreement:
         return f"{self.source} to {self.target}: {self.metric} {self.measured}, expected {self.expected}"
 
 
-def disagreements(
-    rtts: tuple[RoundTrip, ...], goodputs: tuple[Goodput, ...], tolerance: Fidelity = DEFAULT
-) -> list[Disagreement]:
+def find_mismatches(
+    rtts: tuple[RoundTrip, ...], goodputs: tuple[Goodput, ...], tolerance: Fidelity = DEFAULT_TOLERANCE
+) -> list[Mismatch]:
     """Return the measurements that are out of tolerance. Jitter widens the RTT tolerance by four standard errors."""
     result = []
     for rtt in rtts:
         expected = f"{rtt.expected * 1e3:.3f} ms"
         if rtt.measured is None:
-            result.append(Disagreement(rtt.source, rtt.target, "RTT", "no reply", expected))
+            result.append(Mismatch(rtt.source, rtt.target, "RTT", "no reply", expected))
         elif abs(rtt.measured - rtt.expected) > tolerance.round_trip + 4 * rtt.uncertainty:
             measured = f"{rtt.measured * 1e3:.3f} ms"
-            result.append(Disagreement(rtt.source, rtt.target, "RTT", measured, expected))
+            result.append(Mismatch(rtt.source, rtt.target, "RTT", measured, expected))
     for flow in goodputs:
         if flow.expected is None or flow.measured is None:
             continue
         if abs(flow.measured / flow.expected - 1) > tolerance.goodput:
             measured, expected = (f"{rate / 1e6:.3f} Mbit/s" for rate in (flow.measured, flow.expected))
-            result.append(Disagreement(flow.source, flow.target, f"goodput over {flow.bottleneck}", measured, expected))
+            result.append(Mismatch(flow.source, flow.target, f"goodput over {flow.bottleneck}", measured, expected))
     return result
 
 
-def listed(mismatches: Sequence[Disagreement]) -> str:
+def format_mismatches(mismatches: Sequence[Mismatch]) -> str:
     """Format mismatches as a table."""
     rows = [("from", "to", "metric", "measured", "expected"), *(astuple(mismatch) for mismatch in mismatches)]
     widths = [max(len(row[column]) for row in rows) for column in range(5)]

@@ -16,13 +16,13 @@ import struct
 from dataclasses import dataclass
 from functools import cache
 
-from testbed.emulation.netlink import NEWQDISC, NEWTCLASS, attribute, attributes, text, traffic
+from testbed.emulation.netlink import NEWQDISC, NEWTCLASS, pack_attr, pack_string, pack_tcmsg, parse_attrs
 from testbed.emulation.queues import DISCIPLINES
-from testbed.network.model import FRAME, Channel
+from testbed.network.model import FRAME_SIZE, Channel
 from testbed.network.plan import Port
 
 ROOT = 0xFFFFFFFF
-NETEM, HTB, CLASS, QUEUE, ROOM = 0x10000, 0x20000, 0x20001, 0x30000, 0x40000
+NETEM, HTB, CLASS, QUEUE, CHILD_FIFO = 0x10000, 0x20000, 0x20001, 0x30000, 0x40000
 """Handles, encoded as `major << 16 | minor`."""
 _NETEM_BAND, _QUEUE_BAND = 0x10001, 0x30001
 
@@ -59,7 +59,7 @@ class Counters:
 
 
 @dataclass(frozen=True)
-class Part:
+class TcObject:
     """A qdisc or class, with its desired settings and the netlink request that applies them."""
 
     handle: int
@@ -69,57 +69,59 @@ class Part:
     body: bytes
 
 
-def parts(port: Port, channel: Channel) -> list[Part]:
+def build_hierarchy(port: Port, channel: Channel) -> list[TcObject]:
     """Build the qdiscs and classes that implement `channel` on a port, parents first."""
     result = [_build_netem(port, channel)] if port.delayed else []
     if channel.rate is None:
         return result
-    init = attribute(_HTB_INIT, struct.pack("=5I", 3, 10, CLASS & 0xFFFF, 0, 0))  # sets the default class
+    init = pack_attr(_HTB_INIT, struct.pack("=5I", 3, 10, CLASS & 0xFFFF, 0, 0))  # sets the default class
     result.append(_build_object(port, HTB, _NETEM_BAND if port.delayed else ROOT, "htb", {}, init))
     discipline, fifo = DISCIPLINES[channel.discipline], DISCIPLINES["fifo"]
-    stages = [(QUEUE, CLASS, discipline)] + ([] if discipline.is_leaf else [(ROOM, _QUEUE_BAND, fifo)])
-    result.append(_build_class(port, htb_settings(channel.rate)))
+    stages = [(QUEUE, CLASS, discipline)] + ([] if discipline.is_leaf else [(CHILD_FIFO, _QUEUE_BAND, fifo)])
+    result.append(_build_class(port, get_htb_settings(channel.rate)))
     for handle, parent, queue in stages:
-        result.append(_build_object(port, handle, parent, queue.kind, queue.settings(channel), queue.write(channel)))
+        result.append(_build_object(port, handle, parent, queue.kind, queue.settings(channel), queue.encode(channel)))
     return result
 
 
-def unlimited_class(port: Port) -> Part:
+def build_unlimited_class(port: Port) -> TcObject:
     """Build an effectively unlimited HTB class, which removes a rate limit without deleting any qdisc."""
-    return _build_class(port, htb_settings(8.0 * _UNLIMITED_RATE))
+    return _build_class(port, get_htb_settings(8.0 * _UNLIMITED_RATE))
 
 
-def _build_object(port: Port, handle: int, parent: int, kind: str, settings: dict[str, int], options: bytes) -> Part:
-    body = traffic(port.index, handle, parent) + text(_KIND, kind) + attribute(_OPTIONS, options)
-    return Part(handle, kind, settings, NEWTCLASS if handle == CLASS else NEWQDISC, body)
+def _build_object(
+    port: Port, handle: int, parent: int, kind: str, settings: dict[str, int], options: bytes
+) -> TcObject:
+    body = pack_tcmsg(port.index, handle, parent) + pack_string(_KIND, kind) + pack_attr(_OPTIONS, options)
+    return TcObject(handle, kind, settings, NEWTCLASS if handle == CLASS else NEWQDISC, body)
 
 
-def _build_netem(port: Port, channel: Channel) -> Part:
+def _build_netem(port: Port, channel: Channel) -> TcObject:
     """Build the netem qdisc that applies delay, jitter and loss."""
-    settings = netem_settings(port, channel)
+    settings = get_netem_settings(port, channel)
     options = struct.pack("=6I", 0, settings["limit"], settings["loss"], 0, 0, 0)
-    options += attribute(_NETEM_LATENCY64, struct.pack("=q", settings["delay"]))
-    options += attribute(_NETEM_JITTER64, struct.pack("=q", settings["jitter"]))
-    options += attribute(_NETEM_RATE, struct.pack("=IiIi", 0, 0, 0, 0))
+    options += pack_attr(_NETEM_LATENCY64, struct.pack("=q", settings["delay"]))
+    options += pack_attr(_NETEM_JITTER64, struct.pack("=q", settings["jitter"]))
+    options += pack_attr(_NETEM_RATE, struct.pack("=IiIi", 0, 0, 0, 0))
     if settings["rate"]:
-        options += attribute(_NETEM_RATE64, struct.pack("=Q", settings["rate"]))
+        options += pack_attr(_NETEM_RATE64, struct.pack("=Q", settings["rate"]))
     if settings["jitter"]:
-        options += attribute(_NETEM_DISTRIBUTION, _build_normal_table())
+        options += pack_attr(_NETEM_DISTRIBUTION, _build_normal_table())
     return _build_object(port, NETEM, ROOT, "netem", settings, options)
 
 
-def _build_class(port: Port, settings: dict[str, int]) -> Part:
+def _build_class(port: Port, settings: dict[str, int]) -> TcObject:
     """Build the HTB class that limits the rate."""
     rate = struct.pack("=BBHhHI", 0, _ETHERNET, 0, 0, 0, min(settings["rate"], 0xFFFFFFFF))
     burst = settings["burst"]
-    options = attribute(_HTB_PARAMETERS, rate + rate + struct.pack("=5I", burst, burst, settings["quantum"], 0, 0))
+    options = pack_attr(_HTB_PARAMETERS, rate + rate + struct.pack("=5I", burst, burst, settings["quantum"], 0, 0))
     if settings["rate"] > 0xFFFFFFFF:
-        options += attribute(_HTB_RATE64, struct.pack("=Q", settings["rate"]))
-        options += attribute(_HTB_CEIL64, struct.pack("=Q", settings["rate"]))
+        options += pack_attr(_HTB_RATE64, struct.pack("=Q", settings["rate"]))
+        options += pack_attr(_HTB_CEIL64, struct.pack("=Q", settings["rate"]))
     return _build_object(port, CLASS, HTB, "htb", settings, options)
 
 
-def netem_settings(port: Port, channel: Channel) -> dict[str, int]:
+def get_netem_settings(port: Port, channel: Channel) -> dict[str, int]:
     """Return netem settings: delay and jitter in ns, loss scaled to 2^32 - 1, limit in packets and rate in bytes/s.
 
     Setting any rate makes netem preserve packet order. Otherwise, reducing the delay would reorder packets, which TCP
@@ -134,30 +136,30 @@ def netem_settings(port: Port, channel: Channel) -> dict[str, int]:
     }
 
 
-def htb_settings(rate: float) -> dict[str, int]:
+def get_htb_settings(rate: float) -> dict[str, int]:
     """Return HTB settings for `rate` bit/s: rate in bytes/s, burst in ticks and quantum in bytes.
 
     An idle link may exceed its rate for one burst, so the burst is limited to one frame plus the timer slack.
     """
     byte_rate = max(1, round(rate / 8))
-    burst = FRAME / byte_rate + _TIMER_SLACK
+    burst = FRAME_SIZE / byte_rate + _TIMER_SLACK
     return {"rate": byte_rate, "burst": round(burst * 1e9 / _TICK_NS), "quantum": _QUANTUM}
 
 
-def read(body: bytes) -> tuple[int, int, str, dict[str, int], Counters]:
+def parse_message(body: bytes) -> tuple[int, int, str, dict[str, int], Counters]:
     """Parse a qdisc or class message into (interface index, handle, kind, settings, counters)."""
     _, index, handle, _, _ = struct.unpack_from("=BxxxiIII", body)
-    fields = attributes(body[20:])
+    fields = parse_attrs(body[20:])
     kind = fields[_KIND].rstrip(b"\0").decode()
     options = fields.get(_OPTIONS, b"")
-    parsers = {"netem": _parse_netem, "htb": _parse_htb} | {queue.kind: queue.read for queue in DISCIPLINES.values()}
+    parsers = {"netem": _parse_netem, "htb": _parse_htb} | {queue.kind: queue.decode for queue in DISCIPLINES.values()}
     settings = parsers[kind](options) if kind in parsers and options else {}
     return index, handle, kind, settings, _parse_counters(fields.get(_STATS2, b""))
 
 
 def _parse_netem(options: bytes) -> dict[str, int]:
     _, limit, loss = struct.unpack_from("=3I", options)
-    extra = attributes(options[24:])
+    extra = parse_attrs(options[24:])
     (delay,) = struct.unpack("=q", extra[_NETEM_LATENCY64])
     (jitter,) = struct.unpack("=q", extra[_NETEM_JITTER64])
     (rate,) = struct.unpack("=Q", extra[_NETEM_RATE64]) if _NETEM_RATE64 in extra else (0,)
@@ -165,7 +167,7 @@ def _parse_netem(options: bytes) -> dict[str, int]:
 
 
 def _parse_htb(options: bytes) -> dict[str, int]:
-    fields = attributes(options)
+    fields = parse_attrs(options)
     if _HTB_PARAMETERS not in fields:
         return {}
     parameters = fields[_HTB_PARAMETERS]
@@ -177,7 +179,7 @@ def _parse_htb(options: bytes) -> dict[str, int]:
 
 
 def _parse_counters(stats: bytes) -> Counters:
-    fields = attributes(stats)
+    fields = parse_attrs(stats)
     size, packets = struct.unpack_from("=QI", fields.get(_STATS_BASIC, bytes(16)))
     if _STATS_PACKETS64 in fields:
         (packets,) = struct.unpack("=Q", fields[_STATS_PACKETS64])

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 
-from testbed.emulation.netlink import attribute, attributes, number
+from testbed.emulation.netlink import pack_attr, pack_u32, parse_attrs
 from testbed.network.model import Channel
 
 _AVPKT = 1000
@@ -32,9 +32,9 @@ class Discipline:
     kind: str
     """Kernel name of the qdisc."""
     settings: Callable[[Channel], dict[str, int]]
-    write: Callable[[Channel], bytes]
+    encode: Callable[[Channel], bytes]
     """Function that encodes the TCA_OPTIONS payload."""
-    read: Callable[[bytes], dict[str, int]]
+    decode: Callable[[bytes], dict[str, int]]
     """Function that decodes settings from a TCA_OPTIONS payload."""
     is_leaf: bool = True
     """Whether the qdisc stores packets itself. If not, a child FIFO stores them and enforces the limit."""
@@ -67,7 +67,7 @@ def _encode_red(channel: Channel) -> bytes:
     scale, decay = _build_decay_table(weight, 8 * _AVPKT / channel.rate)
     parameters = struct.pack("=3I4B", settings["limit"], low, high, weight, 0, scale, 0)
     max_p = struct.pack("=I", round(_MAX_DROP_PROBABILITY * 2**32))
-    return attribute(_RED_PARAMETERS, parameters) + attribute(_RED_STAB, decay) + attribute(_RED_MAX_P, max_p)
+    return pack_attr(_RED_PARAMETERS, parameters) + pack_attr(_RED_STAB, decay) + pack_attr(_RED_MAX_P, max_p)
 
 
 def _compute_wlog(low: int, burst: int) -> int:
@@ -92,7 +92,7 @@ def _build_decay_table(weight: int, packet_time: float) -> tuple[int, bytes]:
 
 
 def _decode_red(options: bytes) -> dict[str, int]:
-    limit, low, high = struct.unpack_from("=3I", attributes(options)[_RED_PARAMETERS])
+    limit, low, high = struct.unpack_from("=3I", parse_attrs(options)[_RED_PARAMETERS])
     return {"limit": limit, "min": low, "max": high}
 
 
@@ -107,7 +107,9 @@ def _encode_fq_codel(channel: Channel) -> bytes:
     Unlike the guest kernel, stock kernels account for packet memory rather than length. A 60 kB limit then holds 39 kB
     of individual packets, or nearly 60 kB of GSO packets.
     """
-    return number(_LIMIT, 1_000_000) + number(_ECN, 0) + number(_BATCH, 1) + number(_MEMORY, _get_limit(channel))
+    return (
+        pack_u32(_LIMIT, 1_000_000) + pack_u32(_ECN, 0) + pack_u32(_BATCH, 1) + pack_u32(_MEMORY, _get_limit(channel))
+    )
 
 
 DISCIPLINES = {
@@ -118,7 +120,7 @@ DISCIPLINES = {
     "red": Discipline("red", _get_red_settings, _encode_red, _decode_red, is_leaf=False),
     "fq_codel": Discipline(
         "fq_codel", lambda channel: {"limit": _get_limit(channel)}, _encode_fq_codel,
-        lambda options: {"limit": struct.unpack("=I", attributes(options)[_MEMORY])[0]},
+        lambda options: {"limit": struct.unpack("=I", parse_attrs(options)[_MEMORY])[0]},
     ),
 }  # fmt: skip
 """Queueing disciplines by configuration name."""

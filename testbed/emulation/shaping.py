@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from testbed.emulation import netlink, qdisc
-from testbed.emulation.netlink import traffic
+from testbed.emulation.netlink import pack_tcmsg
 from testbed.emulation.nodes import NlNode
-from testbed.emulation.qdisc import Counters, Part
+from testbed.emulation.qdisc import Counters, TcObject
 from testbed.network.model import Channel, Link
 from testbed.network.plan import Plan, Port
 
@@ -46,7 +46,7 @@ def shape(net: Any, plan: Plan) -> None:
         ShapingError: If a setting reads back differently.
     """
     for port in plan.ports:
-        for obj in qdisc.parts(port, port.channel):
+        for obj in qdisc.build_hierarchy(port, port.channel):
             _post(net.get(port.node), port, obj, _NEW)
     for node in _list_nodes(net, plan):
         node.netlink.flush()
@@ -61,10 +61,10 @@ def verify(net: Any, plan: Plan) -> None:
     """
     settings = {node.netlink: _read_settings(node) for node in _list_nodes(net, plan)}
     for port in plan.ports:
-        _verify_port(port, qdisc.parts(port, port.channel), settings[net.get(port.node).netlink])
+        _verify_port(port, qdisc.build_hierarchy(port, port.channel), settings[net.get(port.node).netlink])
 
 
-def change(net: Any, port: Port, channel: Channel) -> None:
+def change_port(net: Any, port: Port, channel: Channel) -> None:
     """Reconfigure and verify a live port without dropping packets.
 
     A rate-limited channel must have its queue size resolved. Only differing settings are written, and qdiscs are never
@@ -76,9 +76,9 @@ def change(net: Any, port: Port, channel: Channel) -> None:
     (0.24 s at 100 kbit/s). On stock kernels, fq_codel also drops packets in excess of a reduced limit.
     """
     node = net.get(port.node)
-    current, objects = _read_settings(node, port), qdisc.parts(port, channel)
+    current, objects = _read_settings(node, port), qdisc.build_hierarchy(port, channel)
     if channel.rate is None and (port.index, qdisc.CLASS) in current:
-        objects.append(qdisc.unlimited_class(port))
+        objects.append(qdisc.build_unlimited_class(port))
     rate_changed = False
     for obj in objects:
         kind, settings = current.get((port.index, obj.handle), ("", {}))
@@ -98,14 +98,14 @@ def change_link(net: Any, plan: Plan, link: Link) -> list[tuple[Port, Channel]]:
     for port in plan.ports:
         if port.wan and port.name in (f"{link.a}>{link.b}", f"{link.b}>{link.a}"):
             channel = link.channel(port.name.partition(">")[0])
-            change(net, port, channel)
+            change_port(net, port, channel)
             if net.fabric is not None:
                 net.fabric.set_port_state(port, channel.loss < 1)  # 100% loss means the link is down
             changed.append((port, channel))
     return changed
 
 
-def port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
+def read_port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
     """Return counters by port name. All ports must have been shaped."""
     counters = {node.netlink: _read_counters(node) for node in _list_nodes(net, plan)}
     result = {}
@@ -125,7 +125,7 @@ def _list_nodes(net: Any, plan: Plan) -> list[NlNode]:
     return list({node.netlink: node for node in nodes}.values())
 
 
-def _post(node: NlNode, port: Port, obj: Part, flags: int) -> None:
+def _post(node: NlNode, port: Port, obj: TcObject, flags: int) -> None:
     """Queue the message that creates a qdisc or class, or, without flags, changes it in place."""
     label = f"{port.node} {port.interface}: {obj.kind}"
     node.netlink.post(obj.request, flags, obj.body, label + " class" * (obj.handle == qdisc.CLASS))
@@ -137,13 +137,13 @@ _Settings = dict[tuple[int, int], tuple[str, dict[str, int]]]
 def _read_settings(node: NlNode, port: Port | None = None) -> _Settings:
     """Return kind and settings of all qdiscs and classes of a node, or of one port, by interface index and handle."""
     result: _Settings = {}
-    for body in node.netlink.dump(netlink.GETQDISC, traffic(0), f"{node.name}: queues"):
-        index, handle, kind, settings, _ = qdisc.read(body)
+    for body in node.netlink.dump(netlink.GETQDISC, pack_tcmsg(0), f"{node.name}: queues"):
+        index, handle, kind, settings, _ = qdisc.parse_message(body)
         if port is None or port.index == index:
             result[index, handle] = kind, settings
     for index in [index for index, handle in result if handle == qdisc.HTB]:
-        for body in node.netlink.dump(netlink.GETTCLASS, traffic(index), f"{node.name}: classes"):
-            _, handle, kind, settings, _ = qdisc.read(body)
+        for body in node.netlink.dump(netlink.GETTCLASS, pack_tcmsg(index), f"{node.name}: classes"):
+            _, handle, kind, settings, _ = qdisc.parse_message(body)
             if handle == qdisc.CLASS:
                 result[index, handle] = kind, settings
     return result
@@ -151,13 +151,13 @@ def _read_settings(node: NlNode, port: Port | None = None) -> _Settings:
 
 def _read_counters(node: NlNode) -> dict[tuple[int, int], Counters]:
     result = {}
-    for body in node.netlink.dump(netlink.GETQDISC, traffic(0), f"{node.name}: counters"):
-        index, handle, _, _, counters = qdisc.read(body)
+    for body in node.netlink.dump(netlink.GETQDISC, pack_tcmsg(0), f"{node.name}: counters"):
+        index, handle, _, _, counters = qdisc.parse_message(body)
         result[index, handle] = counters
     return result
 
 
-def _verify_port(port: Port, objects: list[Part], actual: _Settings) -> None:
+def _verify_port(port: Port, objects: list[TcObject], actual: _Settings) -> None:
     for obj in objects:
         kind, settings = actual.get((port.index, obj.handle), ("none", {}))
         if kind != obj.kind:

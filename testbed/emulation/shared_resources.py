@@ -13,8 +13,8 @@ from collections import Counter
 from contextlib import suppress
 from typing import Any
 
-from testbed.emulation.namespaces import inside
-from testbed.emulation.netlink import attributes
+from testbed.emulation.namespaces import use_netns
+from testbed.emulation.netlink import parse_attrs
 
 LIMITS = {
     "tcp_memory_pressure": "TCP memory pressure",
@@ -104,7 +104,7 @@ class ResourceMonitor:
     def _read_counters(self) -> dict[str, int]:
         counts = Counter(self._log.count_events())
         for host in self._hosts:
-            with inside(host.namespace):
+            with use_netns(host.namespace):
                 rows = _read_rows("thread-self/net/netstat") + _read_rows("thread-self/net/snmp")
             for (group, *fields), (_, *values) in zip(rows[::2], rows[1::2], strict=True):
                 for field, value in zip(fields, values, strict=True):
@@ -117,7 +117,7 @@ class ResourceMonitor:
         # Unlike /proc/net/stat/arp_cache, netlink reports the global table in every namespace.
         request = struct.pack("=Bxxx", socket.AF_INET)
         for body in self._hosts[0].netlink.dump(_RTM_GETNEIGHTBL, request, "neighbour table"):
-            if statistics := attributes(body[len(request) :]).get(_NDTA_STATS):
+            if statistics := parse_attrs(body[len(request) :]).get(_NDTA_STATS):
                 counts["neighbour_table_overflows"] += _TABLE_FULLS.unpack_from(statistics)[0]
         return counts
 

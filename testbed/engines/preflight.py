@@ -7,44 +7,44 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
-from testbed.engines.host.checks import Need, format_needs, unmet_needs
+from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
 from testbed.errors import UserError
-from testbed.paths import SETUP
+from testbed.paths import SETUP_COMMAND
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
-ABOUT = {name: info.description for name, info in ENGINES.items()}
+ENGINE_DESCRIPTIONS = {name: info.description for name, info in ENGINES.items()}
 
 
-def refusal(engine: str, checks: Sequence[Need]) -> str | None:
+def format_engine_error(engine: str, checks: Sequence[Check]) -> str | None:
     """Return an error message that lists failed checks and alternative engines, or None if `engine` can run."""
-    if not (failed := unmet_needs(checks)):
+    if not (failed := get_failed_checks(checks)):
         return None
-    options = [f"--engine {name}" for name in ENGINES if name != engine and not unmet_needs(check_host(name))]
+    options = [f"--engine {name}" for name in ENGINES if name != engine and not get_failed_checks(check_host(name))]
     hint = f"Available engines: {', '.join(options)}" if options else ""
-    return f"the {engine} engine cannot run on this machine\n{format_needs(failed)}\n{hint}".rstrip()
+    return f"the {engine} engine cannot run on this machine\n{format_checks(failed)}\n{hint}".rstrip()
 
 
 def require_workload(runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a dataset or compute device is unavailable."""
     from testbed.compute import device
-    from testbed.workload.datasets.registry import source
+    from testbed.workload.datasets.registry import get_dataset_info
 
     for data, kind in dict.fromkeys((run.workload.data, run.torch.device) for run in runs):
-        if missing := source(data).missing() or device.missing(kind):
+        if missing := get_dataset_info(data).missing() or device.check_torch_device(kind):
             raise UserError(missing)
 
 
 def require_programs(runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a user program or its image is missing."""
-    from testbed.engines.programs.prepare import prepare
+    from testbed.engines.programs.prepare import prepare_programs
 
     for run in {run.algorithm.label: run for run in runs if run.algorithm.programs}.values():
-        prepare(run.algorithm.programs, run, run.algorithm.folder, file=run.algorithm.label)
+        prepare_programs(run.algorithm.programs, run, run.algorithm.folder, file=run.algorithm.label)
 
 
-def require_one_at_a_time(runs: Sequence[RunSpec], jobs: int | None) -> None:
+def validate_jobs(runs: Sequence[RunSpec], jobs: int | None) -> None:
     """Raise UserError if parallel jobs are requested for real-time runs."""
     if jobs not in (None, 1) and any(ENGINES[run.engine].real_time for run in runs):
         raise UserError("live runs cannot execute in parallel, as they would slow each other down; omit --jobs")
@@ -68,15 +68,17 @@ def require_engines(runs: Sequence[RunSpec]) -> Path | None:
 
 
 def _require_host_kernel(runs: list[RunSpec]) -> None:
-    from testbed.engines.live.checks import needs
-    from testbed.engines.live.run_process import live_plan
+    from testbed.engines.live.checks import check_requirements
+    from testbed.engines.live.run_process import plan_live_network
 
     if runs[0].torch.device != "cpu":
         raise UserError("the live engine supports only the CPU; omit torch: {device: ...}")
     networks = {(run.network, run.tcp, run.changes): run for run in runs}.values()
     images = {run.container.image for run in runs if run.container is not None and not run.algorithm.programs}
-    checks = needs([live_plan(run) for run in networks], sorted({run.tcp.congestion for run in runs}), sorted(images))
-    if message := refusal("live", checks):
+    checks = check_requirements(
+        [plan_live_network(run) for run in networks], sorted({run.tcp.congestion for run in runs}), sorted(images)
+    )
+    if message := format_engine_error("live", checks):
         raise UserError(message)
 
 
@@ -86,23 +88,23 @@ def require_kernel(runs: list[RunSpec]) -> Path:
     Raises:
         UserError: If it is not built, or an SDN dependency of these runs is missing.
     """
-    from testbed.emulation.sdn.checks import missing
+    from testbed.emulation.sdn.checks import check_sdn_dependencies
     from testbed.engines.virtual.kernel.build import find_kernel
 
     kernel = find_kernel()
     if kernel is None:
-        raise UserError(f"the guest kernel is not built yet; build it with: {SETUP}")
-    if any(run.network.forwarding == "sdn" for run in runs) and (message := missing()):
+        raise UserError(f"the guest kernel is not built yet; build it with: {SETUP_COMMAND}")
+    if any(run.network.forwarding == "sdn" for run in runs) and (message := check_sdn_dependencies()):
         raise UserError(message)
     return kernel
 
 
 def _require_image(name: str) -> None:
     """Unpack a worker image if necessary, and raise UserError if it lacks Python."""
-    from testbed.images.image import unpacked
+    from testbed.images.image import prepare_image
     from testbed.images.symlinks import which
 
     log_once = cache(logging.getLogger(__name__).info)
-    image = unpacked(name, lambda _: log_once("unpacking image %s (first use only)", name))
+    image = prepare_image(name, lambda _: log_once("unpacking image %s (first use only)", name))
     if which(str(image.root), "python", image.environment["PATH"]) is None:
         raise UserError(f"image {name}: python not found; workers require it, so install it in the image")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from testbed.engines.host.checks import Need
+from testbed.engines.host.checks import Check
 from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
@@ -38,12 +38,12 @@ def create_engine(
     if info.simulated:
         from testbed.engines.sim.engine import SimEngine
 
-        return SimEngine(on_progress, at_once=jobs, limit=timeout)
+        return SimEngine(on_progress, jobs=jobs, timeout=timeout)
     if run.algorithm.programs:
         from testbed.engines.programs.engine import ProgramEngine
 
         kernel = kernel if info.needs_kernel else None
-        return ProgramEngine(kernel, on_progress, at_once=jobs, limit=timeout, keep_going=keep_going)
+        return ProgramEngine(kernel, on_progress, jobs=jobs, timeout=timeout, keep_going=keep_going)
     from testbed.engines.emulated.engine import Limits
     from testbed.engines.live.engine import LiveEngine
     from testbed.engines.virtual.engine import VirtualEngine
@@ -51,19 +51,19 @@ def create_engine(
     if info.real_time:
         return LiveEngine(on_progress, limits=Limits(timeout), keep_going=keep_going)
     assert kernel is not None
-    return VirtualEngine(kernel, on_progress, at_once=jobs, limits=Limits(timeout), keep_going=keep_going)
+    return VirtualEngine(kernel, on_progress, jobs=jobs, limits=Limits(timeout), keep_going=keep_going)
 
 
-def check_host(engine: str) -> list[Need]:
+def check_host(engine: str) -> list[Check]:
     """Check the host against all requirements of an engine, including optional ones."""
     if ENGINES[engine].real_time:
         from testbed.engines.live import checks as live
 
-        return live.needs()
+        return live.check_requirements()
     if ENGINES[engine].needs_kernel:
         from testbed.engines.virtual import checks as virtual
 
-        return virtual.needs()
-    from testbed.engines.host.dependencies import python_need
+        return virtual.check_requirements()
+    from testbed.engines.host.dependencies import check_python
 
-    return [python_need()]
+    return [check_python()]

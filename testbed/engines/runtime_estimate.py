@@ -12,27 +12,27 @@ from statistics import median
 
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets.registry import source
-from testbed.workload.layout import model_bytes
+from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.layout import get_model_bytes
 
-STARTUP = 3.0
+STARTUP_TIME = 3.0
 """Seconds from boot to the start of training."""
-PROGRAMS = 30.0
+PROGRAM_TIME = 30.0
 """Seconds assumed for user programs, for which only the start-up cost is known."""
-PER_PARAMETER = 1e-9
+TIME_PER_PARAM = 1e-9
 """CPU seconds per parameter for the gradient of one sample. Convolutions take many times longer."""
-PER_BYTE = 1 / 150e6
+TIME_PER_BYTE = 1 / 150e6
 """Seconds per byte sent over an emulated network."""
-EVALUATION = 1000
+EVAL_COST = 1000
 """Approximate cost of one evaluation, in training samples."""
 
 
 def estimate(run: RunSpec) -> float:
     """Estimate a run's wall-clock seconds, up to a factor that is roughly constant across similar runs."""
     if run.algorithm.programs:
-        return PROGRAMS
+        return PROGRAM_TIME
     workload, workers = run.workload, len(run.network.workers)
-    size = model_bytes(workload.model, workload.data)
+    size = get_model_bytes(workload.model, workload.data)
     slowdowns = run.compute.slowdown or (1.0,) * workers
     steps = sum(run.horizon.time / (max(run.compute.step, 1e-3) * factor) for factor in slowdowns)
     rounds = math.inf
@@ -41,10 +41,10 @@ def estimate(run: RunSpec) -> float:
         steps = min(steps, rounds * run.algorithm.hyper.get("local_steps", 1))
     steps = min(steps, (run.last_sample or math.inf) / workload.batch)
     evaluations = run.horizon.time / run.horizon.evaluate_every
-    samples = workload.batch * steps + EVALUATION * evaluations * (1 if source(workload.data).classes else 0.1)
+    samples = workload.batch * steps + EVAL_COST * evaluations * (1 if get_dataset_info(workload.data).classes else 0.1)
     capacity = sum((channel.rate or 1e9) / 8 for link in run.network.links for channel in link.ports.values())
     sent = min(capacity * run.horizon.time, 2 * min(steps, rounds) * (size + workload.padding(size, size)))
-    return STARTUP + samples * size / 4 * PER_PARAMETER + sent * PER_BYTE * ENGINES[run.engine].emulated
+    return STARTUP_TIME + samples * size / 4 * TIME_PER_PARAM + sent * TIME_PER_BYTE * ENGINES[run.engine].emulated
 
 
 class Forecast:
@@ -56,30 +56,30 @@ class Forecast:
         """Median ratio of measured to estimated time, by engine and algorithm."""
 
     @property
-    def learnt(self) -> bool:
+    def calibrated(self) -> bool:
         """Whether at least one finished run has been recorded."""
         return bool(self._ratios)
 
-    def learn(self, run: RunSpec, seconds: float) -> None:
+    def update(self, run: RunSpec, seconds: float) -> None:
         """Record the measured duration of a finished run."""
         scale = seconds / estimate(run)
         for key in ((run.engine, run.algorithm.name), (run.engine, "")):
             self._ratios[key].append(scale)
             self._scales[key] = median(self._ratios[key])
 
-    def scale(self, run: RunSpec) -> float:
+    def get_scale(self, run: RunSpec) -> float:
         """Return the calibration factor for a run."""
         return self._scales.get((run.engine, run.algorithm.name)) or self._scales.get((run.engine, "")) or 1.0
 
-    def seconds(self, run: RunSpec) -> float:
+    def predict(self, run: RunSpec) -> float:
         """Predict the wall-clock seconds of a run."""
-        return estimate(run) * self.scale(run)
+        return estimate(run) * self.get_scale(run)
 
-    def makespan(self, runs: Sequence[RunSpec], jobs: int) -> float:
+    def predict_makespan(self, runs: Sequence[RunSpec], jobs: int) -> float:
         """Predict the total wall-clock seconds of these runs with `jobs` in parallel."""
-        return makespan([self.seconds(run) for run in runs], jobs)
+        return estimate_makespan([self.predict(run) for run in runs], jobs)
 
 
-def makespan(durations: Sequence[float], jobs: int) -> float:
+def estimate_makespan(durations: Sequence[float], jobs: int) -> float:
     """Return a lower bound on the makespan with `jobs` parallel runs."""
     return max([0.0, sum(durations) / jobs, *durations])

@@ -12,9 +12,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from multiprocessing import connection
 from typing import TypeVar
 
-from testbed.compute.service import ServiceDied
+from testbed.compute.service import ComputeServiceError
 from testbed.engines.host.signals import defer_signals
-from testbed.engines.host.suspension import Pauses
+from testbed.engines.host.suspension import SuspensionDetector
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
@@ -98,7 +98,7 @@ def schedule_runs(
     Returns:
         The number of failed runs.
     """
-    queue, pauses = deque(work), Pauses()
+    queue, pauses = deque(work), SuspensionDetector()
     running: list[Handle] = []
     try:
         while queue or running:
@@ -107,14 +107,14 @@ def schedule_runs(
                 log.debug("starting %s on the %s engine", handle.folder.path, handle.run.engine)
                 with _supervise(handle, running, on_progress):
                     handle.start()
-            readable, pause = wait(running), pauses.since_last_turn()
+            readable, pause = wait(running), pauses.poll()
             for handle in list(running):
                 handle.start_time += pause
                 with _supervise(handle, running, on_progress):
                     handle.poll(handle.fd in readable)
                     if not handle.finished and handle.elapsed > timeout:
                         handle.time_out(timeout)
-    except ServiceDied as error:
+    except ComputeServiceError as error:
         reason = f"the compute service died: {error}"
         _abort(running, on_progress, reason)
         for run, folder in queue:
@@ -131,7 +131,7 @@ def _supervise(handle: Handle, running: list[Handle], on_progress: ProgressCallb
     """Fail the run if the body raises, report its progress, and close it once it has finished."""
     try:
         yield
-    except ServiceDied:
+    except ComputeServiceError:
         raise
     except Exception as error:
         handle.fail(f"{type(error).__name__}: {error}\n{traceback.format_exc()}")

@@ -17,24 +17,24 @@ from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
 
-from testbed.images.errors import ImageFault
+from testbed.images.errors import ImageError
 
-DOCKER, OCI = "manifest.json", "index.json"
-SYSTEM, PROCESSOR = "linux", "amd64"
+DOCKER_MANIFEST, OCI_INDEX = "manifest.json", "index.json"
+GUEST_OS, GUEST_ARCH = "linux", "amd64"
 """Platform of the guests."""
-HOW = "docker save NAME -o image.tar"
+SAVE_COMMAND = "docker save NAME -o image.tar"
 
 
 @dataclass(frozen=True)
-class Description:
+class ImageConfig:
     """The relevant fields of an image configuration."""
 
-    layers: tuple[str, ...]
+    diff_ids: tuple[str, ...]
     """DiffIDs (digests of the uncompressed layers), base layer first."""
     environment: Mapping[str, str]
 
 
-class Files:
+class ArchiveReader:
     """Uniform read access to the files in a tar archive or directory."""
 
     def __init__(self, path: Path) -> None:
@@ -60,11 +60,11 @@ class Files:
             raise KeyError(name)
         return file
 
-    def json(self, name: str) -> Any:
+    def read_json(self, name: str) -> Any:
         with self.open(name) as file:
             return json.load(file)
 
-    def has(self, name: str) -> bool:
+    def exists(self, name: str) -> bool:
         try:
             self.open(name).close()
         except KeyError:
@@ -81,95 +81,99 @@ def _normalise(name: str) -> str:
 
 
 @dataclass(frozen=True)
-class Saved:
+class ImageArchive:
     """An open image archive or layout directory."""
 
-    files: Files
-    description: Description
+    files: ArchiveReader
+    config: ImageConfig
     layers: Sequence[str]
     """File names of the layers, base layer first."""
-    identity: str
+    image_id: str
     """Digest of the configuration, which is the image ID in Docker's classic image store."""
 
     def list_ids(self) -> list[str]:
         """Return the possible Docker IDs of the image. The containerd store uses a digest from the OCI index."""
         try:
-            (descriptor,) = {entry["digest"] for entry in self.files.json(OCI)["manifests"]}
+            (descriptor,) = {entry["digest"] for entry in self.files.read_json(OCI_INDEX)["manifests"]}
         except (KeyError, TypeError, ValueError):
-            return [self.identity]
-        return [self.identity, descriptor]
+            return [self.image_id]
+        return [self.image_id, descriptor]
 
 
 @contextmanager
-def saved(path: Path) -> Iterator[Saved]:
+def open_archive(path: Path) -> Iterator[ImageArchive]:
     """Open an image archive or layout directory.
 
     Raises:
         ImageError: If the path is unreadable or does not contain exactly one valid image.
     """
     try:
-        files = Files(path)
+        files = ArchiveReader(path)
     except FileNotFoundError:
-        raise ImageFault(f"image {path} not found; create one with: {HOW}") from None
+        raise ImageError(f"image {path} not found; create one with: {SAVE_COMMAND}") from None
     except OSError as error:
-        raise ImageFault(f"cannot read image {path}: {error.strerror}") from None
+        raise ImageError(f"cannot read image {path}: {error.strerror}") from None
     except tarfile.TarError:
         compressed = path.suffix in (".gz", ".tgz", ".zst", ".xz", ".bz2")
-        hint = "decompress it first" if compressed else f"create one with: {HOW}"
-        raise ImageFault(f"{path} is not an image archive; {hint}") from None
+        hint = "decompress it first" if compressed else f"create one with: {SAVE_COMMAND}"
+        raise ImageError(f"{path} is not an image archive; {hint}") from None
     try:
         try:
-            image = _read_docker(files) if files.has(DOCKER) else _read_oci(files)
+            image = _read_docker(files) if files.exists(DOCKER_MANIFEST) else _read_oci(files)
         except KeyError as key_error:
-            raise ImageFault(f"invalid image {path}: missing {key_error.args[0]}; create one with: {HOW}") from None
+            raise ImageError(
+                f"invalid image {path}: missing {key_error.args[0]}; create one with: {SAVE_COMMAND}"
+            ) from None
         except (tarfile.TarError, EOFError, RecursionError) as error:
-            raise ImageFault(f"{path} is truncated or corrupt ({error}); recreate it with: {HOW}") from None
+            raise ImageError(f"{path} is truncated or corrupt ({error}); recreate it with: {SAVE_COMMAND}") from None
         except OSError as error:
-            raise ImageFault(f"cannot read image {path}: {error.strerror or error}") from None
+            raise ImageError(f"cannot read image {path}: {error.strerror or error}") from None
         except (TypeError, ValueError, AttributeError) as error:
-            raise ImageFault(f"invalid image {path}: {error}; create one with: {HOW}") from None
+            raise ImageError(f"invalid image {path}: {error}; create one with: {SAVE_COMMAND}") from None
         yield image
     finally:
         files.close()
 
 
-def described(
+def parse_config(
     name: object, os_name: str, arch: str, layers: Sequence[str], environment: Sequence[str] | None
-) -> Description:
+) -> ImageConfig:
     """Build the configuration of image `name` from its raw fields.
 
     Raises:
         ImageError: If the image is for an unsupported platform.
     """
-    if (os_name, arch) != (SYSTEM, PROCESSOR):
-        raise ImageFault(f"image {name} has unsupported platform {os_name}/{arch}; use {SYSTEM}/{PROCESSOR}")
+    if (os_name, arch) != (GUEST_OS, GUEST_ARCH):
+        raise ImageError(f"image {name} has unsupported platform {os_name}/{arch}; use {GUEST_OS}/{GUEST_ARCH}")
     pairs = (variable.partition("=") for variable in environment or ())
-    return Description(tuple(layers), {name: value for name, _, value in pairs})
+    return ImageConfig(tuple(layers), {name: value for name, _, value in pairs})
 
 
-def _read_docker(files: Files) -> Saved:
-    images = files.json(DOCKER)
+def _read_docker(files: ArchiveReader) -> ImageArchive:
+    images = files.read_json(DOCKER_MANIFEST)
     if len(images) != 1:
         names = ", ".join(tag for image in images for tag in image["RepoTags"] or ())
-        raise ImageFault(f"{files.path} contains {len(images)} images ({names}); save only one")
+        raise ImageError(f"{files.path} contains {len(images)} images ({names}); save only one")
     return _read_image(files, images[0]["Config"], images[0]["Layers"])
 
 
-def _read_oci(files: Files) -> Saved:
-    manifests = {_locate_blob(entry): entry for entry in _find_manifests(files, files.json(OCI))}
+def _read_oci(files: ArchiveReader) -> ImageArchive:
+    manifests = {_locate_blob(entry): entry for entry in _find_manifests(files, files.read_json(OCI_INDEX))}
     if len(manifests) != 1:
-        raise ImageFault(f"{files.path} contains {len(manifests)} images for {SYSTEM}/{PROCESSOR}; save only one")
-    manifest = files.json(next(iter(manifests)))
+        raise ImageError(f"{files.path} contains {len(manifests)} images for {GUEST_OS}/{GUEST_ARCH}; save only one")
+    manifest = files.read_json(next(iter(manifests)))
     return _read_image(files, _locate_blob(manifest["config"]), [_locate_blob(layer) for layer in manifest["layers"]])
 
 
-def _find_manifests(files: Files, index: Any) -> Iterator[Any]:
+def _find_manifests(files: ArchiveReader, index: Any) -> Iterator[Any]:
     """Yield the manifest descriptors for the guest platform, recursing into nested indexes."""
     for entry in index["manifests"]:
-        platform = entry.get("platform") or {"os": SYSTEM, "architecture": PROCESSOR}
-        if (platform["os"], platform["architecture"]) != (SYSTEM, PROCESSOR) or not files.has(_locate_blob(entry)):
+        platform = entry.get("platform") or {"os": GUEST_OS, "architecture": GUEST_ARCH}
+        if (platform["os"], platform["architecture"]) != (GUEST_OS, GUEST_ARCH) or not files.exists(
+            _locate_blob(entry)
+        ):
             continue  # a multi-platform index may reference blobs that were not saved
-        content = files.json(_locate_blob(entry))
+        content = files.read_json(_locate_blob(entry))
         if "manifests" in content:
             yield from _find_manifests(files, content)
         else:
@@ -180,15 +184,15 @@ def _locate_blob(descriptor: Any) -> str:
     return f"blobs/{descriptor['digest'].replace(':', '/')}"
 
 
-def _read_image(files: Files, config_name: str, layers: Sequence[str]) -> Saved:
+def _read_image(files: ArchiveReader, config_name: str, layers: Sequence[str]) -> ImageArchive:
     with files.open(config_name) as file:
         raw = file.read()
     content = json.loads(raw)
     environment = (content.get("config") or {}).get("Env")
     digests = content["rootfs"]["diff_ids"]
-    config = described(files.path, content["os"], content["architecture"], digests, environment)
-    if len(config.layers) != len(layers):
-        raise ValueError(f"expected {len(config.layers)} layers, got {len(layers)}")
+    config = parse_config(files.path, content["os"], content["architecture"], digests, environment)
+    if len(config.diff_ids) != len(layers):
+        raise ValueError(f"expected {len(config.diff_ids)} layers, got {len(layers)}")
     for name in layers:
         files.open(name).close()  # detects truncation at a member boundary
-    return Saved(files, config, layers, f"sha256:{hashlib.sha256(raw).hexdigest()}")
+    return ImageArchive(files, config, layers, f"sha256:{hashlib.sha256(raw).hexdigest()}")

@@ -18,37 +18,37 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
-from testbed.images.archive import Saved
-from testbed.images.errors import ImageFault
-from testbed.images.layers import AT_ONCE, Readable, add_layer
+from testbed.images.archive import ImageArchive
+from testbed.images.errors import ImageError
+from testbed.images.layers import CHUNK_SIZE, Readable, apply_layer
 from testbed.locks import lock_file
-from testbed.paths import cache_folder
+from testbed.paths import get_cache_dir
 
-Progress = Callable[[float], None]
+ProgressCallback = Callable[[float], None]
 """Callback that receives the completed fraction, from 0 to 1."""
 GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 """Magic numbers of the supported compression formats."""
 
 
-def images_folder() -> Path:
+def get_images_dir() -> Path:
     """Create and return the cache directory. It has mode 0700, because images contain world-writable directories."""
-    folder = cache_folder() / "images"
+    folder = get_cache_dir() / "images"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     return folder
 
 
-def root_of(layers: Sequence[str]) -> Path:
+def get_rootfs_path(layers: Sequence[str]) -> Path:
     """Return the cache path of the root filesystem with the given DiffIDs. The path need not exist."""
-    return images_folder() / hashlib.sha256(" ".join(layers).encode()).hexdigest()[:32]
+    return get_images_dir() / hashlib.sha256(" ".join(layers).encode()).hexdigest()[:32]
 
 
-def unpack(image: Saved, name: str, progress: Progress) -> None:
+def unpack(image: ImageArchive, name: str, progress: ProgressCallback) -> None:
     """Unpack an image into the cache, unless it is already cached.
 
     Raises:
         ImageError: If unpacking fails. The message refers to the image as `name`.
     """
-    root = root_of(image.description.layers)
+    root = get_rootfs_path(image.config.diff_ids)
     with lock_file(root.with_suffix(".lock")):
         if root.is_dir():  # unpacked concurrently by another process
             return
@@ -59,34 +59,34 @@ def unpack(image: Saved, name: str, progress: Progress) -> None:
             _apply_layers(image, staging, progress)
             staging.rename(root)
         except (OSError, EOFError, zlib.error, tarfile.TarError) as error:
-            raise ImageFault(f"cannot unpack {name} to {images_folder()}: {error}") from None
+            raise ImageError(f"cannot unpack {name} to {get_images_dir()}: {error}") from None
         finally:
             shutil.rmtree(staging, ignore_errors=True)
 
 
-def half_unpacked() -> Iterator[Path]:
+def find_partial_images() -> Iterator[Path]:
     """Yield orphaned staging directories, holding the lock of each until the iterator advances."""
-    for staging in (cache_folder() / "images").glob("*.part"):
+    for staging in (get_cache_dir() / "images").glob("*.part"):
         with suppress(BlockingIOError), lock_file(staging.with_suffix(".lock"), blocking=False):
             yield staging
 
 
-def _apply_layers(image: Saved, root: Path, progress: Progress) -> None:
+def _apply_layers(image: ImageArchive, root: Path, progress: ProgressCallback) -> None:
     sizes = [_get_size(image, name) for name in image.layers]
     offset = 0
-    for name, digest, size in zip(image.layers, image.description.layers, sizes, strict=True):
+    for name, digest, size in zip(image.layers, image.config.diff_ids, sizes, strict=True):
         with image.files.open(name) as blob, _decompress(blob) as archive:
             layer = _HashingReader(archive)
-            for _ in add_layer(root, layer):
+            for _ in apply_layer(root, layer):
                 progress((offset + blob.tell()) / sum(sizes))
-            while layer.read(AT_ONCE):  # the digest includes the trailing padding
+            while layer.read(CHUNK_SIZE):  # the digest includes the trailing padding
                 pass
         if layer.digest != digest:
             raise tarfile.ReadError(f"layer {name} is corrupt (digest mismatch)")
         offset += size
 
 
-def _get_size(image: Saved, name: str) -> int:
+def _get_size(image: ImageArchive, name: str) -> int:
     with image.files.open(name) as file:
         return file.seek(0, os.SEEK_END)
 
@@ -123,8 +123,8 @@ def _decompress_zstd(file: IO[bytes]) -> Iterator[Readable]:
     """Decompress with the `zstd` program, since the standard library lacks support for the format."""
     if shutil.which("zstd") is None:
         raise tarfile.CompressionError("a layer is zstd-compressed, but zstd was not found; install zstd")
-    with tempfile.TemporaryFile(dir=images_folder()) as copy:  # the layer may be embedded in a larger archive
-        shutil.copyfileobj(file, copy, AT_ONCE)
+    with tempfile.TemporaryFile(dir=get_images_dir()) as copy:  # the layer may be embedded in a larger archive
+        shutil.copyfileobj(file, copy, CHUNK_SIZE)
         copy.seek(0)
         with subprocess.Popen(["zstd", "--decompress", "--stdout"], stdin=copy, stdout=subprocess.PIPE) as process:
             assert process.stdout is not None

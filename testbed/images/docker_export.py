@@ -10,16 +10,16 @@ from typing import Any
 
 import docker
 
-from testbed.images.archive import HOW, Description, Saved, described, saved
-from testbed.images.cache import Progress, images_folder
-from testbed.images.errors import ImageFault
+from testbed.images.archive import SAVE_COMMAND, ImageArchive, ImageConfig, open_archive, parse_config
+from testbed.images.cache import ProgressCallback, get_images_dir
+from testbed.images.errors import ImageError
 
 TIMEOUT = 600
 """API timeout in seconds. Some Docker versions respond only after assembling the entire image."""
 
 
 @contextmanager
-def asked(name: str) -> Iterator[Any]:
+def open_docker_image(name: str) -> Iterator[Any]:
     """Look up an image in the Docker daemon.
 
     Raises:
@@ -29,42 +29,42 @@ def asked(name: str) -> Iterator[Any]:
     try:
         client = docker.from_env(timeout=TIMEOUT)
     except (docker.errors.DockerException, OSError):
-        raise ImageFault(f"cannot get image {name}: the Docker daemon is unreachable; {save_hint}") from None
+        raise ImageError(f"cannot get image {name}: the Docker daemon is unreachable; {save_hint}") from None
     try:
         yield client.images.get(name)
     except docker.errors.ImageNotFound:
         pull_hint = f"run `docker pull {name}`, or specify an archive by path, such as ./image.tar"
-        raise ImageFault(f"the Docker daemon has no image {name}; {pull_hint}") from None
+        raise ImageError(f"the Docker daemon has no image {name}; {pull_hint}") from None
     except (docker.errors.DockerException, OSError) as error:
-        raise ImageFault(f"the Docker daemon cannot export image {name} ({error}); {save_hint}") from None
+        raise ImageError(f"the Docker daemon cannot export image {name} ({error}); {save_hint}") from None
     finally:
         client.close()
 
 
-def description_of(name: str, image: Any) -> Description:
+def get_image_config(name: str, image: Any) -> ImageConfig:
     """Return the configuration of a Docker SDK image."""
     attrs = image.attrs
-    return described(name, attrs["Os"], attrs["Architecture"], attrs["RootFS"]["Layers"], attrs["Config"].get("Env"))
+    return parse_config(name, attrs["Os"], attrs["Architecture"], attrs["RootFS"]["Layers"], attrs["Config"].get("Env"))
 
 
 @contextmanager
-def handed_out(image: Any, progress: Progress) -> Iterator[Saved]:
+def export_image(image: Any, progress: ProgressCallback) -> Iterator[ImageArchive]:
     """Export an image to an anonymous temporary file and open it as an archive."""
-    with tempfile.TemporaryFile(dir=images_folder()) as file:
+    with tempfile.TemporaryFile(dir=get_images_dir()) as file:
         for chunk in image.save():
             file.write(chunk)
             progress(min(1.0, file.tell() / max(1, image.attrs["Size"])))
         file.flush()
-        with saved(Path(f"/proc/self/fd/{file.fileno()}")) as archive:
+        with open_archive(Path(f"/proc/self/fd/{file.fileno()}")) as archive:
             yield archive
 
 
-def handed_in(path: str) -> str:
+def import_image(path: str) -> str:
     """Load an image archive into the daemon, unless already present, and return the image ID."""
-    with saved(Path(path)) as archive:
+    with open_archive(Path(path)) as archive:
         candidates = archive.list_ids()
     if Path(path).is_dir():
-        raise ImageFault(f"{path} is a directory, but Docker requires an archive; create one with: {HOW}")
+        raise ImageError(f"{path} is a directory, but Docker requires an archive; create one with: {SAVE_COMMAND}")
     try:
         with closing(docker.from_env(timeout=TIMEOUT)) as client:
             for candidate in candidates:
@@ -74,7 +74,7 @@ def handed_in(path: str) -> str:
                 loaded = client.images.load(file)
     except (docker.errors.DockerException, OSError) as error:
         hint = f"check it with: docker load -i {path}"
-        raise ImageFault(f"the Docker daemon cannot load {path} ({error}); {hint}") from None
+        raise ImageError(f"the Docker daemon cannot load {path} ({error}); {hint}") from None
     if not loaded:
-        raise ImageFault(f"the Docker daemon found no image in {path}; create one with: {HOW}")
+        raise ImageError(f"the Docker daemon found no image in {path}; create one with: {SAVE_COMMAND}")
     return str(loaded[0].id)

@@ -5,5 +5,5 @@ from __future__ import annotations
 from testbed.errors import UserError
 
 
-class ImageFault(UserError):
+class ImageError(UserError):
     """A container image is missing, invalid or unsupported."""

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.images.archive import Description, saved
-from testbed.images.cache import Progress, root_of, unpack
+from testbed.images.archive import ImageConfig, open_archive
+from testbed.images.cache import ProgressCallback, get_rootfs_path, unpack
 
-PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """Docker's default PATH for images that do not set one."""
 
 
@@ -22,7 +22,7 @@ class Image:
     environment: Mapping[str, str]
 
 
-def unpacked(name: str, progress: Progress = lambda done: None) -> Image:
+def prepare_image(name: str, progress: ProgressCallback = lambda done: None) -> Image:
     """Return an image from the cache, unpacking it first if necessary.
 
     Args:
@@ -33,19 +33,19 @@ def unpacked(name: str, progress: Progress = lambda done: None) -> Image:
         ImageError: If the image cannot be found or unpacked.
     """
     if name.startswith("/"):
-        with saved(Path(name)) as image:
-            if not root_of(image.description.layers).is_dir():
+        with open_archive(Path(name)) as image:
+            if not get_rootfs_path(image.config.diff_ids).is_dir():
                 unpack(image, name, progress)
-            return _make_image(name, image.description)
-    from testbed.images.docker_export import asked, description_of, handed_out
+            return _make_image(name, image.config)
+    from testbed.images.docker_export import export_image, get_image_config, open_docker_image
 
-    with asked(name) as docker_image:
-        config = description_of(name, docker_image)
-        if not root_of(config.layers).is_dir():
-            with handed_out(docker_image, lambda done: progress(done / 2)) as image:
+    with open_docker_image(name) as docker_image:
+        config = get_image_config(name, docker_image)
+        if not get_rootfs_path(config.diff_ids).is_dir():
+            with export_image(docker_image, lambda done: progress(done / 2)) as image:
                 unpack(image, name, lambda done: progress((1 + done) / 2))
         return _make_image(name, config)
 
 
-def _make_image(name: str, config: Description) -> Image:
-    return Image(name, root_of(config.layers), {"PATH": PATH, **config.environment})
+def _make_image(name: str, config: ImageConfig) -> Image:
+    return Image(name, get_rootfs_path(config.diff_ids), {"PATH": DEFAULT_PATH, **config.environment})

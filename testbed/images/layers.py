@@ -14,14 +14,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
-from testbed.images.symlinks import inside
+from testbed.images.symlinks import resolve_in_root
 
-HIDDEN = ".wh."
+WHITEOUT_PREFIX = ".wh."
 """Prefix of a whiteout file, which deletes the named entry from lower layers."""
-OPAQUE = ".wh..wh..opq"
+OPAQUE_WHITEOUT = ".wh..wh..opq"
 """Name of an opaque whiteout, which hides all lower-layer entries of its directory."""
-AT_ONCE = 1 << 20
-LATEST = 1 << 33
+CHUNK_SIZE = 1 << 20
+MAX_MTIME = 1 << 33
 """Upper bound on modification times in seconds, to stay within filesystem limits."""
 
 
@@ -31,7 +31,7 @@ class Readable(Protocol):
     def read(self, size: int, /) -> bytes: ...
 
 
-def add_layer(root: Path, layer: Readable) -> Iterator[None]:
+def apply_layer(root: Path, layer: Readable) -> Iterator[None]:
     """Apply a layer to the directory `root`, yielding after each entry.
 
     Raises:
@@ -39,7 +39,7 @@ def add_layer(root: Path, layer: Readable) -> Iterator[None]:
         TarError: If the layer is malformed.
     """
     extractor = _LayerExtractor(str(root))
-    with tarfile.open(fileobj=layer, mode="r|", bufsize=AT_ONCE) as archive:  # type: ignore[call-overload]
+    with tarfile.open(fileobj=layer, mode="r|", bufsize=CHUNK_SIZE) as archive:  # type: ignore[call-overload]
         for member in archive:
             extractor.add(member, archive)
             yield
@@ -59,12 +59,12 @@ class _LayerExtractor:
             return
         os.makedirs(folder, exist_ok=True)
         path = f"{folder}/{name}"
-        if name == OPAQUE:
+        if name == OPAQUE_WHITEOUT:
             for entry in os.listdir(folder):
                 self._apply_whiteout(f"{folder}/{entry}")
-        elif name.startswith(HIDDEN):
-            target = name.removeprefix(HIDDEN)
-            if target not in ("", ".", "..") and not target.startswith(HIDDEN):  # .wh..wh.* is tool metadata
+        elif name.startswith(WHITEOUT_PREFIX):
+            target = name.removeprefix(WHITEOUT_PREFIX)
+            if target not in ("", ".", "..") and not target.startswith(WHITEOUT_PREFIX):  # .wh..wh.* is tool metadata
                 self._apply_whiteout(f"{folder}/{target}")
         elif member.isdir() or member.isreg() or member.issym() or member.islnk():
             self._mark_added(path)
@@ -73,7 +73,7 @@ class _LayerExtractor:
     def _resolve(self, name: str) -> tuple[str, str]:
         """Return the host directory and base name of an entry."""
         parent, _, basename = os.path.normpath("/" + name.lstrip("/")).rpartition("/")
-        return inside(self._root, parent), basename
+        return resolve_in_root(self._root, parent), basename
 
     def _mark_added(self, path: str) -> None:
         while path not in self._added:
@@ -94,9 +94,9 @@ class _LayerExtractor:
             source = archive.extractfile(member)
             assert source is not None
             with open(path, "xb") as file:
-                shutil.copyfileobj(source, file, AT_ONCE)
+                shutil.copyfileobj(source, file, CHUNK_SIZE)
                 os.fchmod(file.fileno(), member.mode & 0o777 | 0o600)
-            mtime = min(max(member.mtime, 0), LATEST)  # Python validates cached bytecode by mtime
+            mtime = min(max(member.mtime, 0), MAX_MTIME)  # Python validates cached bytecode by mtime
             os.utime(path, (mtime, mtime))
 
     def _apply_whiteout(self, path: str) -> None:

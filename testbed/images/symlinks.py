@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import os
 
-MOST_LINKS = 40
+MAX_SYMLINKS = 40
 """Maximum number of symbolic links followed per path, as in Linux."""
 
 
-def inside(root: str, path: str) -> str:
+def resolve_in_root(root: str, path: str) -> str:
     """Resolve `path` within `root`, following symbolic links, and return the host path. It need not exist.
 
     Raises:
@@ -32,7 +32,7 @@ def inside(root: str, path: str) -> str:
             resolved = f"{resolved}/{part}"
             continue
         num_links += 1
-        if num_links > MOST_LINKS:
+        if num_links > MAX_SYMLINKS:
             raise OSError(f"{path}: too many levels of symbolic links")
         if target.startswith("/"):
             resolved = root
@@ -44,7 +44,7 @@ def which(root: str, program: str, path: str) -> str | None:
     """Return the in-image path of an executable, or None. Names without a slash are searched for in `path`."""
     folders = [""] if "/" in program else path.split(":")
     for file in (os.path.join(folder, program) for folder in folders):
-        resolved = inside(root, file)
+        resolved = resolve_in_root(root, file)
         if os.path.isfile(resolved) and os.access(resolved, os.X_OK):
             return file
     return None

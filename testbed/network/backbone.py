@@ -18,11 +18,11 @@ class Backbone:
     name: str
     sites: tuple[str, ...]
     links: tuple[Link, ...]
-    places: Mapping[str, tuple[float, float]] = field(default_factory=dict)
+    coordinates: Mapping[str, tuple[float, float]] = field(default_factory=dict)
     """Latitude and longitude in degrees, by site, where known."""
     routes: str = "least-delay"
     """Routing policy; see `Network.routes`."""
-    others: Mapping[str, str] = field(default_factory=dict)
+    aliases: Mapping[str, str] = field(default_factory=dict)
     """Site names by lower-case alias."""
     note: str = ""
     """Description of any parts of the source file that were skipped."""
@@ -38,7 +38,7 @@ class Backbone:
         return replace(self, links=tuple(links))
 
 
-def by_rank(sites: tuple[str, ...]) -> tuple[str, ...]:
+def sort_by_rank(sites: tuple[str, ...]) -> tuple[str, ...]:
     """Return the sites in worker assignment order.
 
     Sites are sorted by rank if all have host names (`w1`, `w2`, ..., `server`), so that a matrix measured between such
@@ -48,13 +48,13 @@ def by_rank(sites: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted(sites, key=hosts.index)) if set(sites) <= set(hosts) else sites
 
 
-def round_robin(sites: tuple[str, ...], workers: int) -> dict[str, int]:
+def assign_round_robin(sites: tuple[str, ...], workers: int) -> dict[str, int]:
     """Distribute workers round-robin and return the number per site."""
     quotient, remainder = divmod(workers, len(sites))
     return {site: quotient + (index < remainder) for index, site in enumerate(sites)}
 
 
-def with_hosts(backbone: Backbone, workers: Mapping[str, int], server: str, lan: Channel, name: str) -> Network:
+def place_hosts(backbone: Backbone, workers: Mapping[str, int], server: str, lan: Channel, name: str) -> Network:
     """Build a network from a backbone by adding hosts.
 
     Args:

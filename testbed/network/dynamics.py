@@ -12,16 +12,16 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, TypeAlias
 
-from testbed.network.link_state import Effect, timeline
+from testbed.network.link_state import Effect, build_timeline
 from testbed.network.model import Change, Network
 
 if TYPE_CHECKING:  # also imported by guests that only build the network
     import numpy as np
 
-HOURS = 24
+STEPS_PER_DAY = 24
 """Resolution of the diurnal cycle. Each step changes the rate by at most 1/7 of its range."""
 
-Ends: TypeAlias = Sequence[tuple[str, str]]
+SitePairs: TypeAlias = Sequence[tuple[str, str]]
 """Links as pairs of site names."""
 
 
@@ -37,21 +37,21 @@ class Event:
     """Trace samples as (time, rate). Rate 0 is an outage, and the last sample only marks the end."""
 
 
-def changes(
+def expand_events(
     network: Network, events: Sequence[Event], rngs: Sequence[np.random.Generator], horizon: float
 ) -> tuple[Change, ...]:
     """Expand events into the link changes before `horizon`, using one RNG per event."""
     effects: list[Effect] = []
     for event, rng in zip(events, rngs, strict=True):
         if event.kind == "trace":
-            effects += trace(event.links, event.steps, horizon)
+            effects += expand_trace(event.links, event.steps, horizon)
         else:
             effects += KINDS[event.kind](event.links, rng, horizon, **event.numbers)
-    return timeline(network, effects, horizon)
+    return build_timeline(network, effects, horizon)
 
 
-def moment(
-    links: Ends, rng: np.random.Generator, horizon: float, *, at: float, lasts: float = math.inf,
+def expand_one_off(
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, at: float, lasts: float = math.inf,
     flap: float | None = None, **values: float,
 ) -> list[Effect]:  # fmt: skip
     """Expand a one-off change at time `at`. With `flap`, links toggle between down and up at that interval."""
@@ -64,8 +64,15 @@ def moment(
     return effects
 
 
-def wandering(
-    links: Ends, rng: np.random.Generator, horizon: float, *, start: float, period: float, least: float, most: float
+def expand_moving_slowdown(
+    links: SitePairs,
+    rng: np.random.Generator,
+    horizon: float,
+    *,
+    start: float,
+    period: float,
+    least: float,
+    most: float,
 ) -> list[Effect]:
     """Expand a slowdown that moves to a different random link every `period` seconds.
 
@@ -81,8 +88,8 @@ def wandering(
     return effects
 
 
-def bursts(
-    links: Ends, rng: np.random.Generator, horizon: float, *, every: float, last: float, loss: float
+def expand_loss_bursts(
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, every: float, last: float, loss: float
 ) -> list[Effect]:
     """Expand bursty packet loss, with an independent continuous-time Gilbert-Elliott channel per link.
 
@@ -99,17 +106,19 @@ def bursts(
     return effects
 
 
-def daily(links: Ends, rng: np.random.Generator, horizon: float, *, day: float, slow: float) -> list[Effect]:
+def expand_diurnal(
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, day: float, slow: float
+) -> list[Effect]:
     """Expand a diurnal cycle: a cosine with period `day` that starts at the full rate and dips to `1 / slow` of it."""
     effects: list[Effect] = []
-    for hour in range(math.ceil(HOURS * horizon / day)):
-        start, end = (day * time / HOURS for time in (hour, hour + 1))
-        load = (1 - math.cos(2 * math.pi * hour / HOURS)) / 2
+    for hour in range(math.ceil(STEPS_PER_DAY * horizon / day)):
+        start, end = (day * time / STEPS_PER_DAY for time in (hour, hour + 1))
+        load = (1 - math.cos(2 * math.pi * hour / STEPS_PER_DAY)) / 2
         effects += [Effect(start, end, a, b, slow=1 / (1 - load * (1 - 1 / slow))) for a, b in links]
     return effects
 
 
-def trace(links: Ends, steps: Sequence[tuple[float, float]], horizon: float) -> list[Effect]:
+def expand_trace(links: SitePairs, steps: Sequence[tuple[float, float]], horizon: float) -> list[Effect]:
     """Expand a bandwidth trace, looping until `horizon`.
 
     A rate of 0 takes the links down. Packets that are already queued drain at the previous rate.
@@ -130,5 +139,5 @@ def trace(links: Ends, steps: Sequence[tuple[float, float]], horizon: float) -> 
 
 
 KINDS: dict[str, Callable[..., list[Effect]]] = {
-    "moment": moment, "wandering": wandering, "bursts": bursts, "daily": daily,
+    "moment": expand_one_off, "wandering": expand_moving_slowdown, "bursts": expand_loss_bursts, "daily": expand_diurnal,
 }  # fmt: skip

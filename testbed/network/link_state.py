@@ -31,7 +31,7 @@ class Effect:
     order: float = 1.0
     """Application order, lowest first. Traces use 0, so that other effects scale or override their rate."""
 
-    def on(self, link: Link) -> Link:
+    def apply(self, link: Link) -> Link:
         """Return the link with this effect applied in both directions."""
         return replace(
             link, forward=self._apply_to_channel(link.forward), backward=self._apply_to_channel(link.backward)
@@ -45,7 +45,7 @@ class Effect:
         return channel if channel.rate is None else replace(channel, rate=channel.rate / self.slow)
 
 
-def timeline(network: Network, effects: Sequence[Effect], horizon: float) -> tuple[Change, ...]:
+def build_timeline(network: Network, effects: Sequence[Effect], horizon: float) -> tuple[Change, ...]:
     """Return all link changes before `horizon`, sorted by time and then by link."""
     changes: list[Change] = []
     for link in network.links:
@@ -69,7 +69,7 @@ def _compute_link_changes(link: Link, effects: Sequence[Effect], horizon: float)
         active = {index for index in active if effects[index].end > time}
         updated = link
         for index in sorted(active):
-            updated = effects[index].on(updated)
+            updated = effects[index].apply(updated)
         if updated != current:
             changes.append(Change(time, updated))
             current = updated

@@ -9,11 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 
-SEGMENT, FRAME = 1448, 1514
+MSS, FRAME_SIZE = 1448, 1514
 """Payload of a full TCP segment with timestamps, and the size of its Ethernet frame, in bytes."""
-SMALLEST_QUEUE = 30_000
+MIN_QUEUE_SIZE = 30_000
 """Minimum default queue size in bytes (20 frames). A smaller queue cannot keep its link saturated."""
-INTERFACE_QUEUE = 1000 * FRAME
+INTERFACE_QUEUE = 1000 * FRAME_SIZE
 """Size in bytes of the default Linux transmit queue (txqueuelen 1000)."""
 
 
@@ -62,7 +62,7 @@ class Link:
         if channel.rate is None or channel.queue is not None:
             return channel
         bdp = channel.rate * self.round_trip / 8
-        return replace(channel, queue=max(SMALLEST_QUEUE, round(bdp)))
+        return replace(channel, queue=max(MIN_QUEUE_SIZE, round(bdp)))
 
     @property
     def ports(self) -> dict[str, Channel]:

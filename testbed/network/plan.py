@@ -13,9 +13,9 @@ from testbed.network.model import Change, Channel, Network
 
 FIRST_INDEX = 100_000
 """First interface index. The indices of a veth pair must be unused in both namespaces."""
-PREFIX = 30
+PREFIX_LENGTH = 30
 """Prefix length of a point-to-point subnet."""
-MOST_SITES = 256
+MAX_SITES = 256
 """Maximum number of sites in the addressing scheme."""
 
 
@@ -42,7 +42,7 @@ class Host:
 
 
 @dataclass(frozen=True)
-class End:
+class VethEnd:
     """One end of a veth pair."""
 
     node: str
@@ -53,11 +53,11 @@ class End:
 
 
 @dataclass(frozen=True)
-class Wire:
+class VethPair:
     """A veth pair. Both ends get permanent neighbour entries, which avoids ARP latency."""
 
-    a: End
-    b: End
+    a: VethEnd
+    b: VethEnd
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ class Route:
 
     node: str
     prefix: str
-    bits: int
+    prefix_length: int
     gateway: str
 
 
@@ -123,7 +123,7 @@ class Plan:
 
     routers: tuple[Router, ...]
     hosts: tuple[Host, ...]
-    wires: tuple[Wire, ...]
+    veth_pairs: tuple[VethPair, ...]
     routes: tuple[Route, ...]
     ports: tuple[Port, ...]
     sysctls: tuple[Sysctl, ...]
@@ -134,7 +134,7 @@ class Plan:
     """Topology for the SDN controller, or None for a routed network. If set, `routes` is empty."""
 
 
-def without_idle_delays(plan: Plan, changes: Sequence[Change]) -> Plan:
+def remove_unused_netem(plan: Plan, changes: Sequence[Change]) -> Plan:
     """Return the plan with netem disabled on ports that only ever need rate limiting."""
     updates = [pair for change in changes for pair in change.link.ports.items()]
     ports = []

@@ -15,8 +15,8 @@ from itertools import pairwise, product
 
 from testbed.network import routes
 from testbed.network.model import Change, Channel, Network, Site, Tcp
-from testbed.network.plan import FIRST_INDEX, MOST_SITES, End, Expectation, Host, Plan, Port, Route, Router, Wire
-from testbed.network.sysctl import largest_bdp, sysctls
+from testbed.network.plan import FIRST_INDEX, MAX_SITES, Expectation, Host, Plan, Port, Route, Router, VethEnd, VethPair
+from testbed.network.sysctl import build_sysctls, compute_max_bdp
 
 _SITE_BASE = IPv4Address("10.0.0.0")
 _WAN_BASE = IPv4Address("172.16.0.0")
@@ -25,7 +25,7 @@ _MAX_IFNAME_LENGTH = 15
 _GSO_MAX_SEGS = 10
 
 
-def plan(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> Plan:
+def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> Plan:
     """Return the deterministic initial plan of `network`, with socket buffers sized for all `changes`.
 
     Raises:
@@ -39,10 +39,10 @@ def plan(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> Plan:
     return Plan(
         routers=tuple(layout.routers.values()),
         hosts=tuple(layout.hosts.values()),
-        wires=tuple(layout.wires),
+        veth_pairs=tuple(layout.veth_pairs),
         routes=() if switched else _build_routes(network, layout),
         ports=tuple(layout.ports),
-        sysctls=sysctls(tcp, largest_bdp(network, changes)),
+        sysctls=build_sysctls(tcp, compute_max_bdp(network, changes)),
         segments=1 if lossy else _GSO_MAX_SEGS,
         expectations=_predict_paths(network),
         switched=network if switched else None,
@@ -56,7 +56,7 @@ class _Layout:
         self.routers: dict[str, Router] = {}
         """Routers by site."""
         self.hosts: dict[str, Host] = {}
-        self.wires: list[Wire] = []
+        self.veth_pairs: list[VethPair] = []
         self.ports: list[Port] = []
         self.gateways: dict[tuple[str, str], str] = {}
         """Next-hop addresses by (site, neighbouring site)."""
@@ -75,7 +75,7 @@ class _Layout:
             self._add_hosts(index, site)
         self._add_links(network)
 
-    def _add_interface(self, node: str, address: IPv4Address) -> End:
+    def _add_interface(self, node: str, address: IPv4Address) -> VethEnd:
         port = self._next_port.get(node, 0)
         self._next_port[node] = port + 1
         index = FIRST_INDEX + self._num_interfaces
@@ -84,14 +84,14 @@ class _Layout:
         if len(name) > _MAX_IFNAME_LENGTH or not re.fullmatch(r"[\w.-]+", name, flags=re.ASCII):
             name = f"{self._short_names[node]}-eth{port}"
         mac = ":".join(f"{byte:02x}" for byte in b"\x02\x00" + index.to_bytes(4, "big"))
-        return End(node, name, index, mac, str(address))
+        return VethEnd(node, name, index, mac, str(address))
 
-    def _add_veth(self, a: str, b: str, base: IPv4Address) -> Wire:
-        veth = Wire(self._add_interface(a, base + 1), self._add_interface(b, base + 2))
-        self.wires.append(veth)
+    def _add_veth(self, a: str, b: str, base: IPv4Address) -> VethPair:
+        veth = VethPair(self._add_interface(a, base + 1), self._add_interface(b, base + 2))
+        self.veth_pairs.append(veth)
         return veth
 
-    def _add_port(self, name: str, end: End, wan: bool, channel: Channel) -> None:
+    def _add_port(self, name: str, end: VethEnd, wan: bool, channel: Channel) -> None:
         self.ports.append(Port(name, end.node, end.interface, end.index, wan, channel))
 
     def _add_hosts(self, index: int, site: Site) -> None:
@@ -116,7 +116,7 @@ class _Layout:
 
 def _validate(network: Network) -> None:
     for label, count, limit in (
-        ("sites", len(network.sites), MOST_SITES),
+        ("sites", len(network.sites), MAX_SITES),
         ("links", len(network.links), _MAX_LINKS),
         ("hosts at one site", max((len(site.hosts) for site in network.sites), default=0), _MAX_HOSTS),
     ):
@@ -126,7 +126,7 @@ def _validate(network: Network) -> None:
     for pair in pairs:
         if pairs.count(pair) > 1:
             raise ValueError(f"{network.name}: multiple links between {' and '.join(sorted(pair))}")
-    paths = routes.site_paths(network)
+    paths = routes.find_site_paths(network)
     for source, target in product(paths, repeat=2):
         if target not in paths[source]:
             raise ValueError(f"{network.name}: no path from site {source} to site {target}")
@@ -154,7 +154,7 @@ def _make_unique(name: str, taken: set[str]) -> str:
 
 
 def _build_routes(network: Network, layout: _Layout) -> tuple[Route, ...]:
-    paths = routes.site_paths(network)
+    paths = routes.find_site_paths(network)
     return tuple(
         Route(
             layout.routers[origin.name].name,
@@ -176,13 +176,13 @@ def _predict_paths(network: Network) -> tuple[Expectation, ...]:
 
 def _predict_site_pair(network: Network, origin: Site, destination: Site) -> list[Expectation]:
     a, b = origin.hosts[0], destination.hosts[0]
-    forward = routes.channels(network, a, b)
-    channels = forward + routes.channels(network, b, a)
+    forward = routes.get_channels(network, a, b)
+    channels = forward + routes.get_channels(network, b, a)
     jitter = math.hypot(*(channel.jitter for channel in channels))
     loss = 1 - math.prod(1 - channel.loss for channel in channels)
-    round_trip, rate = routes.round_trip(network, a, b), routes.bottleneck(network, a, b)
+    round_trip, rate = routes.compute_rtt(network, a, b), routes.get_bottleneck_rate(network, a, b)
     slowest = None if rate is None else [channel.rate for channel in forward].index(rate)
-    wan = [f"{x}>{y}" for x, y in pairwise(routes.site_paths(network)[origin.name][destination.name])]
+    wan = [f"{x}>{y}" for x, y in pairwise(routes.find_site_paths(network)[origin.name][destination.name])]
     expectations = []
     for source, target in product(origin.hosts, destination.hosts):
         if source != target:

@@ -12,14 +12,14 @@ from typing import TypeAlias
 
 from testbed.network.model import Channel, Link, Network, Site
 
-UpDown: TypeAlias = tuple[Channel, Channel]
+ChannelPair: TypeAlias = tuple[Channel, Channel]
 """The (uplink, downlink) channels of a link."""
 
 
 UNSHAPED = Channel()
 
 
-def star(links: Sequence[UpDown], lan: Channel = UNSHAPED, name: str = "star") -> Network:
+def star(links: Sequence[ChannelPair], lan: Channel = UNSHAPED, name: str = "star") -> Network:
     """Build a star with the server at site `hub` and one site per worker.
 
     Worker `w<i>` (1-based) is at `site<i>`, which `links[i - 1]` connects to the hub.
@@ -30,7 +30,7 @@ def star(links: Sequence[UpDown], lan: Channel = UNSHAPED, name: str = "star") -
     return Network(name, (Site("hub", ("server",), lan), *sites), spokes, workers, "server")
 
 
-def two_racks(workers: int, lan: Channel, link: UpDown, name: str = "two-racks") -> Network:
+def two_racks(workers: int, lan: Channel, link: ChannelPair, name: str = "two-racks") -> Network:
     """Build two racks connected by one link.
 
     `rack-a` contains the server and half of the workers, rounded up; `rack-b` contains the rest.
@@ -41,14 +41,14 @@ def two_racks(workers: int, lan: Channel, link: UpDown, name: str = "two-racks")
     return Network(name, racks, (Link("rack-b", "rack-a", *link),), names, "server")
 
 
-def ring(workers: int, lan: Channel, link: UpDown, name: str = "ring") -> Network:
+def ring(workers: int, lan: Channel, link: ChannelPair, name: str = "ring") -> Network:
     """Build a ring with worker `w<i>` at `site<i>` and the server at `site1`. Uplinks point to the next site."""
     sites = _build_sites(workers, lan)
     pairs = zip(sites, [*sites[1:], sites[0]], strict=True)
     return _build_uniform(name, sites, pairs, link)
 
 
-def mesh(workers: int, lan: Channel, link: UpDown, name: str = "mesh") -> Network:
+def mesh(workers: int, lan: Channel, link: ChannelPair, name: str = "mesh") -> Network:
     """Build a full mesh with direct routes and hosts placed as in a ring. Uplinks point to the higher-numbered site."""
     sites = _build_sites(workers, lan)
     return replace(_build_uniform(name, sites, combinations(sites, 2), link), routes="fewest-links")
@@ -59,7 +59,9 @@ def _build_sites(workers: int, lan: Channel) -> tuple[Site, ...]:
     return tuple(Site(f"site{i}", (f"w{i}",) if i > 1 else ("server", "w1"), lan) for i in range(1, workers + 1))
 
 
-def _build_uniform(name: str, sites: tuple[Site, ...], pairs: Iterable[tuple[Site, Site]], link: UpDown) -> Network:
+def _build_uniform(
+    name: str, sites: tuple[Site, ...], pairs: Iterable[tuple[Site, Site]], link: ChannelPair
+) -> Network:
     """Build a network that connects all `pairs` with identical links."""
     links = tuple(Link(a.name, b.name, *link) for a, b in pairs)
     return Network(name, sites, links, tuple(site.hosts[-1] for site in sites), "server")

@@ -11,12 +11,12 @@ from typing import TypeAlias
 
 from testbed.network.model import Channel, Link, Network
 
-Find: TypeAlias = Callable[[str, str], list[str]]
+PathFinder: TypeAlias = Callable[[str, str], list[str]]
 """Function that returns the path between two sites, or an empty list if they are disconnected."""
 
 
 @cache
-def site_paths(network: Network) -> SitePaths:
+def find_site_paths(network: Network) -> SitePaths:
     """Return the paths between all sites under the network's routing policy, indexed as `paths[source][target]`.
 
     The paths to each target form a tree, as required for hop-by-hop forwarding. Neighbours are visited in definition
@@ -32,7 +32,7 @@ class SitePaths(Mapping[str, Mapping[str, list[str]]]):
     """Paths by source and target, computed lazily because large networks have too many pairs."""
 
     sites: Sequence[str]
-    find: Find
+    find: PathFinder
 
     def __getitem__(self, source: str) -> Mapping[str, list[str]]:
         return _PathsFrom(self, source)
@@ -63,7 +63,7 @@ class _PathsFrom(Mapping[str, list[str]]):
         return sum(1 for _ in self)
 
 
-def _make_tree_finder(network: Network) -> Find | None:
+def _make_tree_finder(network: Network) -> PathFinder | None:
     """Return a path finder based on lowest common ancestors, or None if the network has a cycle."""
     neighbours: dict[str, list[str]] = {site.name: [] for site in network.sites}
     for link in network.links:
@@ -95,7 +95,7 @@ def _make_tree_finder(network: Network) -> Find | None:
     return find
 
 
-def _make_dijkstra_finder(network: Network) -> Find:
+def _make_dijkstra_finder(network: Network) -> PathFinder:
     """Return a path finder for arbitrary topologies, based on Dijkstra's algorithm."""
     import networkx as nx  # slow to import, and most networks are stars
 
@@ -124,7 +124,7 @@ def _index_links(network: Network) -> dict[frozenset[str], Link]:
     return {frozenset((link.a, link.b)): link for link in network.links}
 
 
-def channels(network: Network, source: str, target: str, state: Network | None = None) -> list[Channel]:
+def get_channels(network: Network, source: str, target: str, state: Network | None = None) -> list[Channel]:
     """Return the channels along the path between two hosts, including both LANs.
 
     If `state` is given, it supplies the link properties, while `network` still determines the route.
@@ -136,24 +136,24 @@ def channels(network: Network, source: str, target: str, state: Network | None =
 def _get_wan_channels(network: Network, source: str, target: str, state: Network) -> list[Channel]:
     """Return the channels on the path from site `source` to site `target`, without LANs."""
     links = _index_links(state)
-    return [links[frozenset(hop)].channel(hop[0]) for hop in pairwise(site_paths(network)[source][target])]
+    return [links[frozenset(hop)].channel(hop[0]) for hop in pairwise(find_site_paths(network)[source][target])]
 
 
-def round_trip(network: Network, a: str, b: str) -> float:
+def compute_rtt(network: Network, a: str, b: str) -> float:
     """Return the round-trip propagation delay between hosts `a` and `b`, in seconds."""
-    forward, backward = channels(network, a, b), channels(network, b, a)
+    forward, backward = get_channels(network, a, b), get_channels(network, b, a)
     return sum(channel.delay for channel in forward + backward)
 
 
-def site_round_trip(network: Network, a: str, b: str) -> float | None:
+def compute_site_rtt(network: Network, a: str, b: str) -> float | None:
     """Return the round-trip propagation delay between two sites, excluding LANs; None if they are disconnected."""
-    paths = site_paths(network)
+    paths = find_site_paths(network)
     if b not in paths[a] or a not in paths[b]:
         return None
     return sum(channel.delay for pair in ((a, b), (b, a)) for channel in _get_wan_channels(network, *pair, network))
 
 
-def bottleneck(network: Network, source: str, target: str) -> float | None:
+def get_bottleneck_rate(network: Network, source: str, target: str) -> float | None:
     """Return the bottleneck bandwidth between two hosts in bit/s; None if the path is unshaped."""
-    rates = [c.rate for c in channels(network, source, target) if c.rate is not None]
+    rates = [c.rate for c in get_channels(network, source, target) if c.rate is not None]
     return min(rates, default=None)

@@ -10,11 +10,11 @@ from dataclasses import replace
 from functools import partial
 
 from testbed.network.dynamics import Event
-from testbed.network.model import SMALLEST_QUEUE, Channel, Link, Network, Tcp
+from testbed.network.model import MIN_QUEUE_SIZE, Channel, Link, Network, Tcp
 from testbed.network.traffic import Traffic
 
 
-def scaled_network(network: Network, factor: float) -> Network:
+def scale_network(network: Network, factor: float) -> Network:
     """Return the network with all rates multiplied by `factor`."""
     scale = partial(_scale_channel, factor=factor)
     links = tuple(Link(link.a, link.b, scale(link.forward), scale(link.backward)) for link in network.links)
@@ -25,28 +25,28 @@ def _scale_channel(channel: Channel, factor: float) -> Channel:
     """Scale the rate and any explicit queue size. Default queue sizes are derived from the rate."""
     if channel.rate is None:
         return channel
-    queue = None if channel.queue is None else scaled_buffer(channel.queue, factor)
+    queue = None if channel.queue is None else scale_buffer(channel.queue, factor)
     return replace(channel, rate=channel.rate * factor, queue=queue)
 
 
-def scaled_buffer(size: int, factor: float) -> int:
+def scale_buffer(size: int, factor: float) -> int:
     """Scale a queue or buffer size in bytes, with a lower bound of `min(size, MIN_QUEUE_SIZE)`."""
-    return max(min(size, SMALLEST_QUEUE), round(size * factor))
+    return max(min(size, MIN_QUEUE_SIZE), round(size * factor))
 
 
 def scale_tcp(tcp: Tcp, factor: float) -> Tcp:
     """Return the settings with explicit buffer limits multiplied by `factor`."""
-    receive, send = (size and scaled_buffer(size, factor) for size in (tcp.buffer, tcp.send_buffer))
+    receive, send = (size and scale_buffer(size, factor) for size in (tcp.buffer, tcp.send_buffer))
     return replace(tcp, buffer=receive, send_buffer=send)
 
 
-def scaled_event(event: Event, factor: float) -> Event:
+def scale_event(event: Event, factor: float) -> Event:
     """Return the event with scaled rates; factors and delays do not change."""
     numbers = {name: value * factor if name == "rate" else value for name, value in event.numbers.items()}
     return replace(event, numbers=numbers, steps=tuple((time, rate * factor) for time, rate in event.steps))
 
 
-def scaled_traffic(traffic: Traffic, factor: float) -> Traffic:
+def scale_traffic(traffic: Traffic, factor: float) -> Traffic:
     """Return the traffic with scaled transfer sizes and an unchanged number of transfers."""
     size = None if traffic.size is None else traffic.size * factor
     return replace(traffic, rate=traffic.rate * factor, size=size)

@@ -21,7 +21,7 @@ _MAX_BUFFER = 2**31 - 1
 """Maximum buffer size in bytes (INT_MAX). The window is half the buffer, and TCP limits it to 1 GiB (RFC 7323)."""
 
 
-def largest_bdp(network: Network, changes: Sequence[Change]) -> float:
+def compute_max_bdp(network: Network, changes: Sequence[Change]) -> float:
     """Return the peak bandwidth-delay product between hosts at different sites, in bytes.
 
     With SDN forwarding, this includes the alternative paths around failed links.
@@ -40,22 +40,22 @@ def _compute_max_bdp(network: Network, changes: tuple[Change, ...]) -> float:
     bdps = [0.0]
     for topology in topologies:
         for a, b in permutations(hosts, 2):
-            if network.get_site(b).name in routes.site_paths(topology)[network.get_site(a).name]:
-                forward, backward = routes.channels(topology, a, b, peak), routes.channels(topology, b, a, peak)
+            if network.get_site(b).name in routes.find_site_paths(topology)[network.get_site(a).name]:
+                forward, backward = routes.get_channels(topology, a, b, peak), routes.get_channels(topology, b, a, peak)
                 rates = [channel.rate for channel in forward if channel.rate is not None]
                 bdps.append(min(rates, default=0.0) * sum(channel.delay for channel in forward + backward) / 8)
     return max(bdps)
 
 
-def socket_buffer(tcp: Tcp, bdp: float) -> int:
+def compute_buffer_size(tcp: Tcp, bdp: float) -> int:
     """Return the maximum size of a socket buffer, given the largest bandwidth-delay product; both in bytes."""
     # The window is half the buffer and must cover one BDP in flight plus one in the queue.
     return min(_MAX_BUFFER, tcp.buffer or max(STOCK_RECEIVE_BUFFER, math.ceil(4 * bdp)))
 
 
-def sysctls(tcp: Tcp, bdp: float) -> tuple[Sysctl, ...]:
+def build_sysctls(tcp: Tcp, bdp: float) -> tuple[Sysctl, ...]:
     """Return all sysctls. `bdp` is the largest bandwidth-delay product between two hosts, in bytes."""
-    buffer = socket_buffer(tcp, bdp)
+    buffer = compute_buffer_size(tcp, bdp)
     # Without autotuning, start at the maximum so that a message can be sent in one non-blocking call.
     initial, maximum = (min(16_384, tcp.send_buffer), tcp.send_buffer) if tcp.send_buffer else (buffer, buffer)
     return (

@@ -15,11 +15,11 @@ from types import UnionType
 from typing import Annotated, Any, Literal
 
 from testbed.api import Algorithm
-from testbed.node.algorithm_loader import NoSuchAlgorithm, algorithm_names, find_algorithm
+from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
 from testbed.spec.catalogue import is_path
-from testbed.spec.parsing.diagnostics import unknown
+from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.sections.algorithms import suggestion
+from testbed.spec.sections.algorithms import suggest_algorithm
 from testbed.spec.serialisation import to_plain
 
 _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
@@ -27,7 +27,7 @@ _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "mult
 
 
 @dataclass(frozen=True)
-class Setting:
+class HyperparameterInfo:
     """Description of a hyperparameter."""
 
     name: str
@@ -51,7 +51,7 @@ class AlgorithmDescription:
     reference: str
     family: str
     status: str
-    settings: tuple[Setting, ...]
+    settings: tuple[HyperparameterInfo, ...]
     text: str
     """Module docstring."""
 
@@ -65,10 +65,12 @@ def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
         AlgorithmLoadError: If a name is unknown or a file is invalid.
     """
     names = [name for name in requested if not is_path(name)]
-    available = algorithm_names()
+    available = list_algorithm_names()
     for name in names:
         if name not in available:
-            raise NoSuchAlgorithm(unknown(name, "an algorithm", available) + suggestion(name, Path(), available))
+            raise AlgorithmLoadError(
+                format_unknown(name, "an algorithm", available) + suggest_algorithm(name, Path(), available)
+            )
     builtin = [_describe(name, AlgorithmChoice(name, name)) for name in names or available]
     return builtin + [_describe_file(name, available) for name in requested if is_path(name)]
 
@@ -77,9 +79,9 @@ def _describe_file(name: str, available: Sequence[str]) -> AlgorithmDescription:
     path = Path(name)
     try:
         return _describe(name, AlgorithmChoice(path.stem, path.stem, file=str(path.resolve())))
-    except NoSuchAlgorithm as error:
-        if hint := suggestion(name, Path(), available):
-            raise NoSuchAlgorithm(f"{error}.{hint}") from None
+    except AlgorithmLoadError as error:
+        if hint := suggest_algorithm(name, Path(), available):
+            raise AlgorithmLoadError(f"{error}.{hint}") from None
         raise
 
 
@@ -98,7 +100,7 @@ def _describe(name: str, choice: AlgorithmChoice) -> AlgorithmDescription:
     )
 
 
-def _describe_hyperparameters(cls: type[Algorithm[Any]]) -> tuple[Setting, ...]:
+def _describe_hyperparameters(cls: type[Algorithm[Any]]) -> tuple[HyperparameterInfo, ...]:
     hyper: Any = cls.Hyper
     hints, field_docs = typing.get_type_hints(hyper, include_extras=True), _read_field_docs(hyper)
     settings = []
@@ -110,7 +112,9 @@ def _describe_hyperparameters(cls: type[Algorithm[Any]]) -> tuple[Setting, ...]:
         hint = hints[field.name]
         default = None if required else to_plain(default)
         doc = field_docs.get(field.name, "")
-        settings.append(Setting(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc))
+        settings.append(
+            HyperparameterInfo(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc)
+        )
     return tuple(settings)
 
 

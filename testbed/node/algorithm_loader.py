@@ -19,20 +19,20 @@ from typing import Any
 from testbed.api import Algorithm
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
-from testbed.spec.catalogue import Catalogue, KnownAlgorithm
+from testbed.spec.catalogue import AlgorithmSchema, Catalogue
 from testbed.spec.run import AlgorithmChoice
 from testbed.spec.serialisation import from_plain
-from testbed.spec.user_code import CannotUse, import_failed, module_of_file
+from testbed.spec.user_code import UserCodeError, format_import_error, import_file
 
 _RESERVED_KEYS = ("label", "use")
 """Experiment-file keys that cannot be hyperparameter names."""
 
 
-class NoSuchAlgorithm(UserError, ValueError):
+class AlgorithmLoadError(UserError, ValueError):
     """Raised when an algorithm is unknown, invalid or fails to import."""
 
 
-def algorithm_names() -> list[str]:
+def list_algorithm_names() -> list[str]:
     """Return the sorted names of the built-in algorithms."""
     return sorted(file.stem for file in ALGORITHMS.glob("*.py") if "." not in file.stem and file.stem != "__init__")
 
@@ -52,50 +52,50 @@ def make_algorithm(choice: AlgorithmChoice) -> Algorithm[Any]:
     return cls(from_plain(cls.Hyper, choice.hyper))
 
 
-def catalogue() -> Catalogue:
+def build_catalogue() -> Catalogue:
     """Build the catalogue of algorithms, datasets and models available to experiment files."""
-    from testbed.workload.datasets.registry import DATASETS, data_fault
-    from testbed.workload.layout import list_shapes, model_bytes, model_fault
+    from testbed.workload.datasets.registry import DATASETS, check_custom_dataset
+    from testbed.workload.layout import check_model, get_model_bytes, list_shapes
     from testbed.workload.models.registry import MODELS
-    from testbed.workload.partition.class_counts import metric_fault, partition_fault
+    from testbed.workload.partition.class_counts import check_metric, check_partition
 
     return Catalogue(
-        _BuiltinAlgorithms(), DATASETS, MODELS, partition_fault, data_fault, model_fault, metric_fault, model_bytes,
+        _BuiltinAlgorithms(), DATASETS, MODELS, check_partition, check_custom_dataset, check_model, check_metric, get_model_bytes,
         load=lambda path: _make_entry(algorithm_of_file(path)), model_shapes=list_shapes,
     )  # fmt: skip
 
 
-class _BuiltinAlgorithms(Mapping[str, KnownAlgorithm]):
+class _BuiltinAlgorithms(Mapping[str, AlgorithmSchema]):
     """Built-in algorithms, imported lazily because some depend on large libraries."""
 
-    def __getitem__(self, name: str) -> KnownAlgorithm:
+    def __getitem__(self, name: str) -> AlgorithmSchema:
         if name not in self:
             raise KeyError(name)
         return _make_entry(_load_builtin(name))
 
     def __contains__(self, name: object) -> bool:
-        return name in algorithm_names()
+        return name in list_algorithm_names()
 
     def __iter__(self) -> Iterator[str]:
-        return iter(algorithm_names())
+        return iter(list_algorithm_names())
 
     def __len__(self) -> int:
-        return len(algorithm_names())
+        return len(list_algorithm_names())
 
 
-def _make_entry(cls: type[Algorithm[Any]]) -> KnownAlgorithm:
-    return KnownAlgorithm(cls.Hyper, cls.roles)
+def _make_entry(cls: type[Algorithm[Any]]) -> AlgorithmSchema:
+    return AlgorithmSchema(cls.Hyper, cls.roles)
 
 
 @cache
 def _load_builtin(name: str) -> type[Algorithm[Any]]:
     location = f"algorithms/{name}.py"
-    if name not in algorithm_names():
-        raise NoSuchAlgorithm(f"{location} does not exist")
+    if name not in list_algorithm_names():
+        raise AlgorithmLoadError(f"{location} does not exist")
     try:
         module = _import_builtin(ALGORITHMS / f"{name}.py")
     except (Exception, SystemExit) as error:
-        raise NoSuchAlgorithm(import_failed(ALGORITHMS / f"{name}.py", error)) from error
+        raise AlgorithmLoadError(format_import_error(ALGORITHMS / f"{name}.py", error)) from error
     return _extract_algorithm(module, location)
 
 
@@ -132,9 +132,9 @@ def algorithm_of_file(path: Path) -> type[Algorithm[Any]]:
         AlgorithmLoadError: If the import fails or the file does not define exactly one valid algorithm.
     """
     try:
-        return _extract_algorithm(module_of_file(path), str(path))
-    except CannotUse as error:
-        raise NoSuchAlgorithm(str(error)) from error
+        return _extract_algorithm(import_file(path), str(path))
+    except UserCodeError as error:
+        raise AlgorithmLoadError(str(error)) from error
 
 
 def _extract_algorithm(module: ModuleType, location: str) -> type[Algorithm[Any]]:
@@ -142,11 +142,11 @@ def _extract_algorithm(module: ModuleType, location: str) -> type[Algorithm[Any]
     algorithms = list(dict.fromkeys(cls for cls in classes if issubclass(cls, Algorithm)))
     if len(algorithms) != 1:
         names = f": {', '.join(cls.__name__ for cls in algorithms)}" if algorithms else ""
-        raise NoSuchAlgorithm(
+        raise AlgorithmLoadError(
             f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}; expected one"
         )
     if error := _check_roles(algorithms[0]) or _check_hyper(algorithms[0]):
-        raise NoSuchAlgorithm(f"{location}: {algorithms[0].__name__}{error}")
+        raise AlgorithmLoadError(f"{location}: {algorithms[0].__name__}{error}")
     return algorithms[0]
 
 

@@ -16,7 +16,7 @@ from testbed.node.processing import MessageProcessor
 T = TypeVar("T")
 
 
-class Groups:
+class CollectivesMixin:
     """Mixin that adds collective operations to a node."""
 
     name: str
@@ -39,7 +39,7 @@ class Groups:
             self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
         ) -> Message: ...
 
-        async def waiting(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T: ...
+        async def wait_for(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T: ...
 
     def _get_index(self, group: Sequence[str]) -> int:
         """Return this node's index in a group."""
@@ -48,7 +48,7 @@ class Groups:
         return list(group).index(self.name)
 
     async def _execute(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, deadline: float | None) -> T:
-        return await self.waiting(operation(), f"collective {tag!r}", deadline)
+        return await self.wait_for(operation(), f"collective {tag!r}", deadline)
 
     async def _send_and_receive(
         self, sends: Sequence[Coroutine[Any, Any, None]], recvs: Sequence[Coroutine[Any, Any, Message]]

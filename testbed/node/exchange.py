@@ -23,16 +23,16 @@ import numpy as np
 
 from testbed.api import Message, PeerLost, Vector
 
-ASK, ANSWER, BUSY, FREE, WITHDRAWN = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
-COMING, EARLY, HOLDS = "\0coming", "\0early", "\0holds"
+REQUEST, REPLY, BUSY, FREE, WITHDRAWN = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
+ANNOUNCE, SPECULATIVE_REPLY, CONFIRM = "\0coming", "\0early", "\0holds"
 """Full-duplex tags: request announcement, speculative reply, and confirmation that this reply is still valid."""
-Post = Callable[[str, str, Vector | None, int, dict[str, Any]], None]
+PostFn = Callable[[str, str, Vector | None, int, dict[str, Any]], None]
 
 
-class Exchanges:
+class ExchangeProtocol:
     """Per-node state machine of the exchange protocol. `post` is a non-blocking send."""
 
-    def __init__(self, name: str, indices: dict[str, int], post: Post) -> None:
+    def __init__(self, name: str, indices: dict[str, int], post: PostFn) -> None:
         self._name, self._indices, self._post = name, indices, post
         self._get_vector: Callable[[], Vector] | None = None
         self._on_recv: Callable[[Message], None] | None = None
@@ -91,8 +91,8 @@ class Exchanges:
         self._busy_peer, self._freed = peer, loop.create_future()
         self._speculated, self._speculative_reply = ("", 0), None
         if self._full_duplex:
-            self._post(peer, COMING, None, self._seq, {})
-        self._post(peer, ASK, vector, self._seq, {})
+            self._post(peer, ANNOUNCE, None, self._seq, {})
+        self._post(peer, REQUEST, vector, self._seq, {})
         try:
             message = await self._response
             self._release()
@@ -116,11 +116,11 @@ class Exchanges:
 
     def handle_control(self, message: Message) -> bool:
         """Handle an exchange protocol message. Return False if the tag is not part of the protocol."""
-        if message.tag == ASK:
+        if message.tag == REQUEST:
             self._handle_request(message)
-        elif message.tag == COMING:
+        elif message.tag == ANNOUNCE:
             self._reply_speculatively(message)
-        elif message.tag in (ANSWER, EARLY, HOLDS, BUSY):
+        elif message.tag in (REPLY, SPECULATIVE_REPLY, CONFIRM, BUSY):
             if message.sender == self._partner and message.version == self._seq:
                 self._handle_reply(message)
         elif message.tag == FREE:
@@ -135,7 +135,7 @@ class Exchanges:
             return False
         return True
 
-    def lose(self, peer: str, reason: str) -> None:
+    def on_peer_lost(self, peer: str, reason: str) -> None:
         """Handle the loss of a peer."""
         self._lost[peer] = reason
         self._queue = [request for request in self._queue if request.sender != peer]
@@ -183,20 +183,20 @@ class Exchanges:
         if self._full_duplex and free and seq > self._last_seq.get(sender, 0):
             assert self._get_vector is not None
             self._speculated = sender, seq
-            self._post(sender, EARLY, self._get_vector(), seq, {})
+            self._post(sender, SPECULATIVE_REPLY, self._get_vector(), seq, {})
 
     def _can_queue(self, peer: str) -> bool:
         return self._indices[peer] < self._indices[self._name]
 
     def _handle_reply(self, message: Message) -> None:
         """Handle the reply to the outstanding request."""
-        if message.tag == EARLY:
+        if message.tag == SPECULATIVE_REPLY:
             self._speculative_reply = message
-        elif message.tag == HOLDS:
+        elif message.tag == CONFIRM:
             assert self._speculative_reply is not None  # messages arrive in order
             self._complete(self._speculative_reply)
         else:
-            self._complete(message if message.tag == ANSWER else None)
+            self._complete(message if message.tag == REPLY else None)
 
     def _complete(self, message: Message | None) -> None:
         """Complete the outstanding request. `message` is None if the peer is busy."""
@@ -215,11 +215,11 @@ class Exchanges:
             self._on_recv(message)
             # Attach an empty vector to use the bulk connection. The confirmation must arrive between the speculative
             # reply and the next vector, and control messages can overtake vectors.
-            self._post(sender, HOLDS, np.empty(0, np.float32), seq, {})
+            self._post(sender, CONFIRM, np.empty(0, np.float32), seq, {})
         else:
             vector = self._get_vector().copy()
             self._on_recv(message)
-            self._post(sender, ANSWER, vector, seq, {})
+            self._post(sender, REPLY, vector, seq, {})
 
     def _drain_queue(self) -> None:
         """Reply to all queued requests."""

@@ -23,7 +23,7 @@ from testbed.api import Vector
 HEADER = struct.Struct("<4sHHqdqq")
 MAGIC = b"wan2"
 ALIGNMENT = 16
-LARGEST_HEAD = 32_768
+MAX_META_BYTES = 32_768
 """Maximum combined size of the tag and metadata, in bytes."""
 HELLO = "\0hello"
 """Tag of the first frame on a connection. Its metadata holds the sender's name and the connection ID."""
@@ -32,7 +32,7 @@ SHORT = "\0short"
 """Tag announcing that frame number `version` on connection `meta["bulk"]` is shorter than predicted."""
 
 
-class BadFrame(Exception):
+class FrameError(Exception):
     """Raised when received bytes do not form a valid frame."""
 
 
@@ -47,7 +47,7 @@ class Frame:
     """Padding in bytes. May be negative in simulation, which can charge less than the actual vector size."""
     has_meta: bool = True
     """Whether the frame has metadata, which is mutable and cannot be shared between receivers."""
-    receivers: int = 1
+    num_receivers: int = 1
     """Number of receivers that have not yet called `consume`."""
 
     @property
@@ -55,29 +55,29 @@ class Frame:
         """Total number of bytes."""
         return len(self.head) + (0 if self.vector is None else self.vector.nbytes) + self.padding
 
-    def received(self) -> tuple[Head, Vector]:
+    def consume(self) -> tuple[FrameHeader, Vector]:
         """Decode the frame for in-process delivery.
 
         The last receiver takes ownership of the vector; the others get copies.
         """
         head = self._decode() if self.has_meta else self._shared_head
-        self.receivers -= 1
+        self.num_receivers -= 1
         if self.vector is None:
             return head, np.empty(0, np.float32)
-        return head, self.vector.copy() if self.receivers else self.vector
+        return head, self.vector.copy() if self.num_receivers else self.vector
 
-    def _decode(self) -> Head:
+    def _decode(self) -> FrameHeader:
         unpacked = unpack(memoryview(self.head))
         assert unpacked is not None
         return unpacked[0] if self.padding >= 0 else unpacked[0]._replace(padding=self.padding, size=self.size)
 
     @cached_property
-    def _shared_head(self) -> Head:
+    def _shared_head(self) -> FrameHeader:
         """Decoded header, shared by all receivers of a frame without metadata."""
         return self._decode()
 
 
-class Head(NamedTuple):
+class FrameHeader(NamedTuple):
     """Decoded header, tag and metadata of a frame."""
 
     tag: str
@@ -106,14 +106,14 @@ def pack(
         raise ValueError(f"expected a flat float32 vector, got {vector.dtype} with {vector.ndim} dimensions")
     raw_tag = tag.encode()
     raw_meta = _encode_json(meta).encode() if meta else b""
-    if (length := len(raw_tag) + len(raw_meta)) > LARGEST_HEAD:
-        raise ValueError(f"tag and meta are too large ({length} > {LARGEST_HEAD} bytes); send a vector instead")
+    if (length := len(raw_tag) + len(raw_meta)) > MAX_META_BYTES:
+        raise ValueError(f"tag and meta are too large ({length} > {MAX_META_BYTES} bytes); send a vector instead")
     size = 0 if vector is None else vector.nbytes
     head = HEADER.pack(MAGIC, len(raw_tag), len(raw_meta), version, sent, size, max(padding, 0)) + raw_tag + raw_meta
     return Frame(head.ljust(_align(len(head)), b"\0"), vector, padding, bool(raw_meta))
 
 
-def with_body(frame: Frame, vector: Vector, padding: int) -> Frame:
+def replace_body(frame: Frame, vector: Vector, padding: int) -> Frame:
     """Return a copy of the frame with its vector and padding replaced."""
     *fields, _, _ = HEADER.unpack_from(frame.head)
     head = HEADER.pack(*fields, vector.nbytes, padding) + frame.head[HEADER.size :]
@@ -124,7 +124,7 @@ def _align(length: int) -> int:
     return -(-length // ALIGNMENT) * ALIGNMENT
 
 
-def unpack(buffer: memoryview) -> tuple[Head, int] | None:
+def unpack(buffer: memoryview) -> tuple[FrameHeader, int] | None:
     """Decode the header at the start of `buffer`.
 
     Returns:
@@ -136,8 +136,8 @@ def unpack(buffer: memoryview) -> tuple[Head, int] | None:
     if len(buffer) < HEADER.size:
         return None
     magic, tag_len, meta_len, version, sent, payload, padding = HEADER.unpack_from(buffer)
-    if magic != MAGIC or min(payload, padding) < 0 or payload % 4 or tag_len + meta_len > LARGEST_HEAD:
-        raise BadFrame(f"invalid frame header: {bytes(buffer[: HEADER.size]).hex()}")
+    if magic != MAGIC or min(payload, padding) < 0 or payload % 4 or tag_len + meta_len > MAX_META_BYTES:
+        raise FrameError(f"invalid frame header: {bytes(buffer[: HEADER.size]).hex()}")
     end = HEADER.size + tag_len + meta_len
     length = _align(end)
     if len(buffer) < length:
@@ -145,4 +145,4 @@ def unpack(buffer: memoryview) -> tuple[Head, int] | None:
     tag = bytes(buffer[HEADER.size : HEADER.size + tag_len]).decode()
     raw_meta = bytes(buffer[HEADER.size + tag_len : end])
     size = length + payload + padding
-    return Head(tag, version, sent, json.loads(raw_meta) if raw_meta else {}, payload, padding, size), length
+    return FrameHeader(tag, version, sent, json.loads(raw_meta) if raw_meta else {}, payload, padding, size), length

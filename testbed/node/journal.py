@@ -9,7 +9,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-BATCH = 2000
+MAX_BUFFERED_ROWS = 2000
 
 
 class Journal:
@@ -23,7 +23,7 @@ class Journal:
         """Add a row to a table."""
         lines = self._lines.setdefault(table, [])
         lines.append(json.dumps(row, separators=(",", ":")))
-        if len(lines) >= BATCH:
+        if len(lines) >= MAX_BUFFERED_ROWS:
             self._flush(table, lines)
 
     def close(self) -> None:

@@ -10,7 +10,7 @@ from itertools import count
 
 from testbed.api import Message, PeerLost
 
-Others = Callable[[], Iterable[str]]
+RequiredPeers = Callable[[], Iterable[str]]
 """Callback returning the peers that the caller still needs messages from."""
 
 
@@ -20,7 +20,7 @@ class _Waiter:
 
     sender: str | None
     version: int | None
-    required: Others
+    required: RequiredPeers
     allowed: Container[str] | None
     future: asyncio.Future[Message]
 
@@ -52,7 +52,7 @@ class Mailbox:
     def _get_keys(message: Message) -> tuple[tuple[str, str | None], ...]:
         return (message.tag, message.sender), (message.tag, None)
 
-    def put_back(self, messages: Sequence[Message]) -> None:
+    def requeue(self, messages: Sequence[Message]) -> None:
         """Return unused messages to the front of the queue, preserving their order."""
         requeued: dict[tuple[str, str | None], dict[int, Message]] = defaultdict(dict)
         for message in messages:
@@ -88,7 +88,7 @@ class Mailbox:
                 return True
         return False
 
-    def lose(self, peer: str, reason: str) -> None:
+    def on_peer_lost(self, peer: str, reason: str) -> None:
         """Fail pending receives that depend on `peer`. Its queued messages remain readable."""
         self.lost.setdefault(peer, reason)
         for tag, waiters in self._waiters.items():
@@ -119,7 +119,7 @@ class Mailbox:
         return None
 
     async def wait(
-        self, tag: str, sender: str | None, version: int | None = None, required: Others = tuple,
+        self, tag: str, sender: str | None, version: int | None = None, required: RequiredPeers = tuple,
         allowed: Container[str] | None = None,
     ) -> Message:  # fmt: skip
         """Wait for the next matching message. Call this only after `take` has returned None.
@@ -137,7 +137,7 @@ class Mailbox:
             return await future
         except asyncio.CancelledError:
             if future.done() and not future.cancelled() and future.exception() is None:
-                self.put_back([future.result()])  # delivery raced with cancellation
+                self.requeue([future.result()])  # delivery raced with cancellation
             raise
         finally:
             if waiter in self._waiters[tag]:

@@ -15,41 +15,46 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from testbed.api import ComputeFailed, DeadlinePassed, Gradient, Message, PeerLost, Vector
-from testbed.compute.backend import Computer
+from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
-from testbed.node.frames import Frame, Head, pack
-from testbed.node.mailbox import Mailbox, Others
+from testbed.node.frames import Frame, FrameHeader, pack
+from testbed.node.mailbox import Mailbox, RequiredPeers
 from testbed.node.payload import Payload
-from testbed.node.placement import Participants, Place
-from testbed.node.point_to_point import CONTROL, Sharing
+from testbed.node.placement import NodePlacement, Participants
+from testbed.node.point_to_point import CONTROL_PREFIX, PointToPointMixin
 from testbed.node.processing import MessageProcessor
-from testbed.node.protocols import Carrier, Records
+from testbed.node.protocols import FrameTransport, RecordWriter
 from testbed.node.quorum import Quorum
-from testbed.node.tasks import Running
+from testbed.node.tasks import TaskHandle
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.optimiser import Optimiser
-from testbed.workload.partition.iid import node_stream
+from testbed.workload.partition.iid import make_node_rng
 from testbed.workload.step_time import StepTimes
 
 T = TypeVar("T")
 
 
-class RunningNode(Sharing):
+class NodeImpl(PointToPointMixin):
     """Implementation of `testbed.api.Node`. Times are in seconds since the start of training."""
 
     def __init__(
-        self, run: RunSpec, placement: Place, participants: Participants, backend: Computer, records: Records
+        self,
+        run: RunSpec,
+        placement: NodePlacement,
+        participants: Participants,
+        backend: ComputeBackend,
+        records: RecordWriter,
     ) -> None:
-        self.name, self.role, self.rank, self.number = placement.name, placement.role, placement.rank, placement.number
-        self._participants, self.numbers = participants, participants.numbers
+        self.name, self.role, self.rank, self.index = placement.name, placement.role, placement.rank, placement.index
+        self._participants, self.indices = participants, participants.indices
         self.workers: Sequence[str] = run.network.workers
         self.sites: Sequence[Sequence[str]] = participants.sites
         self.server = next(iter(self.members("server")), "")
         self.batch, self.tensors = run.workload.batch, backend.tensors
-        self.rng = node_stream(run.seed, placement.number)
+        self.rng = make_node_rng(run.seed, placement.index)
         self.mailbox = Mailbox()
-        self.carrier: Carrier
+        self.transport: FrameTransport
         self.start = 0.0
         self.waits: dict[int, str] = {}
         """Descriptions of pending operations, oldest first, for deadlock reports."""
@@ -79,10 +84,10 @@ class RunningNode(Sharing):
         return Optimiser(self._run.workload)
 
     def members(self, role: str) -> Sequence[str]:
-        return self._participants.members(role)
+        return self._participants.get_members(role)
 
     def nearest(self, role: str) -> str:
-        return self._participants.nearest(self.name, role)
+        return self._participants.find_nearest(self.name, role)
 
     @cached_property
     def peers(self) -> Sequence[str]:
@@ -96,7 +101,7 @@ class RunningNode(Sharing):
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def spawn(self, activity: Coroutine[Any, Any, T]) -> Running[T]:
+    def spawn(self, activity: Coroutine[Any, Any, T]) -> TaskHandle[T]:
         return self.activities.spawn(activity)
 
     # Computation
@@ -145,20 +150,20 @@ class RunningNode(Sharing):
                     self._offset += rest_of_epoch
                 offset, self._offset = self._offset, self._offset + steps * size
                 self._last_batch = self._offset - size, size
-            self._backend.begin(kind, model, offset, size, steps, reset, self.lr)
+            self._backend.submit(kind, model, offset, size, steps, reset, self.lr)
             try:
                 with self._record_span("compute") as start:
                     cpu_time = None
                     if self._run.compute.measured:
-                        await self._backend.done()
-                        result, cpu_time = self._backend.collect(), self._backend.cost
-                    modelled = self._step_times.following(steps, size, start, cpu_time)
+                        await self._backend.wait()
+                        result, cpu_time = self._backend.collect(), self._backend.cpu_time
+                    modelled = self._step_times.sample_duration(steps, size, start, cpu_time)
                     await asyncio.sleep(modelled - (self.now() - start))  # in real time, part has already elapsed
                     if result is None:
-                        await self._backend.done(self.start + start + modelled)
+                        await self._backend.wait(self.start + start + modelled)
             finally:
                 result = result or self._backend.collect()  # free the slot even on cancellation
-            self._backend.count(0 if again else steps * size)
+            self._backend.add_samples(0 if again else steps * size)
             if self._run.last_sample is not None and self._backend.processed >= self._run.last_sample:
                 self.on_end()
             return result
@@ -232,7 +237,7 @@ class RunningNode(Sharing):
         vector = None if vector is None else vector.copy()
         padding = 0 if vector is None else self._compute_padding(vector.nbytes, payload_bytes)
         frame = pack(tag, version, self.now(), meta, vector, padding)
-        frame.receivers = len(peers)
+        frame.num_receivers = len(peers)
         return self._send(list(peers), tag, frame, deadline)
 
     def _compute_padding(self, size: int, payload_bytes: int | None) -> int:
@@ -253,11 +258,11 @@ class RunningNode(Sharing):
             with self._record_span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
                 # Send concurrently so that backpressure from one peer does not block the others.
                 send = self._send_frame(peers[0], frame) if len(peers) == 1 else self._send_to_all(peers, frame)
-                await self.waiting(send, f"{tag!r} to be sent to {_format_peers(peers)}", deadline)
+                await self.wait_for(send, f"{tag!r} to be sent to {_format_peers(peers)}", deadline)
 
     def _loop_back(self, frame: Frame) -> None:
         """Deliver a frame to this node. It crosses no link and is not recorded."""
-        head, vector = frame.received()
+        head, vector = frame.consume()
         self._dispatch(Message(self.name, head.tag, head.version, vector, head.meta))
 
     async def _send_to_all(self, peers: list[str], frame: Frame) -> None:
@@ -269,9 +274,9 @@ class RunningNode(Sharing):
     async def _send_frame(self, peer: str, frame: Frame) -> None:
         """Send a frame, marking the peer as lost if it is unreachable (e.g. it exited before connecting)."""
         try:
-            await self.carrier.send(peer, frame)
+            await self.transport.send(peer, frame)
         except PeerLost as error:
-            self.lose(peer, error.why)
+            self.on_peer_lost(peer, error.why)
             raise
 
     def recv(
@@ -280,7 +285,7 @@ class RunningNode(Sharing):
         return self._recv(tag, sender, version, deadline)
 
     async def _recv(
-        self, tag: str, sender: str | None, version: int | None, deadline: float | None, required: Others = tuple
+        self, tag: str, sender: str | None, version: int | None, deadline: float | None, required: RequiredPeers = tuple
     ) -> Message:
         if sender is not None:
             self._check_peers(sender)
@@ -289,7 +294,7 @@ class RunningNode(Sharing):
             return message
         with self._record_span("recv", sender or ""):
             description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
-            return await self.waiting(self.mailbox.wait(tag, sender, version, required), description, deadline)
+            return await self.wait_for(self.mailbox.wait(tag, sender, version, required), description, deadline)
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
         return self.mailbox.take(tag, sender, version)
@@ -304,13 +309,13 @@ class RunningNode(Sharing):
                     required = partial(islice, senders, index + 1, None)
                     messages.append(await self._recv(tag, sender, version, None, required))
             except BaseException:
-                self.mailbox.put_back(messages)
+                self.mailbox.requeue(messages)
                 raise
             return messages
 
         if deadline is None:
             return await recv_all()
-        return await self.waiting(recv_all(), f"{tag!r} from all senders", deadline)
+        return await self.wait_for(recv_all(), f"{tag!r} from all senders", deadline)
 
     async def gather_some(
         self, tag: str, senders: Sequence[str], *, quorum: int, version: int,
@@ -324,22 +329,24 @@ class RunningNode(Sharing):
         try:
             with self._record_span("recv"):
                 description = f"{tag!r} of version {version} from {quorum} of {len(senders)}"
-                await self.waiting(collector.wait_for(quorum), description, deadline)
+                await self.wait_for(collector.wait_for(quorum), description, deadline)
                 timeout = min(grace() if callable(grace) else grace, expiry - self.now())
                 with suppress(DeadlinePassed):
-                    await self.waiting(collector.wait_for_rest(), description, None if timeout == math.inf else timeout)
+                    await self.wait_for(
+                        collector.wait_for_rest(), description, None if timeout == math.inf else timeout
+                    )
         except BaseException:
-            collector.give_back()
+            collector.requeue()
             raise
         return collector.close(senders)
 
     def _check_peers(self, *peers: str) -> None:
         """Raise `PeerLost` if a node name is unknown."""
         for peer in peers:
-            if peer not in self.numbers:
-                raise PeerLost(peer, f"no such node; expected one of {', '.join(self.numbers)}")
+            if peer not in self.indices:
+                raise PeerLost(peer, f"no such node; expected one of {', '.join(self.indices)}")
 
-    async def waiting(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T:
+    async def wait_for(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T:
         """Await an operation, listing it in `waits` while it is pending.
 
         Raises:
@@ -360,7 +367,7 @@ class RunningNode(Sharing):
 
     # Records
 
-    def deliver(self, sender: str, head: Head, vector: Vector) -> None:
+    def deliver(self, sender: str, head: FrameHeader, vector: Vector) -> None:
         """Record an incoming frame and dispatch its message."""
         self._records.write(
             "messages", source=sender, target=self.name, tag=head.tag, version=head.version,
@@ -370,12 +377,12 @@ class RunningNode(Sharing):
         unscaled = round((head.payload + head.padding) / self._run.workload.scale)
         self._processing.aggregate(sender, unscaled, partial(self._dispatch, message))
 
-    def lose(self, peer: str, reason: str) -> None:
+    def on_peer_lost(self, peer: str, reason: str) -> None:
         """Handle the loss of a peer once the messages that have already arrived from it are processed."""
-        self._processing.aggregate(peer, 0, partial(super().lose, peer, reason))
+        self._processing.aggregate(peer, 0, partial(super().on_peer_lost, peer, reason))
 
     def _dispatch(self, message: Message) -> None:
-        if not (message.tag.startswith(CONTROL) and self.handle_control(message)):
+        if not (message.tag.startswith(CONTROL_PREFIX) and self.handle_control(message)):
             self.mailbox.put(message)
 
     def _record_span(self, phase: str, peer: str = "", size: int = 0) -> _Span:
@@ -390,7 +397,7 @@ class _Span:
 
     __slots__ = ("_fields", "_node", "_records", "_start")
 
-    def __init__(self, node: RunningNode, records: Records, phase: str, peer: str, size: int) -> None:
+    def __init__(self, node: NodeImpl, records: RecordWriter, phase: str, peer: str, size: int) -> None:
         self._node, self._records, self._fields = node, records, (phase, peer, size)
 
     def __enter__(self) -> float:

@@ -18,22 +18,22 @@ from pathlib import Path
 from typing import Any
 
 from testbed.api import PeerLost
-from testbed.compute.backend import Computer
+from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.node.journal import Journal
 from testbed.node.loop import ExactLoop
-from testbed.node.node import RunningNode
-from testbed.node.placement import Participants, Place
-from testbed.node.shutdown import RunEnd
-from testbed.node.tasks import final_error, reason, unhandled_error
-from testbed.node.tcp_info import Sent
-from testbed.node.tcp_transport import Transport
+from testbed.node.node import NodeImpl
+from testbed.node.placement import NodePlacement, Participants
+from testbed.node.shutdown import ShutdownTimer
+from testbed.node.tasks import format_task_error, get_fatal_error, get_task_error
+from testbed.node.tcp_info import TcpStats
+from testbed.node.tcp_transport import TcpTransport
 from testbed.spec.run import RunSpec
 
-ENOUGH = "enough"
+LIMIT_REACHED = "enough"
 """State reported when the run reaches its round or sample limit."""
-LAST_MOMENT = 1e-3
+SHUTDOWN_GRACE = 1e-3
 """Seconds before the horizon during which a lost peer is not an error, because nodes exit one after another."""
 
 
@@ -41,8 +41,8 @@ LAST_MOMENT = 1e-3
 class Pipes:
     """File descriptors of the pipes to and from the parent process."""
 
-    up: int
-    down: int
+    to_parent: int
+    from_parent: int
 
 
 @dataclass(frozen=True)
@@ -50,17 +50,17 @@ class RunContext:
     """State shared by all nodes of a run."""
 
     run: RunSpec
-    participants: Sequence[Place]
+    participants: Sequence[NodePlacement]
     addresses: dict[str, tuple[str, int]]
     """IPv4 address and port by node."""
     slots: list[Slot]
-    computer: Callable[[Place], Computer]
+    make_backend: Callable[[NodePlacement], ComputeBackend]
     """Factory for a node's compute backend, called in the node's process."""
     loop: type[ExactLoop]
     records: Path
 
 
-def live(context: RunContext, placement: Place, pipes: Pipes, enter: Callable[[], None]) -> None:
+def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes, enter: Callable[[], None]) -> None:
     """Run a node in a forked process. `enter` switches to its host's network namespace.
 
     Exits with `os._exit` so that the parent's cleanup code does not run in the child.
@@ -74,79 +74,81 @@ def live(context: RunContext, placement: Place, pipes: Pipes, enter: Callable[[]
         loop.run_until_complete(_run_node(context, placement, pipes))
         code = 0
     except BaseException as error:  # report every error before exiting
-        _report(pipes, placement, "failed", reason=reason(error), trace=traceback.format_exc()[-3000:])
+        _report(pipes, placement, "failed", reason=format_task_error(error), trace=traceback.format_exc()[-3000:])
     finally:
         os._exit(code)
 
 
-async def _run_node(context: RunContext, placement: Place, pipes: Pipes) -> None:
+async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes) -> None:
     loop = asyncio.get_running_loop()
     journal = Journal(context.records, placement.name)
     try:
         participants = Participants(context.run, context.participants)
-        node = RunningNode(context.run, placement, participants, context.computer(placement), journal)
-        transport = Transport(placement.name, context.addresses, context.run.tcp, node.deliver, node.lose)
-        node.carrier = transport
+        node = NodeImpl(context.run, placement, participants, context.make_backend(placement), journal)
+        transport = TcpTransport(placement.name, context.addresses, context.run.tcp, node.deliver, node.on_peer_lost)
+        node.transport = transport
         await transport.listen()
         _report(pipes, placement, "listening")
-        await _read_line(pipes.down)
-        for peer in participants.first_peers(placement):
+        await _read_line(pipes.from_parent)
+        for peer in participants.get_initial_peers(placement):
             await transport.connect(peer)
         _report(pipes, placement, "ready")
-        node.start = float(await _read_line(pipes.down))
-        node.on_end = lambda: _report(pipes, placement, ENOUGH)
-        baseline = transport.sent()
+        node.start = float(await _read_line(pipes.from_parent))
+        node.on_end = lambda: _report(pipes, placement, LIMIT_REACHED)
+        baseline = transport.get_stats()
         await asyncio.sleep(node.start - loop.time())
-        await _run_to_horizon(context.run, placement, node, pipes.down)
-        for peer, stats in transport.sent().items():
-            journal.write("connections", node=placement.name, peer=peer, **asdict(stats - baseline.get(peer, Sent())))
+        await _run_to_horizon(context.run, placement, node, pipes.from_parent)
+        for peer, stats in transport.get_stats().items():
+            journal.write(
+                "connections", node=placement.name, peer=peer, **asdict(stats - baseline.get(peer, TcpStats()))
+            )
         node.submit_final_snapshot()
         _report(pipes, placement, "ended", time=node.now())
     finally:
         journal.close()
 
 
-async def _run_to_horizon(run: RunSpec, placement: Place, node: RunningNode, control_fd: int) -> None:
+async def _run_to_horizon(run: RunSpec, placement: NodePlacement, node: NodeImpl, control_fd: int) -> None:
     """Run the algorithm until the horizon, an error or a scheduled host failure.
 
     If the run can stop early, the stop time is read from `control_fd`.
     """
     algorithm = make_algorithm(run.algorithm)
-    if placement.number == 0:
+    if placement.index == 0:
         node.snapshot(node.initial_model(), 0)
     loop = asyncio.get_running_loop()
     failed: asyncio.Future[None] = loop.create_future()
 
     def on_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        if (error := unhandled_error(context)) is not None and not failed.done():
+        if (error := get_fatal_error(context)) is not None and not failed.done():
             failed.set_exception(error)
 
     loop.set_exception_handler(on_error)
     crash_time = min((failure.time for failure in run.failures if failure.host == placement.host), default=math.inf)
-    end = RunEnd(node.start, run.horizon.time, crash_time, control_fd if run.ends_early else None)
+    end = ShutdownTimer(node.start, run.horizon.time, crash_time, control_fd if run.ends_early else None)
     main = loop.create_task(getattr(algorithm, placement.role)(node))
-    await asyncio.wait({main, failed, end.reached}, return_when=asyncio.FIRST_COMPLETED)
+    await asyncio.wait({main, failed, end.expired}, return_when=asyncio.FIRST_COMPLETED)
     if main.done():
-        _check_error(final_error(main), end.remaining)
+        _check_error(get_task_error(main), end.remaining)
     # Stay connected after the algorithm returns, or messages still in flight would be lost.
-    await asyncio.wait({failed, end.reached}, return_when=asyncio.FIRST_COMPLETED)
-    if not failed.done() and not end.dies:
-        on_error(loop, {"exception": node.activities.unawaited_error()})
+    await asyncio.wait({failed, end.expired}, return_when=asyncio.FIRST_COMPLETED)
+    if not failed.done() and not end.is_crash:
+        on_error(loop, {"exception": node.activities.find_unawaited_error()})
     if failed.done():
         _check_error(failed.exception(), end.remaining)
-    if end.dies:
-        node.carrier.die()
+    if end.is_crash:
+        node.transport.abort()
     main.cancel()  # records the interrupted span
-    await asyncio.wait({main, *node.activities.cancel()}, timeout=LAST_MOMENT)
+    await asyncio.wait({main, *node.activities.cancel()}, timeout=SHUTDOWN_GRACE)
 
 
 def _check_error(error: BaseException | None, remaining: float) -> None:
-    if error is not None and not (isinstance(error, PeerLost) and remaining < LAST_MOMENT):
+    if error is not None and not (isinstance(error, PeerLost) and remaining < SHUTDOWN_GRACE):
         raise error
 
 
-def _report(pipes: Pipes, placement: Place, state: str, **fields: object) -> None:
-    os.write(pipes.up, json.dumps({"node": placement.name, "state": state, **fields}).encode() + b"\n")
+def _report(pipes: Pipes, placement: NodePlacement, state: str, **fields: object) -> None:
+    os.write(pipes.to_parent, json.dumps({"node": placement.name, "state": state, **fields}).encode() + b"\n")
 
 
 async def _read_line(fd: int) -> str:

@@ -7,18 +7,18 @@ from dataclasses import dataclass
 from typing import Any
 
 from testbed.api import Algorithm
-from testbed.network.routes import round_trip
+from testbed.network.routes import compute_rtt
 from testbed.spec.run import RunSpec
 
 
 @dataclass(frozen=True)
-class Place:
+class NodePlacement:
     """Role, rank and host of a node."""
 
     name: str
     role: str
     rank: int
-    number: int
+    index: int
     """Index among all nodes of the run."""
     host: str
 
@@ -26,8 +26,8 @@ class Place:
 class Participants:
     """Lookup tables for the nodes of a run. Shared within a process, since there may be thousands of nodes."""
 
-    def __init__(self, run: RunSpec, nodes: Sequence[Place]) -> None:
-        self.numbers = {node.name: node.number for node in nodes}
+    def __init__(self, run: RunSpec, nodes: Sequence[NodePlacement]) -> None:
+        self.indices = {node.name: node.index for node in nodes}
         """Node indices by name, in ascending order."""
         self._network, self._hosts = run.network, {node.name: node.host for node in nodes}
         self._by_role: dict[str, list[str]] = {}
@@ -43,36 +43,36 @@ class Participants:
         self.sites = [site for site in sites if site]
         """Workers of each non-empty site, in rank order."""
 
-    def members(self, role: str) -> list[str]:
+    def get_members(self, role: str) -> list[str]:
         """Return the names of the nodes with the given role."""
         return list(self._by_role.get(role, []))
 
-    def nearest(self, name: str, role: str) -> str:
+    def find_nearest(self, name: str, role: str) -> str:
         """Return a node with the given role at the same site as `name`, or else the one with the lowest RTT."""
         network, host = self._network, self._hosts[name]
         if neighbour := self._by_site.get((role, network.site_of(host).name)):
             return neighbour
-        return min(self.members(role), key=lambda peer: round_trip(network, host, self._hosts[peer]), default="")
+        return min(self.get_members(role), key=lambda peer: compute_rtt(network, host, self._hosts[peer]), default="")
 
-    def first_peers(self, node: Place) -> list[str]:
+    def get_initial_peers(self, node: NodePlacement) -> list[str]:
         """Return the peers to connect to before training. Only worker/non-worker pairs connect in advance."""
         if node.role != "worker":
-            return self.members("worker")
+            return self.get_members("worker")
         return [name for role, names in self._by_role.items() if role != "worker" for name in names]
 
 
-def places(run: RunSpec, algorithm: type[Algorithm[Any]]) -> list[Place]:
+def place_nodes(run: RunSpec, algorithm: type[Algorithm[Any]]) -> list[NodePlacement]:
     """Place the nodes of a run: non-worker roles in declaration order, then workers in rank order.
 
     A node is named after its host, or `role@host` if that name is taken.
     """
-    nodes: list[Place] = []
+    nodes: list[NodePlacement] = []
     used_names = set(run.network.workers)
     for role in algorithm.roles:
         hosts = run.network.hosts_in_sites(role) if role in algorithm.site_roles else run.network.hosts_of(role)
         for rank, host in enumerate(hosts):
             name = host if host not in used_names else f"{role}@{host}"
             used_names.add(name)
-            nodes.append(Place(name, role, rank, len(nodes), host))
+            nodes.append(NodePlacement(name, role, rank, len(nodes), host))
     offset = len(nodes)
-    return nodes + [Place(w, "worker", rank, offset + rank, w) for rank, w in enumerate(run.network.workers)]
+    return nodes + [NodePlacement(w, "worker", rank, offset + rank, w) for rank, w in enumerate(run.network.workers)]

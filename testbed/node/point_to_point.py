@@ -13,29 +13,29 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Message, PeerLost, Vector
-from testbed.node.collectives import Groups
-from testbed.node.exchange import Exchanges
+from testbed.node.collectives import CollectivesMixin
+from testbed.node.exchange import ExchangeProtocol
 from testbed.node.mailbox import Mailbox
-from testbed.node.tasks import Activities
+from testbed.node.tasks import TaskSet
 
-CONTROL = "\0"
+CONTROL_PREFIX = "\0"
 """Prefix of reserved tags."""
-PULL, PULLED = "\0pull", "\0pulled"
+PULL, PULL_REPLY = "\0pull", "\0pulled"
 
 
-class Sharing(Groups):
+class PointToPointMixin(CollectivesMixin):
     """Mixin that adds publish, pull and exchange operations to a node."""
 
     mailbox: Mailbox
-    numbers: dict[str, int]
+    indices: dict[str, int]
 
     def _init_point_to_point(self) -> None:
-        self.activities = Activities()
+        self.activities = TaskSet()
         self._published: dict[str, tuple[int, Vector, int | None]] = {}
         self._pull_requests: list[Message] = []
         self._pulls: dict[int, tuple[str, asyncio.Future[Message]]] = {}
         self._pull_id = 0
-        self._exchanges = Exchanges(self.name, self.numbers, self._post)
+        self._exchanges = ExchangeProtocol(self.name, self.indices, self._post)
 
     def _post(
         self,
@@ -60,7 +60,7 @@ class Sharing(Groups):
         if message.tag == PULL:
             if not self._serve_pull(message):
                 self._pull_requests.append(message)
-        elif message.tag == PULLED:
+        elif message.tag == PULL_REPLY:
             _, future = self._pulls.get(int(message.meta["pull"]), ("", None))
             if future is not None and not future.done():
                 future.set_result(Message(message.sender, message.meta["name"], message.version, message.vector, {}))
@@ -68,10 +68,10 @@ class Sharing(Groups):
             return self._exchanges.handle_control(message)
         return True
 
-    def lose(self, peer: str, reason: str) -> None:
+    def on_peer_lost(self, peer: str, reason: str) -> None:
         """Fail all operations that are waiting on a lost peer."""
-        self.mailbox.lose(peer, reason)
-        self._exchanges.lose(peer, reason)
+        self.mailbox.on_peer_lost(peer, reason)
+        self._exchanges.on_peer_lost(peer, reason)
         self._pull_requests = [request for request in self._pull_requests if request.sender != peer]
         for target, future in self._pulls.values():
             if target == peer and not future.done():
@@ -90,13 +90,13 @@ class Sharing(Groups):
             return False
         version, vector, payload_bytes = entry
         meta = {"pull": request.meta["pull"], "name": request.meta["name"]}
-        self._post(request.sender, PULLED, vector, version, meta, payload_bytes)
+        self._post(request.sender, PULL_REPLY, vector, version, meta, payload_bytes)
         return True
 
     async def pull(
         self, peer: str, *, name: str = "model", after: int | None = None, deadline: float | None = None
     ) -> Message:
-        return await self.waiting(self._pull(peer, name, after), f"{name!r} of {peer}", deadline)
+        return await self.wait_for(self._pull(peer, name, after), f"{name!r} of {peer}", deadline)
 
     async def _pull(self, peer: str, name: str, after: int | None) -> Message:
         self._pull_id += 1
@@ -121,4 +121,4 @@ class Sharing(Groups):
         self._exchanges.register(give, take, at_once)
 
     async def exchange(self, peer: str, *, deadline: float | None = None) -> Message:
-        return await self.waiting(self._exchanges.exchange(peer), f"an exchange with {peer}", deadline)
+        return await self.wait_for(self._exchanges.exchange(peer), f"an exchange with {peer}", deadline)

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from testbed.node.tasks import Activities
+from testbed.node.tasks import TaskSet
 from testbed.spec.run import Compute
 from testbed.spec.throughput import COMPRESSION_METHODS
 
@@ -21,7 +21,7 @@ class MessageProcessor:
     A job without a configured throughput takes no time and does not yield to the event loop.
     """
 
-    def __init__(self, compute: Compute, slowdown: float, activities: Activities, record: RecordSpan) -> None:
+    def __init__(self, compute: Compute, slowdown: float, activities: TaskSet, record: RecordSpan) -> None:
         self._compute, self._slowdown, self._activities, self._record = compute, slowdown, activities, record
         self._lock = asyncio.Lock()
         self._pending: dict[str, deque[tuple[int, Callable[[], None]]]] = {}

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 from testbed.node.frames import Frame
 
 
-class Carrier(Protocol):
+class FrameTransport(Protocol):
     """Interface for sending frames to peers."""
 
     async def send(self, peer: str, frame: Frame) -> None:
@@ -17,11 +17,11 @@ class Carrier(Protocol):
             PeerLost: If the peer is unreachable.
         """
 
-    def die(self) -> None:
+    def abort(self) -> None:
         """Reset every connection, as if the process had been killed."""
 
 
-class Records(Protocol):
+class RecordWriter(Protocol):
     """Interface for recording a node's events."""
 
     def write(self, table: str, **row: Any) -> None:

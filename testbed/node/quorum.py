@@ -54,6 +54,6 @@ class Quorum:
         self._mailbox.close(self._tag, senders, self._version)
         return [self._received[sender] for sender in senders if sender in self._received]
 
-    def give_back(self) -> None:
+    def requeue(self) -> None:
         """Return the received messages to the mailbox."""
-        self._mailbox.put_back(list(self._received.values()))
+        self._mailbox.requeue(list(self._received.values()))

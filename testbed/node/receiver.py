@@ -16,21 +16,21 @@ from typing import cast
 import numpy as np
 
 from testbed.api import Vector
-from testbed.node.frames import HELLO, BadFrame, Head, unpack
-from testbed.node.tcp_info import Sent, sent_on
+from testbed.node.frames import HELLO, FrameError, FrameHeader, unpack
+from testbed.node.tcp_info import TcpStats, read_tcp_stats
 
-SCRATCH = 65536
-LINGER = struct.pack("ii", 1, 0)
+SCRATCH_BYTES = 65536
+LINGER_RESET = struct.pack("ii", 1, 0)
 """SO_LINGER value that makes close() reset the connection."""
-LARGEST_WAKE = 1 << 20
+MAX_RCVLOWAT = 1 << 20
 """Maximum SO_RCVLOWAT in bytes, so that unread data never limits the receive window."""
 
 _EMPTY_VECTOR: Vector = np.empty(0, np.float32)
-_PADDING = memoryview(bytearray(LARGEST_WAKE))
+_PADDING = memoryview(bytearray(MAX_RCVLOWAT))
 """Discard buffer for padding, shared by all connections."""
 
 
-class Expectation:
+class SizePredictor:
     """Predictor of the next frame's size, computed identically at both ends of a connection."""
 
     def __init__(self) -> None:
@@ -42,55 +42,55 @@ class Expectation:
     @property
     def length(self) -> int:
         """Minimum size of the next frame in bytes unless announced otherwise, or 0 if unknown."""
-        return min(self._length, LARGEST_WAKE)
+        return min(self._length, MAX_RCVLOWAT)
 
     def record(self, length: int) -> None:
         """Update the prediction with a frame of `length` bytes."""
         self.count += 1
-        self._length = length if length == self._last and length > SCRATCH // 4 else 0
+        self._length = length if length == self._last and length > SCRATCH_BYTES // 4 else 0
         self._last = length
 
 
-class Incoming(asyncio.BufferedProtocol):
+class FrameReceiver(asyncio.BufferedProtocol):
     """Frame parser that reads headers into a scratch buffer and vectors directly into their final arrays."""
 
     def __init__(
         self,
-        on_frame: Callable[[Incoming, Head, Vector], None],
-        on_close: Callable[[Incoming, str, bool], None],
-        on_hello: Callable[[Incoming], None],
+        on_frame: Callable[[FrameReceiver, FrameHeader, Vector], None],
+        on_close: Callable[[FrameReceiver, str, bool], None],
+        on_hello: Callable[[FrameReceiver], None],
     ) -> None:
         self._on_frame, self._on_close, self._on_hello = on_frame, on_close, on_hello
-        self._scratch = memoryview(bytearray(SCRATCH))
+        self._scratch = memoryview(bytearray(SCRATCH_BYTES))
         self._buffer = self._scratch
         self._filled = 0
-        self._head: Head | None = None
+        self._head: FrameHeader | None = None
         self._vector: Vector = _EMPTY_VECTOR
         self._body = memoryview(b"")
         self._received = 0
         self._skip = 0
         """Remaining padding in bytes."""
         self._low_water = 1
-        self._predictor = Expectation()
+        self._predictor = SizePredictor()
         self._short_frames: set[int] = set()
         self.peer = ""
         """Name of the connected peer. Empty before HELLO and after the disconnect has been reported."""
         self.sender = ""
         """Name of the peer, retained after it disconnects."""
-        self._final_stats = Sent()
-        self.number = 0
+        self._final_stats = TcpStats()
+        self.conn_id = 0
         """Connection ID: 0 for the control connection, 1 and up for successive bulk connections."""
 
-    def counts(self) -> Sent:
+    def get_stats(self) -> TcpStats:
         """Return the transmit counters, which cover only ACKs at this end."""
-        return self._final_stats if self._socket.fileno() < 0 else sent_on(self._socket)
+        return self._final_stats if self._socket.fileno() < 0 else read_tcp_stats(self._socket)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._socket: socket.socket = transport.get_extra_info("socket")
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._final_stats = sent_on(self._socket)  # the socket is about to be closed
+        self._final_stats = read_tcp_stats(self._socket)  # the socket is about to be closed
         if self.peer:
             self._on_close(self, str(error) if error else "connection closed by peer", False)
 
@@ -110,7 +110,7 @@ class Incoming(asyncio.BufferedProtocol):
             else:
                 self._skip -= nbytes
             self._read_body()
-        except (BadFrame, ValueError) as error:
+        except (FrameError, ValueError) as error:
             self._transport.abort()
             self._on_close(self, str(error), True)
             self.peer = ""  # avoid reporting the disconnect twice
@@ -118,7 +118,7 @@ class Incoming(asyncio.BufferedProtocol):
     def reset(self) -> None:
         """Close the connection immediately, with a reset."""
         if not self._transport.is_closing():
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER)
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER_RESET)
             self.peer = ""  # a local close must not be reported as a lost peer
             self._transport.abort()
 
@@ -155,7 +155,7 @@ class Incoming(asyncio.BufferedProtocol):
         vector: Vector = np.frombuffer(self._buffer[offset : offset + size], np.float32)
         return vector if self._buffer is not self._scratch and offset + size == len(self._buffer) else vector.copy()
 
-    def _begin_body(self, head: Head, offset: int, available: int) -> None:
+    def _begin_body(self, head: FrameHeader, offset: int, available: int) -> None:
         self._vector = np.empty(head.payload // 4, np.float32)
         self._body = self._vector.data.cast("B")
         self._body[:available] = self._buffer[offset : offset + available]
@@ -171,16 +171,16 @@ class Incoming(asyncio.BufferedProtocol):
         self._complete(head, vector)
         self._wait_for_frame()
 
-    def _complete(self, head: Head, vector: Vector) -> None:
+    def _complete(self, head: FrameHeader, vector: Vector) -> None:
         if head.tag == HELLO:
             if not {"name", "bulk"} <= head.meta.keys():
-                raise BadFrame(f"invalid hello frame: expected keys name and bulk, got {head.meta}")
+                raise FrameError(f"invalid hello frame: expected keys name and bulk, got {head.meta}")
             self.peer = self.sender = str(head.meta["name"])
-            self.number = int(head.meta["bulk"])
+            self.conn_id = int(head.meta["bulk"])
             self._on_hello(self)
             return
         if not self.peer:
-            raise BadFrame("the first frame of a connection must be a hello")
+            raise FrameError("the first frame of a connection must be a hello")
         self._short_frames.discard(self._predictor.count)
         self._predictor.record(head.size)
         self._on_frame(self, head, vector)
@@ -191,9 +191,9 @@ class Incoming(asyncio.BufferedProtocol):
         self._scratch[:remaining] = bytes(self._buffer[start : self._filled])
         self._buffer, self._filled = self._scratch, remaining
 
-    def _wait_for_body(self, head: Head) -> None:
+    def _wait_for_body(self, head: FrameHeader) -> None:
         """Set the low-water mark to the remaining payload, or else the remaining padding, which is read separately."""
-        self._set_low_water(min(head.payload - self._received or self._skip, LARGEST_WAKE))
+        self._set_low_water(min(head.payload - self._received or self._skip, MAX_RCVLOWAT))
 
     def _wait_for_frame(self) -> None:
         """Prepare the buffer and low-water mark for the next frame, using its predicted size if available."""

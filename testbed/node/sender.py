@@ -9,35 +9,35 @@ from collections.abc import Callable
 
 from testbed.api import PeerLost
 from testbed.node.frames import SHORT, Frame, pack
-from testbed.node.receiver import LINGER, Expectation
-from testbed.node.tcp_info import Sent, sent_on
+from testbed.node.receiver import LINGER_RESET, SizePredictor
+from testbed.node.tcp_info import TcpStats, read_tcp_stats
 
 TCP_NOTSENT_LOWAT = 25
-MAX_PIECES = 1000
+MAX_IOVECS = 1000
 """Maximum number of buffers per sendmsg() call. The Linux limit is 1024."""
 MAX_UNSENT = 2**31 - 1
 """Maximum TCP_NOTSENT_LOWAT in bytes (INT_MAX), which exceeds any socket buffer."""
 _ZEROS = memoryview(bytes(1 << 20))
 
 
-class Outgoing:
+class FrameSender:
     """Outgoing connection to a peer. Concurrent sends are serialised in call order."""
 
     def __init__(self, sock: socket.socket, peer: str, conn_id: int) -> None:
         self._socket, self.peer = sock, peer
-        self.number = conn_id
+        self.conn_id = conn_id
         """Connection ID: 0 for the control connection, 1 and up for successive bulk connections."""
         self._lock = asyncio.Lock()
-        self._predictor = Expectation()
+        self._predictor = SizePredictor()
         self._unsent_limit = 0
         self._full = False
         """Whether unsent data exceeds the limit, in which case the next frame must wait before writing."""
-        self._final_stats = Sent()
+        self._final_stats = TcpStats()
         """Transmit counters at the time of closing."""
         self._write_waiter: asyncio.Future[None] | None = None
         """Future resolved when the socket becomes writable, or None if no send has blocked yet."""
 
-    async def send(self, frame: Frame, control: Outgoing | None = None) -> None:
+    async def send(self, frame: Frame, control: FrameSender | None = None) -> None:
         """Write a frame, returning when its last byte is in the socket buffer.
 
         Cancellation closes the connection if the frame has been partially written.
@@ -56,7 +56,7 @@ class Outgoing:
             try:
                 self._limit_unsent(length)
                 if control is not None and length < self._predictor.length:
-                    await control.send(pack(SHORT, self._predictor.count, 0.0, {"bulk": self.number}))
+                    await control.send(pack(SHORT, self._predictor.count, 0.0, {"bulk": self.conn_id}))
                 await self._write_all([memoryview(frame.head), body, *_make_padding(frame.padding)])
             except OSError as error:
                 self.close()
@@ -70,9 +70,9 @@ class Outgoing:
             self._unsent_limit = length
             self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, length)
 
-    def counts(self) -> Sent:
+    def get_stats(self) -> TcpStats:
         """Return the transmit counters."""
-        return self._final_stats if self.closed else sent_on(self._socket)
+        return self._final_stats if self.closed else read_tcp_stats(self._socket)
 
     @property
     def closed(self) -> bool:
@@ -82,17 +82,17 @@ class Outgoing:
         """Close the connection. Buffered data is still sent unless `reset` is true."""
         if self.closed:
             return
-        self._final_stats = sent_on(self._socket)
+        self._final_stats = read_tcp_stats(self._socket)
         loop = asyncio.get_running_loop()
         loop.remove_reader(self._socket)
         loop.remove_writer(self._socket)
         if reset:
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER)
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER_RESET)
         self._socket.close()
         if self._write_waiter is not None and not self._write_waiter.done():
             self._write_waiter.set_exception(ConnectionResetError(errno.ECONNRESET, "connection closed by peer"))
 
-    def on_end(self, callback: Callable[[str], None]) -> None:
+    def on_close(self, callback: Callable[[str], None]) -> None:
         """Invoke `callback` with the reason when the connection closes.
 
         The peer never sends data on this socket, so it becomes readable only on EOF or error.
@@ -110,9 +110,9 @@ class Outgoing:
 
         asyncio.get_running_loop().add_reader(self._socket, on_readable)
 
-    def forget_hello(self) -> None:
+    def reset_predictor(self) -> None:
         """Reset the size predictor, which must not count the HELLO frame."""
-        self._predictor = Expectation()
+        self._predictor = SizePredictor()
 
     async def _write_all(self, buffers: list[memoryview]) -> None:
         """Write all buffers, in a single system call if the socket buffer has enough space."""
@@ -123,7 +123,7 @@ class Outgoing:
         remaining = self._try_write(buffers)
         while remaining:
             is_partial = sum(len(buffer) for buffer in remaining) < total
-            if is_partial and not self.number:
+            if is_partial and not self.conn_id:
                 # Cancelling a partial write would close the control connection and disconnect the peer. Lift the limit
                 # temporarily so that the kernel accepts the remainder.
                 self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0)
@@ -143,7 +143,7 @@ class Outgoing:
     def _try_write(self, buffers: list[memoryview]) -> list[memoryview]:
         """Write without blocking and return the unwritten buffers."""
         try:
-            sent = self._socket.sendmsg(buffers[:MAX_PIECES])
+            sent = self._socket.sendmsg(buffers[:MAX_IOVECS])
         except BlockingIOError:
             return buffers
         remaining = []

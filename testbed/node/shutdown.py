@@ -7,14 +7,14 @@ import math
 import os
 
 
-class RunEnd:
+class ShutdownTimer:
     """Shutdown timer of a node. Times are in seconds relative to `start` on the event loop's clock."""
 
     def __init__(self, start: float, horizon: float, crash_time: float = math.inf, stop_fd: int | None = None) -> None:
         """Start the timer. A single earlier stop time may be sent on `stop_fd`."""
         self._loop = asyncio.get_running_loop()
         self._start, self._horizon, self._crash_time = start, horizon, crash_time
-        self.reached: asyncio.Future[None] = self._loop.create_future()
+        self.expired: asyncio.Future[None] = self._loop.create_future()
         """Future resolved when the timer expires."""
         self._timer = self._schedule()
         if stop_fd is not None:
@@ -26,7 +26,7 @@ class RunEnd:
         return min(self._horizon, self._crash_time) - (self._loop.time() - self._start)
 
     @property
-    def dies(self) -> bool:
+    def is_crash(self) -> bool:
         """Whether the host fails before the horizon."""
         return self._crash_time < self._horizon
 
@@ -34,8 +34,8 @@ class RunEnd:
         return self._loop.call_at(self._start + min(self._horizon, self._crash_time), self._expire)
 
     def _expire(self) -> None:
-        if not self.reached.done():
-            self.reached.set_result(None)
+        if not self.expired.done():
+            self.expired.set_result(None)
 
     def _read_stop_time(self, stop_fd: int) -> None:
         self._loop.remove_reader(stop_fd)

@@ -13,28 +13,28 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from testbed.api import Vector, parts
-from testbed.node.frames import Frame, Head, with_body
-from testbed.node.sender import Outgoing
+from testbed.node.frames import Frame, FrameHeader, replace_body
+from testbed.node.sender import FrameSender
 
 
-def cut(frame: Frame, count: int) -> list[Frame]:
+def split_frame(frame: Frame, count: int) -> list[Frame]:
     """Split a frame's vector and padding into `count` equal stripes."""
     assert frame.vector is not None
     chunks = zip(parts(len(frame.vector), count), parts(frame.padding, count), strict=True)
-    return [with_body(frame, frame.vector[chunk], padding.stop - padding.start) for chunk, padding in chunks]
+    return [replace_body(frame, frame.vector[chunk], padding.stop - padding.start) for chunk, padding in chunks]
 
 
-def joined(stripes: Sequence[tuple[Head, Vector]]) -> tuple[Head, Vector]:
+def join_stripes(stripes: Sequence[tuple[FrameHeader, Vector]]) -> tuple[FrameHeader, Vector]:
     """Reassemble a message from its stripes."""
     heads = [head for head, _ in stripes]
     payload, padding, size = (sum(getattr(head, name) for head in heads) for name in ("payload", "padding", "size"))
     return heads[0]._replace(payload=payload, padding=padding, size=size), np.concatenate([part for _, part in stripes])
 
 
-class Streams:
+class StripedSender:
     """Parallel connections to a peer that are used, closed and replaced as a unit."""
 
-    def __init__(self, connections: Sequence[Outgoing]) -> None:
+    def __init__(self, connections: Sequence[FrameSender]) -> None:
         self._connections = connections
 
     @property
@@ -46,12 +46,12 @@ class Streams:
         for connection in self._connections:
             connection.close(reset)
 
-    async def send(self, frame: Frame, control: Outgoing | None = None) -> None:
+    async def send(self, frame: Frame, control: FrameSender | None = None) -> None:
         """Stripe a frame across the connections. See `FrameSender.send`.
 
         Cancellation closes all connections if the frame has been partially written.
         """
-        stripes = zip(self._connections, cut(frame, len(self._connections)), strict=True)
+        stripes = zip(self._connections, split_frame(frame, len(self._connections)), strict=True)
         tasks = [asyncio.ensure_future(connection.send(stripe, control)) for connection, stripe in stripes]
         try:
             await asyncio.gather(*tasks)
@@ -64,27 +64,27 @@ class Streams:
             raise
 
 
-class OrderedVectors:
+class ReorderBuffer:
     """Buffer that preserves message order across a peer's successive bulk connections.
 
     A replaced connection may still have complete messages in flight, so later messages are buffered until it closes.
     """
 
-    def __init__(self, deliver: Callable[[Head, Vector], None]) -> None:
+    def __init__(self, deliver: Callable[[FrameHeader, Vector], None]) -> None:
         self._deliver = deliver
         self._current = 1
         """ID of the oldest open connection."""
         self._closed: set[int] = set()
-        self._pending: dict[int, list[tuple[Head, Vector]]] = {}
+        self._pending: dict[int, list[tuple[FrameHeader, Vector]]] = {}
 
-    def receive(self, conn_id: int, head: Head, vector: Vector) -> None:
+    def receive(self, conn_id: int, head: FrameHeader, vector: Vector) -> None:
         """Deliver a message, or buffer it if an older connection is still open."""
         if conn_id == self._current:
             self._deliver(head, vector)
         else:
             self._pending.setdefault(conn_id, []).append((head, vector))
 
-    def ended(self, conn_id: int) -> None:
+    def mark_closed(self, conn_id: int) -> None:
         """Mark a connection as closed and deliver the messages it was blocking."""
         self._closed.add(conn_id)
         while self._current in self._closed:
@@ -94,31 +94,31 @@ class OrderedVectors:
                 self._deliver(head, vector)
 
 
-class Ranges:
+class StripeAssembler:
     """Reassembler for one peer's striped vectors.
 
     Connection IDs are consecutive. Each generation of `streams` connections appears to `output` as a single connection.
     """
 
-    def __init__(self, output: OrderedVectors, streams: int) -> None:
+    def __init__(self, output: ReorderBuffer, streams: int) -> None:
         self._output, self._streams = output, streams
-        self._queues: dict[int, list[deque[tuple[Head, Vector]]]] = {}
+        self._queues: dict[int, list[deque[tuple[FrameHeader, Vector]]]] = {}
         """Stripes of incomplete messages, by generation and stream."""
         self._num_closed: dict[int, int] = {}
         """Number of closed connections per generation."""
 
-    def receive(self, conn_id: int, head: Head, vector: Vector) -> None:
+    def receive(self, conn_id: int, head: FrameHeader, vector: Vector) -> None:
         """Buffer a stripe and forward the message once it is complete."""
         previous, stream = divmod(conn_id - 1, self._streams)
         queues = self._queues.setdefault(previous + 1, [deque() for _ in range(self._streams)])
         queues[stream].append((head, vector))
         if all(queues):
-            self._output.receive(previous + 1, *joined([queue.popleft() for queue in queues]))
+            self._output.receive(previous + 1, *join_stripes([queue.popleft() for queue in queues]))
 
-    def ended(self, conn_id: int) -> None:
+    def mark_closed(self, conn_id: int) -> None:
         """Mark a connection as closed."""
         generation = (conn_id - 1) // self._streams + 1
         self._num_closed[generation] = self._num_closed.get(generation, 0) + 1
         if self._num_closed[generation] == self._streams:
             self._queues.pop(generation, None)
-            self._output.ended(generation)
+            self._output.mark_closed(generation)

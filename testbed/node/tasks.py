@@ -15,7 +15,7 @@ _LIBRARY_DIRS = (Path(__file__).parents[1], Path(asyncio.__file__).parents[1])
 """Directories of this package and the standard library."""
 
 
-class Running(Generic[T]):
+class TaskHandle(Generic[T]):
     """Opaque task handle that implements `testbed.api.Activity`.
 
     An unretrieved exception is reported when the handle is released. asyncio reports it only when the task is
@@ -57,12 +57,12 @@ class Running(Generic[T]):
             loop.call_exception_handler({"message": "activity exception was never retrieved", "exception": error})
 
 
-class Activities:
+class TaskSet:
     """Strong references to a node's tasks, in creation order. asyncio holds only weak references."""
 
     def __init__(self) -> None:
         self._tasks: dict[asyncio.Task[Any], None] = {}
-        self._handles: WeakValueDictionary[int, Running[Any]] = WeakValueDictionary()
+        self._handles: WeakValueDictionary[int, TaskHandle[Any]] = WeakValueDictionary()
         self._ids = count()
 
     def start(self, activity: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -72,12 +72,12 @@ class Activities:
         task.add_done_callback(self._tasks.pop)
         return task
 
-    def spawn(self, activity: Coroutine[Any, Any, T]) -> Running[T]:
+    def spawn(self, activity: Coroutine[Any, Any, T]) -> TaskHandle[T]:
         """Schedule a coroutine and return a handle that reports unretrieved exceptions."""
-        handle = self._handles[next(self._ids)] = Running(self.start(activity))
+        handle = self._handles[next(self._ids)] = TaskHandle(self.start(activity))
         return handle
 
-    def unawaited_error(self) -> BaseException | None:
+    def find_unawaited_error(self) -> BaseException | None:
         """Return the first unretrieved exception among the live handles."""
         errors = (handle.unawaited_error for handle in list(self._handles.values()))
         return next((error for error in errors if error is not None), None)
@@ -90,7 +90,7 @@ class Activities:
         return tasks
 
 
-def reason(error: BaseException) -> str:
+def format_task_error(error: BaseException) -> str:
     """Format an exception on one line, with its location in the algorithm or else where it was raised."""
     frames = traceback.extract_tb(error.__traceback__)
     files = [frame.filename for frame in frames]
@@ -99,14 +99,14 @@ def reason(error: BaseException) -> str:
     return f"{type(error).__name__}: {error} ({Path(location.filename).name}:{location.lineno})"
 
 
-def final_error(task: asyncio.Task[Any]) -> BaseException | None:
+def get_task_error(task: asyncio.Task[Any]) -> BaseException | None:
     """Return the exception of a node's main task. An uncaught cancellation counts as an error."""
     if task.cancelled():
         return asyncio.CancelledError("awaited a cancelled activity")
     return task.exception()
 
 
-def unhandled_error(context: dict[str, Any]) -> BaseException | None:
+def get_fatal_error(context: dict[str, Any]) -> BaseException | None:
     """Return the exception in an event loop's error context if it should fail the run.
 
     Exceptions from callbacks and unawaited tasks are fatal. Those from plain futures are ignored, because their waiter

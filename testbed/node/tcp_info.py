@@ -11,7 +11,7 @@ _SEGS_OUT_OFFSET, _BYTES_SENT_OFFSET = 136, 200
 
 
 @dataclass(frozen=True)
-class Sent:
+class TcpStats:
     """Transmit counters for one direction. Field names are columns of the `connections` table."""
 
     bytes: int = 0
@@ -21,16 +21,16 @@ class Sent:
     segments: int = 0
     """Segments sent, including ACKs."""
 
-    def __add__(self, other: Sent) -> Sent:
-        return Sent(self.bytes + other.bytes, self.again + other.again, self.segments + other.segments)
+    def __add__(self, other: TcpStats) -> TcpStats:
+        return TcpStats(self.bytes + other.bytes, self.again + other.again, self.segments + other.segments)
 
-    def __sub__(self, other: Sent) -> Sent:
-        return Sent(self.bytes - other.bytes, self.again - other.again, self.segments - other.segments)
+    def __sub__(self, other: TcpStats) -> TcpStats:
+        return TcpStats(self.bytes - other.bytes, self.again - other.again, self.segments - other.segments)
 
 
-def sent_on(sock: socket.socket) -> Sent:
+def read_tcp_stats(sock: socket.socket) -> TcpStats:
     """Read the cumulative counters of an open socket."""
     info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
     (segments,) = struct.unpack_from("=I", info, _SEGS_OUT_OFFSET)
     sent, retransmitted = struct.unpack_from("=QQ", info, _BYTES_SENT_OFFSET)
-    return Sent(sent, retransmitted, segments)
+    return TcpStats(sent, retransmitted, segments)

@@ -14,28 +14,28 @@ from typing import cast
 
 from testbed.api import PeerLost, Vector
 from testbed.network.model import Tcp
-from testbed.node.frames import HELLO, SHORT, Frame, Head, pack
-from testbed.node.receiver import Incoming
-from testbed.node.sender import Outgoing
-from testbed.node.striping import OrderedVectors, Ranges, Streams
-from testbed.node.tcp_info import Sent
+from testbed.node.frames import HELLO, SHORT, Frame, FrameHeader, pack
+from testbed.node.receiver import FrameReceiver
+from testbed.node.sender import FrameSender
+from testbed.node.striping import ReorderBuffer, StripeAssembler, StripedSender
+from testbed.node.tcp_info import TcpStats
 
-PORT = 7000
+BASE_PORT = 7000
 """Port of the first node. Nodes use consecutive ports."""
-LONGEST_CUT = 2**31 - 1
+USER_TIMEOUT_MS = 2**31 - 1
 """Largest TCP_USER_TIMEOUT (25 days), so that connections survive outages. The default is 15 min (tcp_retries2)."""
-MAX_TRIES = 127
+MAX_SYN_RETRIES = 127
 """Largest TCP_SYNCNT. Retries back off to an interval of two minutes."""
 
-Deliver = Callable[[str, Head, Vector], None]
-Lose = Callable[[str, str], None]
+DeliverCallback = Callable[[str, FrameHeader, Vector], None]
+PeerLostCallback = Callable[[str, str], None]
 
 
-class SettingRefused(Exception):
+class SocketOptionError(Exception):
     """Raised when the kernel rejects a socket option."""
 
 
-def configure(sock: socket.socket, tcp: Tcp) -> None:
+def configure_socket(sock: socket.socket, tcp: Tcp) -> None:
     """Set the congestion control algorithm, and disable Nagle's algorithm and connection timeouts.
 
     Raises:
@@ -43,18 +43,18 @@ def configure(sock: socket.socket, tcp: Tcp) -> None:
     """
     requested = tcp.congestion.encode()
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, LONGEST_CUT)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, MAX_TRIES)  # also applies to SYN-ACKs of a listener
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, USER_TIMEOUT_MS)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, MAX_SYN_RETRIES)  # also applies to SYN-ACKs of a listener
     try:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, requested)
     except OSError as error:
-        raise SettingRefused(f"the kernel does not support congestion control {tcp.congestion!r}") from error
+        raise SocketOptionError(f"the kernel does not support congestion control {tcp.congestion!r}") from error
     actual = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0")
     if actual != requested:
-        raise SettingRefused(f"expected congestion control {tcp.congestion!r}, got {actual.decode()!r}")
+        raise SocketOptionError(f"expected congestion control {tcp.congestion!r}, got {actual.decode()!r}")
 
 
-class Transport:
+class TcpTransport:
     """A node's TCP connections to its peers.
 
     A peer is lost when its control connection closes. If a bulk connection closes, only the message in flight is lost,
@@ -62,21 +62,26 @@ class Transport:
     """
 
     def __init__(
-        self, name: str, addresses: dict[str, tuple[str, int]], tcp: Tcp, deliver: Deliver, on_lost: Lose
+        self,
+        name: str,
+        addresses: dict[str, tuple[str, int]],
+        tcp: Tcp,
+        deliver: DeliverCallback,
+        on_lost: PeerLostCallback,
     ) -> None:
         self._name, self._addresses, self._tcp = name, addresses, tcp
         self._deliver, self._on_lost = deliver, on_lost
-        self._outgoing: dict[tuple[str, bool], asyncio.Future[Outgoing | Streams]] = {}
+        self._outgoing: dict[tuple[str, bool], asyncio.Future[FrameSender | StripedSender]] = {}
         self._num_opened: dict[str, int] = {}
         """Number of bulk connections opened to each peer."""
-        self._incoming: dict[Incoming, None] = {}
-        self._all_outgoing: list[Outgoing] = []
-        self._all_incoming: list[Incoming] = []
+        self._incoming: dict[FrameReceiver, None] = {}
+        self._all_outgoing: list[FrameSender] = []
+        self._all_incoming: list[FrameReceiver] = []
         """All connections, including closed ones, retained for their statistics."""
-        self._bulk: dict[tuple[str, int], Incoming] = {}
+        self._bulk: dict[tuple[str, int], FrameReceiver] = {}
         self._pending_short: dict[tuple[str, int], list[int]] = {}
         """SHORT announcements received before the HELLO of their bulk connection."""
-        self._buffers: dict[str, OrderedVectors | Ranges] = {}
+        self._buffers: dict[str, ReorderBuffer | StripeAssembler] = {}
         self._locks: dict[tuple[str, bool], asyncio.Lock] = {}
         """Send locks by (peer, bulk). They are also held during reconnection."""
         self._lost: dict[str, str] = {}
@@ -86,7 +91,7 @@ class Transport:
         """Start accepting connections."""
         sock = socket.socket()
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        configure(sock, self._tcp)  # accepted connections inherit it
+        configure_socket(sock, self._tcp)  # accepted connections inherit it
         sock.bind(self._addresses[self._name])
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(self._accept, sock=sock, backlog=1024)
@@ -106,23 +111,23 @@ class Transport:
             raise PeerLost(peer, f"no such node; expected one of {', '.join(self._addresses)}")
         # Preserve call order while the connection is being established.
         async with self._locks.setdefault((peer, frame.vector is not None), asyncio.Lock()):
-            control = cast(Outgoing, await self._get_connection(peer, False))
+            control = cast(FrameSender, await self._get_connection(peer, False))
             if frame.vector is None:
                 await control.send(frame)
             else:
                 bulk = await self._get_connection(peer, True)
                 await bulk.send(frame, control)
 
-    def sent(self) -> dict[str, Sent]:
+    def get_stats(self) -> dict[str, TcpStats]:
         """Return cumulative transmit counters per peer over all connections, including ACKs."""
-        totals: dict[str, Sent] = {}
-        endpoints = [(outgoing.peer, outgoing.counts()) for outgoing in self._all_outgoing]
-        endpoints += [(incoming.sender, incoming.counts()) for incoming in self._all_incoming if incoming.sender]
+        totals: dict[str, TcpStats] = {}
+        endpoints = [(outgoing.peer, outgoing.get_stats()) for outgoing in self._all_outgoing]
+        endpoints += [(incoming.sender, incoming.get_stats()) for incoming in self._all_incoming if incoming.sender]
         for peer, stats in endpoints:
-            totals[peer] = totals.get(peer, Sent()) + stats
+            totals[peer] = totals.get(peer, TcpStats()) + stats
         return totals
 
-    def die(self) -> None:
+    def abort(self) -> None:
         """Reset every connection, as if this process had been killed."""
         if self._server is not None:
             self._server.close()
@@ -132,24 +137,24 @@ class Transport:
         for incoming in self._incoming:
             incoming.reset()
 
-    def _accept(self) -> Incoming:
-        incoming = Incoming(self._on_frame, self._on_close, self._on_hello)
+    def _accept(self) -> FrameReceiver:
+        incoming = FrameReceiver(self._on_frame, self._on_close, self._on_hello)
         self._incoming[incoming] = None
         self._all_incoming.append(incoming)
         return incoming
 
-    def _on_hello(self, incoming: Incoming) -> None:
-        if incoming.number:
-            key = incoming.peer, incoming.number
+    def _on_hello(self, incoming: FrameReceiver) -> None:
+        if incoming.conn_id:
+            key = incoming.peer, incoming.conn_id
             self._bulk[key] = incoming
             for seq in self._pending_short.pop(key, []):
                 incoming.expect_short(seq)
 
-    def _on_close(self, incoming: Incoming, reason: str, broken: bool) -> None:
+    def _on_close(self, incoming: FrameReceiver, reason: str, broken: bool) -> None:
         self._incoming.pop(incoming, None)
-        if self._bulk.pop((incoming.peer, incoming.number), None) is not None:
-            self._get_buffer(incoming.peer).ended(incoming.number)
-        if broken or not incoming.number:
+        if self._bulk.pop((incoming.peer, incoming.conn_id), None) is not None:
+            self._get_buffer(incoming.peer).mark_closed(incoming.conn_id)
+        if broken or not incoming.conn_id:
             self._mark_lost(incoming.peer or "an unknown node", reason)
 
     def _mark_lost(self, peer: str, reason: str) -> None:
@@ -157,13 +162,13 @@ class Transport:
             self._lost[peer] = reason
             self._on_lost(peer, reason)
 
-    def _get_buffer(self, peer: str) -> OrderedVectors | Ranges:
+    def _get_buffer(self, peer: str) -> ReorderBuffer | StripeAssembler:
         if peer not in self._buffers:
-            buffer = OrderedVectors(lambda head, vector: self._dispatch(peer, head, vector))
-            self._buffers[peer] = buffer if self._tcp.streams == 1 else Ranges(buffer, self._tcp.streams)
+            buffer = ReorderBuffer(lambda head, vector: self._dispatch(peer, head, vector))
+            self._buffers[peer] = buffer if self._tcp.streams == 1 else StripeAssembler(buffer, self._tcp.streams)
         return self._buffers[peer]
 
-    def _dispatch(self, sender: str, head: Head, vector: Vector) -> None:
+    def _dispatch(self, sender: str, head: FrameHeader, vector: Vector) -> None:
         """Deliver a message. Handler exceptions are passed to the event loop and leave the connection open."""
         try:
             self._deliver(sender, head, vector)
@@ -171,9 +176,9 @@ class Transport:
             loop = asyncio.get_running_loop()
             loop.call_exception_handler({"message": f"{head.tag!r} from {sender} failed", "exception": error})
 
-    def _on_frame(self, incoming: Incoming, head: Head, vector: Vector) -> None:
-        if incoming.number:
-            self._get_buffer(incoming.peer).receive(incoming.number, head, vector)
+    def _on_frame(self, incoming: FrameReceiver, head: FrameHeader, vector: Vector) -> None:
+        if incoming.conn_id:
+            self._get_buffer(incoming.peer).receive(incoming.conn_id, head, vector)
             return
         if head.tag != SHORT:
             self._dispatch(incoming.peer, head, vector)
@@ -184,7 +189,7 @@ class Transport:
         else:
             self._pending_short.setdefault(key, []).append(head.version)
 
-    async def _get_connection(self, peer: str, bulk: bool) -> Outgoing | Streams:
+    async def _get_connection(self, peer: str, bulk: bool) -> FrameSender | StripedSender:
         if peer in self._lost:
             raise PeerLost(peer, self._lost[peer])
         future = self._outgoing.get((peer, bulk))
@@ -194,23 +199,23 @@ class Transport:
             self._outgoing[peer, bulk] = future
         return future.result() if future.done() else await asyncio.shield(future)
 
-    async def _open_streams(self, peer: str) -> Streams:
+    async def _open_streams(self, peer: str) -> StripedSender:
         socks = await asyncio.gather(*(self._connect_socket(peer) for _ in range(self._tcp.streams)))
-        return Streams([await self._send_hello(sock, peer, True) for sock in socks])
+        return StripedSender([await self._send_hello(sock, peer, True) for sock in socks])
 
-    async def _open(self, peer: str, bulk: bool) -> Outgoing:
+    async def _open(self, peer: str, bulk: bool) -> FrameSender:
         return await self._send_hello(await self._connect_socket(peer), peer, bulk)
 
-    async def _send_hello(self, sock: socket.socket, peer: str, bulk: bool) -> Outgoing:
+    async def _send_hello(self, sock: socket.socket, peer: str, bulk: bool) -> FrameSender:
         """Register a new connection and send its HELLO frame."""
         if bulk:
             self._num_opened[peer] = self._num_opened.get(peer, 0) + 1
-        connection = Outgoing(sock, peer, self._num_opened[peer] if bulk else 0)
+        connection = FrameSender(sock, peer, self._num_opened[peer] if bulk else 0)
         self._all_outgoing.append(connection)
         if not bulk:
-            connection.on_end(lambda reason: self._mark_lost(peer, reason))
-        await connection.send(pack(HELLO, 0, 0.0, {"name": self._name, "bulk": connection.number}))
-        connection.forget_hello()
+            connection.on_close(lambda reason: self._mark_lost(peer, reason))
+        await connection.send(pack(HELLO, 0, 0.0, {"name": self._name, "bulk": connection.conn_id}))
+        connection.reset_predictor()
         return connection
 
     async def _connect_socket(self, peer: str) -> socket.socket:
@@ -222,7 +227,7 @@ class Transport:
         while True:
             sock = socket.socket()
             sock.setblocking(False)
-            configure(sock, self._tcp)
+            configure_socket(sock, self._tcp)
             try:
                 await asyncio.get_running_loop().sock_connect(sock, self._addresses[peer])
             except TimeoutError:

@@ -18,12 +18,12 @@ from testbed.spec.run import AlgorithmChoice, RunSpec, Torch
 from testbed.spec.serialisation import from_plain, to_plain
 
 FILE = "calibration.json"
-PROBES = "calibration"
+PROBES_DIR = "calibration"
 """Subdirectory that contains the probe runs."""
 
 
 @dataclass(frozen=True)
-class Compared:
+class EventTiming:
     """Time of an event on both engines, in seconds; None if the event did not occur."""
 
     kind: str
@@ -60,14 +60,14 @@ class Calibration:
     """Space-separated `hash_settings` digests of the runs, one per distinct learning rate."""
     flow_model: str
     """Revision of the flow model; a source digest in files of versions up to 0.2.637."""
-    rows: tuple[Compared, ...]
+    rows: tuple[EventTiming, ...]
 
     @property
     def labels(self) -> list[str]:
         """Labels of the calibrated algorithms."""
         return list(dict.fromkeys(row.label for row in self.rows if row.kind != "probe"))
 
-    def worst(self, kind: str, labels: Iterable[str] | None = None) -> Compared | None:
+    def worst(self, kind: str, labels: Iterable[str] | None = None) -> EventTiming | None:
         """Return the row with the largest absolute error. An event missing on one engine has infinite error."""
         selected = set(self.labels if labels is None else labels)
         rows = [row for row in self.rows if row.kind == kind and (kind == "probe" or row.label in selected)]
@@ -76,7 +76,7 @@ class Calibration:
 
     def doubt(self, runs: Iterable[RunSpec], flow_models: Iterable[str]) -> str:
         """Return the reason why this calibration does not apply to `runs`, or an empty string if it applies."""
-        if any(settings_digest(run) not in self.settings.split() for run in runs):
+        if any(hash_settings(run) not in self.settings.split() for run in runs):
             return "the calibration used different settings"
         if len({translate_digest(FLOW_MODEL, model) for model in (self.flow_model, *flow_models)}) > 1:
             return "the calibration used a different revision of the flow model"
@@ -84,7 +84,7 @@ class Calibration:
         return f"the calibration does not cover {', '.join(missing)}" if missing else ""
 
 
-def settings_digest(run: RunSpec) -> str:
+def hash_settings(run: RunSpec) -> str:
     """Return a SHA-256 of the engine-independent settings shared by all runs of an experiment."""
     shared = replace(run, experiment="", algorithm=AlgorithmChoice("", ""), seed=0, engine="", torch=Torch())
     shared = replace(shared, workload=replace(run.workload, payload_shapes=None))  # derived from the payload

@@ -10,16 +10,16 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from testbed.record.provenance.pooling import FinishedRun, differences_from_latest, unpoolable
+from testbed.record.provenance.pooling import FinishedRun, find_unpoolable, list_pooling_warnings
 from testbed.record.run_dir import RunFolder
-from testbed.record.tables import schema
+from testbed.record.tables import get_schema
 from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 
 
-class FoundRun:
+class StoredRun:
     """Metadata of a stored run. `label` is changed if the run cannot be pooled with the latest runs."""
 
     def __init__(self, label: str, seed: int, path: Path) -> None:
@@ -53,21 +53,21 @@ class FoundRun:
         }  # fmt: skip
 
 
-def relabel_unpoolable(runs: Sequence[FoundRun]) -> tuple[str, ...]:
+def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
     """Relabel runs that cannot be pooled, and apply the most recent target to all runs.
 
     Returns:
         One warning per label whose code or settings differ from those of the latest run.
     """
     finished = {
-        (run.label, run.seed): FinishedRun(run.spec, run.folder.provenance(run.spec), run.folder.ended)
+        (run.label, run.seed): FinishedRun(run.spec, run.folder.read_provenance(run.spec), run.folder.end_time)
         for run in runs
         if run.done and run.spec is not None
     }
     if not finished:
         return ()
-    latest = max(finished.values(), key=lambda run: run.ended).spec.horizon
-    relabelled = unpoolable(finished)
+    latest = max(finished.values(), key=lambda run: run.end_time).spec.horizon
+    relabelled = find_unpoolable(finished)
     for run in runs:
         key = run.label, run.seed
         if run.spec is not None and not run.spec.horizon.until_target:
@@ -76,7 +76,7 @@ def relabel_unpoolable(runs: Sequence[FoundRun]) -> tuple[str, ...]:
         if key in relabelled and run.spec is not None:
             run.label, _ = relabelled[key]
             run.spec = replace(run.spec, algorithm=replace(run.spec.algorithm, label=run.label))
-    return differences_from_latest(finished, relabelled)
+    return list_pooling_warnings(finished, relabelled)
 
 
 def _read_state(folder: RunFolder) -> tuple[str, str, str]:
@@ -121,7 +121,7 @@ def read_table(folder: RunFolder, name: str) -> pa.Table:
     Raises:
         ValueError: If the file is corrupt.
     """
-    path, columns = folder.table(name), schema(name)
+    path, columns = folder.table(name), get_schema(name)
     try:
         table = pq.read_table(path, schema=columns) if path.exists() else columns.empty_table()
         if invalid := [column.name for column in columns if not column.nullable and table[column.name].null_count]:

@@ -49,7 +49,7 @@ class Evaluations:
         self.by_worker: list[Row] = []
         self.score: float | None = None
         """Latest value of the target metric; None before the first evaluation."""
-        self.scored = 0.0
+        self.score_time = 0.0
         """Virtual time of `score`."""
         self.reached = False
         """Whether the target was sustained. Always False with several servers, which are scored by their mean."""
@@ -62,7 +62,7 @@ class Evaluations:
         if self.metrics and all(self.metrics[-1][key] == evaluation[key] for key in ("time", "node", "version")):
             return
         self.metrics.append(evaluation)
-        time, node, score = evaluation["time"], evaluation["node"], float(self._metric.of(evaluation))
+        time, node, score = evaluation["time"], evaluation["node"], float(self._metric.extract(evaluation))
         scores_workers = self._horizon.score == WORKERS
         if evaluation["distance"] is not None and node != MEAN:  # one replica of several
             if scores_workers:
@@ -78,11 +78,11 @@ class Evaluations:
         ]
 
     def _record_score(self, node: str, time: float, score: float, trained: bool) -> None:
-        if time >= self.scored:
-            self.scored, self.score = time, score
+        if time >= self.score_time:
+            self.score_time, self.score = time, score
         if not trained:
             return
-        self._crossings[node].record(time, bool(self._metric.reached(score, self._horizon.target, 0.0)))
+        self._crossings[node].record(time, bool(self._metric.meets_target(score, self._horizon.target, 0.0)))
         # A fast worker's replica may have been evaluated before there was a mean.
         primary, *others = [self._crossings[MEAN]] if MEAN in self._crossings else self._crossings.values()
         self.reached = not others and primary.is_sustained(self._horizon.sustain)

@@ -1,6 +1,6 @@
 """Names of the files that record the results of learning rate tuning."""
 
-RATES = "learning_rates.json"
+RATES_FILE = "learning_rates.json"
 """Selected learning rates, by experiment and algorithm."""
-HOW = "tuning.json"
+TUNING_FILE = "tuning.json"
 """Tuning settings by experiment: candidate learning rates, seeds and validation fraction."""

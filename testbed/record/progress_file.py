@@ -16,9 +16,9 @@ from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING, TypeAlias
 
-from testbed.atomic_write import write_whole
+from testbed.atomic_write import write_atomically
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder, run_folders
+from testbed.record.run_dir import RunFolder, find_run_folders
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from pydantic import TypeAdapter
 
 FILE = "progress.json"
-EVERY = 1.0
+REPORT_INTERVAL = 1.0
 """Wall-clock seconds between reports while the state is unchanged."""
-MOST_POINTS = 64
+MAX_POINTS = 64
 """Maximum length of a curve. Longer curves are downsampled by a factor of two."""
 
 Curve: TypeAlias = list[tuple[float, float]]
@@ -48,7 +48,7 @@ class Command:
     """Number of runs in the batch."""
 
     @classmethod
-    def of(cls, pid: int, runs: int) -> Command:
+    def from_pid(cls, pid: int, runs: int) -> Command:
         """Create the record for a process that is starting a batch now."""
         return cls(pid, _read_start_ticks(pid), time.time(), runs)
 
@@ -100,9 +100,9 @@ def read_report(path: Path) -> Report | None:
     return report if report.metric in METRICS and report.horizon > 0 else None
 
 
-def reports_below(folder: Path) -> Iterator[tuple[Path, Report]]:
+def find_reports(folder: Path) -> Iterator[tuple[Path, Report]]:
     """Yield the directory and report of every run under `folder` that has a readable report."""
-    for path in run_folders(folder, reruns=True):
+    for path in find_run_folders(folder, reruns=True):
         if (report := read_report(path / FILE)) is not None:
             yield path, report
 
@@ -120,15 +120,15 @@ class Reporter:
         self,
         work: Sequence[tuple[RunSpec, RunFolder]],
         clock: Callable[[], float] = time.monotonic,
-        left: Callable[[], float | None] = lambda: None,
+        eta: Callable[[], float | None] = lambda: None,
     ) -> None:
         self._work = {(run.title, run.seed): (run, folder) for run, folder in work}
-        self._command, self._clock, self._lock = Command.of(os.getpid(), len(work)), clock, Lock()
-        self._eta = left
+        self._command, self._clock, self._lock = Command.from_pid(os.getpid(), len(work)), clock, Lock()
+        self._eta = eta
         self._curves: dict[tuple[str, int], Curve] = {}
         self._last: dict[tuple[str, int], tuple[str, float]] = {}
 
-    def before(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
+    def wrap(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
         """Wrap a progress callback so that each update is also written to disk."""
 
         def wrapper(progress: Progress) -> None:
@@ -146,10 +146,10 @@ class Reporter:
                 if curve and progress.scored == curve[-1][0]:  # the final evaluation may coincide with a periodic one
                     curve.pop()
                 curve.append((progress.scored, progress.score))
-            if len(curve) > MOST_POINTS:
+            if len(curve) > MAX_POINTS:
                 del curve[1::2]
             state, last_write = self._last.get(key, ("", 0.0))
-            if progress.state != state or self._clock() - last_write >= EVERY:
+            if progress.state != state or self._clock() - last_write >= REPORT_INTERVAL:
                 self._last[key] = progress.state, self._clock()
                 self._write(progress, curve)
 
@@ -157,4 +157,4 @@ class Reporter:
         run, folder = self._work[progress.label, progress.seed]
         report = Report(progress, curve, run.horizon.time, run.horizon.metric, self._command, time.time(), self._eta())
         with suppress(OSError):  # must not abort the run; a full disk is reported elsewhere
-            write_whole(folder.path / FILE, json.dumps(asdict(report)))
+            write_atomically(folder.path / FILE, json.dumps(asdict(report)))

@@ -18,17 +18,17 @@ import pyarrow as pa
 
 from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.calibration import Calibration, read_calibration
-from testbed.record.discovery import FoundRun, read_table, relabel_unpoolable
+from testbed.record.discovery import StoredRun, read_table, relabel_unpoolable
 from testbed.record.energy import read_power
 from testbed.record.run_dir import RunFolder
-from testbed.record.scale_error import ScaleError, read_scale_errors
-from testbed.record.tables import TABLES, schema
+from testbed.record.scale_error import ScaleEstimate, read_scale_errors
+from testbed.record.tables import TABLES, get_schema
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.power import Power
 
 __all__ = ["RUN_COLUMNS", "Results", "load", "load_results", "read_table"]
-PREFIX = "seed="
+SEED_PREFIX = "seed="
 RUN_COLUMNS = ("algorithm", "seed", "state", "reason", "degraded", "path")
 
 Rows: TypeAlias = tuple[str, int, pa.Table]
@@ -79,7 +79,7 @@ class Results:
     """
     power: Mapping[str, Power] = field(default_factory=dict)
     """Power parameters by host; empty if the experiment specifies none."""
-    scale_errors: Mapping[str, ScaleError] = field(default_factory=dict)
+    scale_errors: Mapping[str, ScaleEstimate] = field(default_factory=dict)
     """The estimated error of `workload.scale` by algorithm, where one is stored."""
 
     @property
@@ -186,7 +186,7 @@ def load_results(
     root = Path(results) / experiment
     if not root.is_dir():
         raise FileNotFoundError(f"no results for {experiment!r} in {results}")
-    stored_runs = [FoundRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected))]
+    stored_runs = [StoredRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected))]
     warnings = relabel_unpoolable(stored_runs)
     chunks: dict[str, list[Rows]] = {table: [] for table in TABLES}
     for run in stored_runs:
@@ -235,7 +235,7 @@ def _load_calibration(
     if calibration is None:
         return None, ""
     done = [row for row in runs.to_dict("records") if row["state"] == "done"]
-    models = [RunFolder(Path(row["path"])).flow_model() for row in done]
+    models = [RunFolder(Path(row["path"])).read_flow_model() for row in done]
     done_specs = [specs.get((row["algorithm"], row["seed"])) for row in done]
     return calibration, calibration.doubt([run for run in done_specs if run is not None], models)
 
@@ -244,21 +244,21 @@ def _list_runs(root: Path, expected: list[tuple[str, int]]) -> list[tuple[str, i
     """Return the label, seed and directory of every existing or expected run, sorted by algorithm and seed."""
     existing = {
         (path.parent.name, int(seed[1]))
-        for path in root.glob(f"*/{PREFIX}*")
-        if path.is_dir() and (seed := re.fullmatch(f"{PREFIX}(0|-?[1-9][0-9]*)", path.name))
+        for path in root.glob(f"*/{SEED_PREFIX}*")
+        if path.is_dir() and (seed := re.fullmatch(f"{SEED_PREFIX}(0|-?[1-9][0-9]*)", path.name))
     }
     expected_labels = list(dict.fromkeys(label for label, _ in expected))
     labels = expected_labels + sorted({label for label, _ in existing} - set(expected_labels))
     grid = set(expected) or {(label, seed) for label in labels for _, seed in existing}
     ordered = sorted(grid, key=lambda run: (labels.index(run[0]), run[1]))
-    return [(label, seed, root / label / f"{PREFIX}{seed}") for label, seed in ordered]
+    return [(label, seed, root / label / f"{SEED_PREFIX}{seed}") for label, seed in ordered]
 
 
 def _concat_runs(parts: list[Rows], table: str) -> pd.DataFrame:
     """Return the rows of all runs, with columns for their algorithm and seed."""
     labels, seeds, tables = zip(*parts, strict=True) if parts else ((), (), ())
     lengths = [rows.num_rows for rows in tables]
-    frame: pd.DataFrame = pa.concat_tables([schema(table).empty_table(), *tables]).to_pandas()
+    frame: pd.DataFrame = pa.concat_tables([get_schema(table).empty_table(), *tables]).to_pandas()
     frame.insert(0, "algorithm", pd.Series(np.repeat(np.array(labels, dtype=object), lengths), dtype="str"))
     frame.insert(1, "seed", np.repeat(np.array(seeds, dtype=np.int64), lengths))
     return frame

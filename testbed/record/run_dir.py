@@ -35,33 +35,33 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import write_whole
+from testbed.atomic_write import write_atomically
 from testbed.errors import UserError
 from testbed.locks import lock_file
 from testbed.record.json_file import read_json
 from testbed.record.legacy import translate_digest
-from testbed.record.provenance.collect import Provenance, recorded_provenance, serialise_provenance
-from testbed.record.provenance.environment import reading_digest
+from testbed.record.provenance.collect import Provenance, read_provenance, serialise_provenance
+from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.provenance.input_files import drop_outputs, stamp_inputs
-from testbed.record.provenance.user_code import own_files
+from testbed.record.provenance.user_code import find_user_files
 from testbed.record.revisions import FLOW_MODEL, PARSER
-from testbed.record.stored_spec import KeptSpec, fingerprint
+from testbed.record.stored_spec import StoredSpec, hash_spec
 from testbed.record.superseded import is_rerun, supersede
 from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 
 
-class InUse(UserError):
+class DirectoryLockedError(UserError):
     """Another command is running this experiment."""
 
 
-class NoResultsFolder(UserError):
+class ResultsDirectoryError(UserError):
     """The results directory cannot be written."""
 
 
 @contextmanager
-def experiment_lock(folder: Path) -> Iterator[None]:
+def lock_experiment(folder: Path) -> Iterator[None]:
     """Lock an experiment directory so that concurrent commands cannot clear each other's runs.
 
     The lock is also released if the process dies.
@@ -75,14 +75,14 @@ def experiment_lock(folder: Path) -> Iterator[None]:
         lock = lock_file(folder / ".lock", blocking=False)
     except BlockingIOError:
         hint = "wait for it, or use another --results directory"
-        raise InUse(f"{folder} is in use by another command; {hint}") from None
+        raise DirectoryLockedError(f"{folder} is in use by another command; {hint}") from None
     except OSError as error:
-        raise NoResultsFolder(f"{folder}: {error.strerror}; use another --results directory") from None
+        raise ResultsDirectoryError(f"{folder}: {error.strerror}; use another --results directory") from None
     with lock:
         yield
 
 
-def run_folders(folder: Path, reruns: bool = False) -> Iterator[Path]:
+def find_run_folders(folder: Path, reruns: bool = False) -> Iterator[Path]:
     """Yield the non-hidden run directories at or under `folder` in sorted order, optionally including reruns.
 
     Safe while runs are in progress: `os.walk` skips deleted directories, whereas `Path.rglob` raises on Python 3.11.
@@ -94,10 +94,10 @@ def run_folders(folder: Path, reruns: bool = False) -> Iterator[Path]:
             yield Path(path)
 
 
-def spec_and_environment(run: RunSpec, environment: dict[str, Any]) -> dict[str, bytes]:
+def serialise_metadata(run: RunSpec, environment: dict[str, Any]) -> dict[str, bytes]:
     """Return the contents of a run's `spec.yaml` and `env.json`, keyed by file name."""
     spec = write_spec_yaml(run)
-    metadata = json.dumps({**environment, "spec": fingerprint(spec, run)}, indent=1)
+    metadata = json.dumps({**environment, "spec": hash_spec(spec, run)}, indent=1)
     return {"spec.yaml": spec.encode(), "env.json": f"{metadata}\n".encode()}
 
 
@@ -117,7 +117,7 @@ class RunFolder:
     path: Path
 
     @classmethod
-    def of(cls, results: Path, run: RunSpec) -> RunFolder:
+    def for_run(cls, results: Path, run: RunSpec) -> RunFolder:
         """Return the directory of `run` under `results`."""
         return cls(results / run.experiment / run.algorithm.label / f"seed={run.seed}")
 
@@ -140,7 +140,7 @@ class RunFolder:
         return next((f"{file} is missing" for file in required if not file.exists()), "")
 
     @property
-    def outcome(self) -> str:
+    def error_message(self) -> str:
         """Error message of an unsuccessful run; empty if the run is done."""
         if self.done:
             return ""
@@ -162,28 +162,28 @@ class RunFolder:
         return self.path / "records"
 
     @property
-    def spec(self) -> KeptSpec:
+    def spec(self) -> StoredSpec:
         """The stored spec, for comparison with other runs."""
         parser = translate_digest(PARSER, self._read_env("reading"))
-        return KeptSpec(self.path / "spec.yaml", self._read_env("spec"), parser)
+        return StoredSpec(self.path / "spec.yaml", self._read_env("spec"), parser)
 
-    def same_spec(self, run: RunSpec) -> bool:
+    def matches_spec(self, run: RunSpec) -> bool:
         """Return whether the stored spec matches `run` or does not exist."""
-        return not self.spec.differences_from(run)
+        return not self.spec.find_conflicts(run)
 
-    def provenance(self, run: RunSpec) -> Provenance:
+    def read_provenance(self, run: RunSpec) -> Provenance:
         """Return the stored provenance. `run` must match the stored spec."""
-        return recorded_provenance(self.path, run)
+        return read_provenance(self.path, run)
 
     @property
-    def ended(self) -> float:
+    def end_time(self) -> float:
         """Unix time at which the run ended. Prefers the last progress report, because copying may change mtimes."""
         try:
             return float(json.loads((self.path / "progress.json").read_text())["written"])
         except (OSError, ValueError, KeyError, TypeError):
             return (self.path / "DONE").stat().st_mtime if self.done else 0.0
 
-    def flow_model(self) -> str:
+    def read_flow_model(self) -> str:
         """Return the revision of the flow model; empty if not recorded."""
         return translate_digest(FLOW_MODEL, self._read_env("flow_model"))
 
@@ -199,11 +199,11 @@ class RunFolder:
 
     def begin(self, run: RunSpec, environment: dict[str, Any]) -> None:
         """Clear the directory, and write the files that describe the new run."""
-        metadata = {**environment, **serialise_provenance(run, environment), "reading": reading_digest()}
+        metadata = {**environment, **serialise_provenance(run, environment), "reading": get_parser_revision()}
         if stamps := stamp_inputs(run):
             metadata["input_stamps"] = stamps
-        files = spec_and_environment(run, metadata)
-        files |= {name: file.read_bytes() for name, file in own_files(run).items()}
+        files = serialise_metadata(run, metadata)
+        files |= {name: file.read_bytes() for name, file in find_user_files(run).items()}
         self.clear()
         self.records.mkdir(parents=True)
         for name, content in files.items():
@@ -212,14 +212,14 @@ class RunFolder:
     def finish(self) -> None:
         """Mark the run as done."""
         if "input_stamps" in (environment := read_json(self.path / "env.json")):
-            write_whole(self.path / "env.json", json.dumps(drop_outputs(environment), indent=1) + "\n")
+            write_atomically(self.path / "env.json", json.dumps(drop_outputs(environment), indent=1) + "\n")
         (self.path / "DONE").write_text("")
 
     def fail(self, reason: str) -> None:
         """Mark the run as failed. If the disk is full, the run remains unfinished."""
         with suppress(OSError):
-            write_whole(self.path / "FAILED", reason.rstrip() + "\n")
+            write_atomically(self.path / "FAILED", reason.rstrip() + "\n")
 
-    def drop_lines(self) -> None:
+    def remove_records(self) -> None:
         """Remove the JSONL files once they are converted to tables."""
         shutil.rmtree(self.records)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.atomic_write import write_whole
+from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.spec.serialisation import from_plain, to_plain
 
@@ -17,7 +17,7 @@ TOLERANCE = 0.1
 
 
 @dataclass(frozen=True)
-class ScaleError:
+class ScaleEstimate:
     """Relative errors of a scaled run against the same run at full size; negative if it is too fast."""
 
     elapsed: float = 0.0
@@ -35,20 +35,20 @@ class ScaleError:
         return max(abs(self.elapsed), abs(self.transfer))
 
 
-def read_scale_errors(folder: Path) -> dict[str, ScaleError]:
+def read_scale_errors(folder: Path) -> dict[str, ScaleEstimate]:
     """Return an experiment's estimates by algorithm label; empty if the file is missing or corrupt."""
     try:
-        return {label: from_plain(ScaleError, error) for label, error in read_json(folder / FILE).items()}
+        return {label: from_plain(ScaleEstimate, error) for label, error in read_json(folder / FILE).items()}
     except (TypeError, ValueError, KeyError, AttributeError):
         return {}
 
 
-def write_scale_errors(folder: Path, errors: Mapping[str, ScaleError]) -> None:
+def write_scale_errors(folder: Path, errors: Mapping[str, ScaleEstimate]) -> None:
     """Store estimates by algorithm label in an experiment's directory."""
-    write_whole(folder / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
+    write_atomically(folder / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
 
 
-def format_scale_warning(errors: Mapping[str, ScaleError]) -> str:
+def format_scale_warning(errors: Mapping[str, ScaleEstimate]) -> str:
     """Return a warning about the named estimates that exceed `TOLERANCE` or are unknown; empty if none does."""
     sentences = []
     if large := [name for name, error in errors.items() if error.magnitude > TOLERANCE]:

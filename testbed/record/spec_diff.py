@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from testbed.record.provenance.user_code import with_paths_of
+from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED
@@ -18,9 +18,9 @@ from testbed.spec.run import Fidelity, FlowModel, RunSpec
 from testbed.spec.serialisation import to_plain
 from testbed.spec.throughput import COMPRESSION_METHODS
 
-MOST = 3
+MAX_CHANGES = 3
 """Maximum number of differences listed in a message."""
-LONGEST = 8
+MAX_LIST_ITEMS = 8
 """Maximum number of list items shown in a message."""
 _UNITS = {
     "RATE": ("rate", "aggregation", *COMPRESSION_METHODS),
@@ -48,22 +48,22 @@ class Change(NamedTuple):
     """Formatted new value. `old` and `new` are both empty if the contents of a data file differ."""
 
     def __str__(self) -> str:
-        return f"{self.name}: {'file contents differ' if from_data_file(self) else f'{self.old} -> {self.new}'}"
+        return f"{self.name}: {'file contents differ' if is_data_change(self) else f'{self.old} -> {self.new}'}"
 
 
-def differences(old: RunSpec, new: RunSpec) -> list[str]:
+def diff_specs(old: RunSpec, new: RunSpec) -> list[str]:
     """Format the settings that differ, e.g. ["workload.lr: 0.1 -> 0.05"]."""
-    return [str(change) for change in changed_settings(old, new)]
+    return [str(change) for change in find_changes(old, new)]
 
 
-def changed_settings(old: RunSpec, new: RunSpec) -> list[Change]:
+def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     """Return the settings that differ between two runs and can affect their results.
 
     Site names and the locations of user files are ignored. `testbed.record.provenance.collect` compares file contents.
     """
     if old == new:
         return []
-    old, new = with_site_names_of(old, new), with_paths_of(new, old)
+    old, new = align_site_names(old, new), align_paths(new, old)
     if _is_no_stricter(new, old):
         new = replace(new, fidelity=old.fidelity)
     before, after = (to_plain(_normalise(run)) for run in (old, new))
@@ -77,17 +77,17 @@ def changed_settings(old: RunSpec, new: RunSpec) -> list[Change]:
     return list(dict.fromkeys(_compare(before, after, ())))
 
 
-def site_name_differences(old: RunSpec, new: RunSpec) -> list[str]:
+def diff_site_names(old: RunSpec, new: RunSpec) -> list[str]:
     """Return ["site names"] if sites, and hence the recorded ports, were renamed; otherwise an empty list."""
-    return [] if with_site_names_of(old, new) is old else ["site names"]
+    return [] if align_site_names(old, new) is old else ["site names"]
 
 
-def from_data_file(change: Change) -> bool:
+def is_data_change(change: Change) -> bool:
     """Return whether a change is in a data file, which another testbed version may have parsed differently."""
     return not (change.old or change.new)
 
 
-def with_site_names_of(run: RunSpec, reference: RunSpec) -> RunSpec:
+def align_site_names(run: RunSpec, reference: RunSpec) -> RunSpec:
     """Return `run` with the site names of `reference`, provided that both group their hosts identically."""
     sites, others = run.network.sites, reference.network.sites
     names = {site.name: other.name for site, other in zip(sites, others, strict=False)}
@@ -102,10 +102,10 @@ def with_site_names_of(run: RunSpec, reference: RunSpec) -> RunSpec:
     return replace(run, network=network, events=events)
 
 
-def summary(items: list[str]) -> str:
+def summarise_changes(items: list[str]) -> str:
     """Join the first few differences, and count the rest."""
-    omitted = len(items) - MOST
-    return "; ".join(items[:MOST]) + (f"; and {omitted} more" if omitted > 0 else "")
+    omitted = len(items) - MAX_CHANGES
+    return "; ".join(items[:MAX_CHANGES]) + (f"; and {omitted} more" if omitted > 0 else "")
 
 
 def _normalise(run: RunSpec) -> RunSpec:
@@ -155,7 +155,8 @@ def _compare(old: Any, new: Any, path: tuple[str, ...]) -> Iterator[Change]:
 
 def _compare_targets(old: Mapping[str, Any], new: Mapping[str, Any], path: tuple[str, ...]) -> Iterator[Change]:
     before, after = (
-        METRICS[horizon["metric"]].goal(horizon["target"]) if horizon["metric"] else "" for horizon in (old, new)
+        METRICS[horizon["metric"]].format_target(horizon["target"]) if horizon["metric"] else ""
+        for horizon in (old, new)
     )
     if before and after and before != after:
         yield Change(_format_key((*path, "target")), before, after)
@@ -182,8 +183,8 @@ def _format_value(value: Any, path: tuple[str, ...]) -> str:
     if isinstance(value, list):
         if _is_nested(value):
             return f"list of {len(value)}"
-        ellipsis = ", ..." if len(value) > LONGEST else ""
-        return f"[{', '.join(_format_value(item, path) for item in value[:LONGEST])}{ellipsis}]"
+        ellipsis = ", ..." if len(value) > MAX_LIST_ITEMS else ""
+        return f"[{', '.join(_format_value(item, path) for item in value[:MAX_LIST_ITEMS])}{ellipsis}]"
     if isinstance(value, Mapping):
         return f"{{{', '.join(f'{key}: {_format_value(item, (*path, key))}' for key, item in value.items())}}}"
     return str(value)

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 
-from testbed.atomic_write import write_whole
-from testbed.record.provenance.environment import reading_digest
-from testbed.record.spec_diff import changed_settings, from_data_file, site_name_differences
+from testbed.atomic_write import write_atomically
+from testbed.record.provenance.environment import get_parser_revision
+from testbed.record.spec_diff import diff_site_names, find_changes, is_data_change
 from testbed.spec.horizon import Horizon
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
@@ -23,49 +23,53 @@ _parse_spec = lru_cache(maxsize=1024)(read_spec_yaml)
 """Cached parser. Parsing takes about 0.1 s, and a command may read a spec several times."""
 
 
-def fingerprint(text: str, run: RunSpec) -> str:
+def hash_spec(text: str, run: RunSpec) -> str:
     """Return a digest that matches a stored spec to a run without parsing it."""
     return hashlib.sha256(f"{text}{json.dumps(to_plain(run))}".encode()).hexdigest()
 
 
 @dataclass(frozen=True)
-class KeptSpec:
+class StoredSpec:
     """The file `spec.yaml` of a run, which may be missing."""
 
     path: Path
     fingerprint: str
     """Result of `hash_spec` when the file was written; empty if not recorded."""
-    reading: str
+    parser_revision: str
     """Parser revision when the file was written."""
 
-    def differences_from(self, run: RunSpec) -> list[str]:
+    def find_conflicts(self, run: RunSpec) -> list[str]:
         """Format the settings that conflict with `run`, e.g. ["workload.lr: 0.1 -> 0.05"].
 
         A missing spec has no conflicts. Keys added since the spec was written take their defaults. The locations of
         user files are ignored; their contents are part of the provenance.
         """
         try:
-            changes = changed_settings(self._load(run), run)
+            changes = find_changes(self._load(run), run)
         except (SpecError, UnicodeDecodeError, KeyError):  # KeyError: unknown engine or metric
             return ["spec.yaml is corrupt or incompatible"]
-        return [str(change) for change in changes if not from_data_file(change) or self.reading == reading_digest()]
+        return [
+            str(change)
+            for change in changes
+            if not is_data_change(change) or self.parser_revision == get_parser_revision()
+        ]
 
-    def naming_differences(self, run: RunSpec) -> list[str]:
+    def find_minor_changes(self, run: RunSpec) -> list[str]:
         """Format the differences that only make the run stale: site names and values parsed from data files."""
         try:
             stored = self._load(run)
         except (SpecError, UnicodeDecodeError):
             return []
-        return [*map(str, filter(from_data_file, changed_settings(stored, run))), *site_name_differences(stored, run)]
+        return [*map(str, filter(is_data_change, find_changes(stored, run))), *diff_site_names(stored, run)]
 
-    def aims_at(self, horizon: Horizon) -> bool:
+    def has_target(self, horizon: Horizon) -> bool:
         """Return whether `update_target` would leave the file unchanged."""
         return self._retarget(horizon) is None
 
     def update_target(self, horizon: Horizon) -> None:
         """Overwrite the stored target with that of `horizon`, unless the run used `until_target`."""
         if (text := self._retarget(horizon)) is not None:
-            write_whole(self.path, text)
+            write_atomically(self.path, text)
 
     def _retarget(self, horizon: Horizon) -> str | None:
         """Return the file's text with the new target, or None if it is unchanged. Parses only the horizon section."""
@@ -81,4 +85,4 @@ class KeptSpec:
     def _load(self, run: RunSpec) -> RunSpec:
         """Return the stored spec, or `run` itself if the file is missing or its fingerprint matches."""
         text = self.path.read_text() if self.path.exists() else ""
-        return run if not text or self.fingerprint == fingerprint(text, run) else _parse_spec(text)
+        return run if not text or self.fingerprint == hash_spec(text, run) else _parse_spec(text)

@@ -16,7 +16,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from testbed.atomic_write import replacing
+from testbed.atomic_write import replace_atomically
 
 TABLES: dict[str, dict[str, str]] = {
     "metrics": {
@@ -100,7 +100,7 @@ EXIT_CODE = "exit code"
 MEAN = "(mean)"
 """In `metrics`, the node name for the mean of all workers' replicas. No host can have this name."""
 
-SORT: dict[str, tuple[str, ...]] = {
+SORT_KEYS: dict[str, tuple[str, ...]] = {
     "metrics": ("time", "node", "version"),
     "by_worker": ("time", "node", "worker"),
     "spans": ("start", "node", "end"),
@@ -113,19 +113,19 @@ SORT: dict[str, tuple[str, ...]] = {
 }
 """Sort keys. The remaining columns follow, so that the order is total."""
 
-ABSENT: dict[tuple[str, str], Any] = {
+COLUMN_DEFAULTS: dict[tuple[str, str], Any] = {
     ("links", "queue"): None,
     ("links", "utilisation"): None,
     ("spans", "peer"): "", ("spans", "bytes"): 0, ("metrics", "worst"): None, ("metrics", "distance"): None,
 }  # fmt: skip
 """Default values of the columns that a row may leave out."""
 
-BATCH = 100_000
+BATCH_SIZE = 100_000
 """Number of rows converted to Arrow at a time, which bounds memory use."""
 
 
 @dataclass(frozen=True)
-class Converted:
+class ConversionStats:
     """Outcome of `jsonl_to_parquet`."""
 
     rows: int
@@ -134,7 +134,7 @@ class Converted:
     """Number of truncated final lines left by a killed run, at most one per part."""
 
 
-def schema(table: str) -> Any:
+def get_schema(table: str) -> Any:
     """Return the `pyarrow.Schema` of a table. Only floats are nullable, e.g. `arrived` of an undelivered message."""
     import pyarrow as pa
 
@@ -143,12 +143,12 @@ def schema(table: str) -> Any:
     )
 
 
-def parts(folder: Path, table: str) -> list[Path]:
+def find_parts(folder: Path, table: str) -> list[Path]:
     """Return the JSONL parts of a table in a run directory, sorted by name."""
     return sorted((folder / "records").glob(f"*-{table}.jsonl"))
 
 
-def jsonl_to_parquet(folder: Path, table: str) -> Converted:
+def jsonl_to_parquet(folder: Path, table: str) -> ConversionStats:
     """Merge the parts of a table into `<table>.parquet`, without deleting them.
 
     Truncated final lines are dropped and counted. If there are no parts, an existing Parquet file is kept; otherwise an
@@ -157,15 +157,15 @@ def jsonl_to_parquet(folder: Path, table: str) -> Converted:
     Raises:
         ValueError: If any other line is not a valid row.
     """
-    sources = parts(folder, table)
+    sources = find_parts(folder, table)
     target = folder / f"{table}.parquet"
     if not sources and target.exists():
         import pyarrow.parquet as pq
 
-        return Converted(rows=pq.read_metadata(target).num_rows, dropped=0)
+        return ConversionStats(rows=pq.read_metadata(target).num_rows, dropped=0)
     dropped: list[Path] = []
     rows = write_rows(target, table, _read_parts(sources, dropped))
-    return Converted(rows=rows, dropped=len(dropped))
+    return ConversionStats(rows=rows, dropped=len(dropped))
 
 
 def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int:
@@ -178,10 +178,10 @@ def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int
     import pyarrow.parquet as pq
 
     batches = [_to_arrow(table, batch) for batch in _split_batches(rows)]
-    merged = pa.Table.from_batches(batches, schema(table)).combine_chunks()
-    order = [*SORT[table], *(name for name in TABLES[table] if name not in SORT[table])]
+    merged = pa.Table.from_batches(batches, get_schema(table)).combine_chunks()
+    order = [*SORT_KEYS[table], *(name for name in TABLES[table] if name not in SORT_KEYS[table])]
     merged = merged.sort_by([(name, "ascending") for name in order])
-    with replacing(path) as temp_path:
+    with replace_atomically(path) as temp_path:
         # All options are fixed and no timestamp is stored, so that equal rows give equal bytes.
         pq.write_table(merged, temp_path, version="2.6", compression="zstd", row_group_size=1 << 20)
     return int(merged.num_rows)
@@ -217,7 +217,7 @@ def _read_parts(sources: Iterable[Path], dropped: list[Path]) -> Iterator[dict[s
 
 def _split_batches(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[Mapping[str, Any]]]:
     iterator = iter(rows)
-    while batch := list(islice(iterator, BATCH)):
+    while batch := list(islice(iterator, BATCH_SIZE)):
         yield batch
 
 
@@ -226,14 +226,14 @@ def _to_arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
     import pyarrow as pa
 
     names = TABLES[table]
-    required = {name for name in names if (table, name) not in ABSENT}
+    required = {name for name in names if (table, name) not in COLUMN_DEFAULTS}
     for row in rows:
         if not required <= row.keys() <= names.keys():
             missing, unknown = sorted(required - row.keys()), sorted(row.keys() - names.keys())
             raise ValueError(f"invalid {table} row: missing columns {missing}, unknown columns {unknown}: {dict(row)}")
     arrays = []
-    for field in schema(table):
-        values = [row.get(field.name, ABSENT.get((table, field.name))) for row in rows]
+    for field in get_schema(table):
+        values = [row.get(field.name, COLUMN_DEFAULTS.get((table, field.name))) for row in rows]
         try:
             array = pa.array(values, field.type)
         except (pa.ArrowInvalid, pa.ArrowTypeError) as error:
@@ -242,4 +242,4 @@ def _to_arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
             row = dict(rows[array.is_null().index(True).as_py()])
             raise ValueError(f"{table}.{field.name} must not be null: {row}")
         arrays.append(array)
-    return pa.RecordBatch.from_arrays(arrays, schema=schema(table))
+    return pa.RecordBatch.from_arrays(arrays, schema=get_schema(table))

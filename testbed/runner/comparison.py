@@ -12,15 +12,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-from testbed.atomic_write import write_whole
-from testbed.errors import UserError, writing
-from testbed.runner.finished_runs import code_differences, update_power, update_targets, with_changes_since
+from testbed.atomic_write import write_atomically
+from testbed.errors import UserError, convert_write_errors
+from testbed.runner.finished_runs import add_stale_warnings, list_provenance_warnings, update_power, update_targets
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from testbed.analysis.measures.summary import Summary
-    from testbed.analysis.measures.sweep import Swept
+    from testbed.analysis.measures.sweep import SweepSummary
     from testbed.record.results import Results
     from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
@@ -29,15 +29,15 @@ if TYPE_CHECKING:
     """Axis values and results of each matrix combination."""
 
 log = logging.getLogger(__name__)
-EVERY = 5.0
+LOG_INTERVAL = 5.0
 """Seconds between progress messages during a long comparison."""
 T = TypeVar("T")
-COPY = "make the path writable, or copy the results"
+WRITE_HINT = "make the path writable, or copy the results"
 """Hint shown when a report cannot be written."""
 
 
 @dataclass(frozen=True)
-class OneExperiment:
+class ExperimentComparison:
     """Comparison of the algorithms in one experiment."""
 
     folder: Path
@@ -49,67 +49,67 @@ class OneExperiment:
     @property
     def answer(self) -> str:
         """Headline result: the fastest algorithm, its speedup and the uncertainty."""
-        from testbed.analysis.text.headline import answer
+        from testbed.analysis.text.headline import format_headline
 
-        return answer(self.summary)
+        return format_headline(self.summary)
 
     @property
     def reason(self) -> str:
         """Explanation of the gap between the two fastest algorithms; empty unless both reach the target."""
-        from testbed.analysis.text.explanation import pace_in_words
+        from testbed.analysis.text.explanation import explain_speedup
 
         labels = [result.algorithm for result in self.summary.ranked]
-        return pace_in_words(self.results, *labels[:2]) if len(labels) > 1 else ""
+        return explain_speedup(self.results, *labels[:2]) if len(labels) > 1 else ""
 
     @property
     def parts(self) -> Parts:
         return [({}, self.results)]
 
     @property
-    def swept(self) -> Swept:
+    def swept(self) -> SweepSummary:
         """The comparison as a sweep without axes."""
-        from testbed.analysis.measures.sweep import swept_of
+        from testbed.analysis.measures.sweep import build_sweep_summary
 
-        return swept_of(self.folder.name, [({}, self.results, self.summary)])
+        return build_sweep_summary(self.folder.name, [({}, self.results, self.summary)])
 
     def figure(self) -> Figure:
         """Plot accuracy against time and against bytes sent."""
-        from testbed.analysis.figures.comparison import time_to_accuracy
+        from testbed.analysis.figures.comparison import plot_time_to_accuracy
 
-        return time_to_accuracy(self.results, self.summary)
+        return plot_time_to_accuracy(self.results, self.summary)
 
     def files(self) -> Iterator[Path]:
         """Write the figures and the HTML report, yielding each path."""
-        from testbed.analysis.figures.class_distribution import draw_holdings
-        from testbed.analysis.figures.comparison import draw
-        from testbed.analysis.figures.energy import draw_energy
-        from testbed.analysis.report.build import write_page
+        from testbed.analysis.figures.class_distribution import save_class_distribution
+        from testbed.analysis.figures.comparison import save_comparison
+        from testbed.analysis.figures.energy import save_energy_figure
+        from testbed.analysis.report.build import write_report
 
         folder = self.folder / self.target
         folder.mkdir(exist_ok=True)
-        page = write_page(self.results, folder / "report.html", self.summary, _collect_descriptions(self.results))
+        page = write_report(self.results, folder / "report.html", self.summary, _collect_descriptions(self.results))
         if not self.results.metrics.empty:
-            yield from draw(self.results, folder, self.summary)
-        yield from draw_energy(self.results, folder, self.summary)
-        yield from draw_holdings(self.results, folder)
+            yield from save_comparison(self.results, folder, self.summary)
+        yield from save_energy_figure(self.results, folder, self.summary)
+        yield from save_class_distribution(self.results, folder)
         yield page
 
     def write_paper(self) -> tuple[Path, int]:
         """Write publication tables and figures, and return their directory and the file count."""
         from testbed.analysis.exports import export
-        from testbed.analysis.figures.render import draw_figures
+        from testbed.analysis.figures.render import render_figures
 
         folder = self.folder / self.target / "paper"
-        with writing(COPY):
-            return folder, len([*export(self.results, folder), *draw_figures(self.results, folder)])
+        with convert_write_errors(WRITE_HINT):
+            return folder, len([*export(self.results, folder), *render_figures(self.results, folder)])
 
 
 @dataclass(frozen=True)
-class WholeSweep:
+class SweepComparison:
     """Comparison across all combinations of a matrix."""
 
     folder: Path
-    swept: Swept
+    swept: SweepSummary
     parts: Parts
     """Combinations with at least one finished run."""
     unlike: tuple[str, ...] = ()
@@ -120,77 +120,82 @@ class WholeSweep:
     @property
     def answer(self) -> str:
         """Headline result: the fastest algorithm and the number of combinations that it wins."""
-        from testbed.analysis.text.sweep import verdict
+        from testbed.analysis.text.sweep import format_sweep_headline
 
-        return verdict(self.swept)
+        return format_sweep_headline(self.swept)
 
     def _build_example(self) -> Results:
         """Return the first combination with the warnings of the entire sweep, for use in captions."""
-        from testbed.record.scale_error import ScaleError
+        from testbed.record.scale_error import ScaleEstimate
 
         first = self.parts[0][1]
         return replace(
             first, runs=first.runs.assign(degraded=""), unlike=(*self.unlike, *self.swept.caveats),
-            scale_errors={run.algorithm.label: ScaleError() for run in first.specs.values()},
+            scale_errors={run.algorithm.label: ScaleEstimate() for run in first.specs.values()},
         )  # fmt: skip
 
     def figure(self) -> Figure:
         """Plot the time to target across the matrix."""
-        from testbed.analysis.figures.sweep import over_matrix
+        from testbed.analysis.figures.sweep import plot_sweep_screen
 
-        return over_matrix(self.swept, self._build_example())
+        return plot_sweep_screen(self.swept, self._build_example())
 
     def files(self) -> Iterator[Path]:
         """Write the sweep's tables and figure, yielding each path. Per-combination reports are not written."""
-        from testbed.analysis.exports import as_cells
-        from testbed.analysis.figures.comparison import save
-        from testbed.analysis.measures.link_speed import speed_frame
-        from testbed.analysis.text.link_speed import TABLE, speeds_in_markdown
+        from testbed.analysis.exports import escape_formulas
+        from testbed.analysis.figures.comparison import save_figure
+        from testbed.analysis.measures.link_speed import build_bandwidth_frame
+        from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdown
 
         folder = self.folder / self.target
         folder.mkdir(exist_ok=True)
-        yield write_whole(folder / "sweep.csv", as_cells(self.swept.frame()).to_csv(index=False))
-        if self.swept.speeds:
+        yield write_atomically(folder / "sweep.csv", escape_formulas(self.swept.to_frame()).to_csv(index=False))
+        if self.swept.bandwidth_curves:
             caveats = "".join(f"\n{line}.\n" for line in self.swept.caveats)
-            yield write_whole(folder / TABLE, speeds_in_markdown(self.swept.speeds) + caveats)
-            yield write_whole(folder / "link_speed.csv", as_cells(speed_frame(self.swept.speeds)).to_csv(index=False))
-        yield from save(self.figure(), folder, "sweep")
+            yield write_atomically(
+                folder / TABLE_FILE, format_bandwidth_markdown(self.swept.bandwidth_curves) + caveats
+            )
+            yield write_atomically(
+                folder / "link_speed.csv",
+                escape_formulas(build_bandwidth_frame(self.swept.bandwidth_curves)).to_csv(index=False),
+            )
+        yield from save_figure(self.figure(), folder, "sweep")
 
     def write_paper(self) -> tuple[Path, int]:
         """Write the publication figure, and return its directory and the file count."""
         from testbed.analysis.figures.render import write_figures
-        from testbed.analysis.figures.sweep import sweep
+        from testbed.analysis.figures.sweep import plot_sweep
 
         folder, example = self.folder / self.target / "paper", self._build_example()
-        with writing(COPY):
-            return folder, len(write_figures({"sweep": partial(sweep, self.swept, example)}, folder))
+        with convert_write_errors(WRITE_HINT):
+            return folder, len(write_figures({"sweep": partial(plot_sweep, self.swept, example)}, folder))
 
 
-Comparison: TypeAlias = OneExperiment | WholeSweep
+Comparison: TypeAlias = ExperimentComparison | SweepComparison
 
 
-def aim_at(comparison: Comparison, target: str) -> Comparison:
+def retarget_comparison(comparison: Comparison, target: str) -> Comparison:
     """Recompute a comparison for a different target, such as "75%" or "loss 0.5".
 
     Raises:
         UserError: If the target is invalid or cannot be applied to these runs.
     """
-    from testbed.analysis.measures.retarget import aimed_at
+    from testbed.analysis.measures.retarget import retarget
     from testbed.analysis.measures.summary import summarise
     from testbed.analysis.measures.sweep import summarise_sweep
     from testbed.spec.metric import METRICS
-    from testbed.spec.sections.target import read_goal
+    from testbed.spec.sections.target import parse_target_option
 
     horizon = comparison.parts[0][1].horizon
     try:
-        metric, value = read_goal(target, horizon.metric)
+        metric, value = parse_target_option(target, horizon.metric)
     except ValueError as error:
         raise UserError(f"--target: {error}") from None
-    goal = re.sub(r"[^\w.]+", "-", METRICS[metric].goal(value)).strip("-")  # a "%" begins a comment in LaTeX
+    goal = re.sub(r"[^\w.]+", "-", METRICS[metric].format_target(value)).strip("-")  # a "%" begins a comment in LaTeX
     folder = f"target={goal}"
     try:
-        parts = [(values, aimed_at(results, metric, value)) for values, results in comparison.parts]
-        if isinstance(comparison, WholeSweep):
+        parts = [(values, retarget(results, metric, value)) for values, results in comparison.parts]
+        if isinstance(comparison, SweepComparison):
             swept = summarise_sweep(comparison.swept.name, parts)
             return replace(comparison, swept=swept, parts=parts, target=folder)
         results = parts[0][1]
@@ -206,10 +211,10 @@ def compare(sweep: Sweep, results: Path) -> Comparison | None:
     update_scale_errors(sweep, results)
     update_targets(sweep, results)
     update_power(sweep, results)
-    return compare_sweep(sweep, results) if sweep.swept else compare_one(results / sweep.name, sweep.runs)
+    return compare_sweep(sweep, results) if sweep.has_matrix else compare_experiment(results / sweep.name, sweep.runs)
 
 
-def compare_one(folder: Path, expected: Sequence[RunSpec] = ()) -> OneExperiment | None:
+def compare_experiment(folder: Path, expected: Sequence[RunSpec] = ()) -> ExperimentComparison | None:
     """Compare the finished runs in an experiment directory, or return None if there are none.
 
     If `expected` is given, other runs are ignored.
@@ -222,11 +227,11 @@ def compare_one(folder: Path, expected: Sequence[RunSpec] = ()) -> OneExperiment
     if (folder / "sweep.csv").is_file():
         log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", folder)
     records = _load(folder.parent, folder.name, expected)
-    log_lost_runs(records)
+    log_incomplete_runs(records)
     if not len(records.done):
         return None
     try:
-        return OneExperiment(folder, records, summarise(records))
+        return ExperimentComparison(folder, records, summarise(records))
     except ValueError as error:
         raise UserError(f"{error}; move the differing runs to a separate directory") from None
 
@@ -236,13 +241,13 @@ def _load(results: Path, name: str, expected: Sequence[RunSpec] = ()) -> Results
     from testbed.record import load_results
 
     records = load_results(results, name, [(run.algorithm.label, run.seed) for run in expected])
-    return with_changes_since(records, expected)
+    return add_stale_warnings(records, expected)
 
 
 def compare_folder(folder: Path) -> Comparison | None:
     """Compare the finished runs in an experiment or sweep directory, or return None if there are none."""
     if any(folder.glob("*/seed=*")):
-        return compare_one(folder)
+        return compare_experiment(folder)
     parts = {run.parents[1].name for run in folder.glob("*/*/seed=*") if "=" in run.parents[1].name}
     axis_values = _read_axis_values(folder)
     names = [name for name in axis_values if name in parts] + sorted(parts - axis_values.keys())
@@ -257,27 +262,27 @@ def _read_axis_values(folder: Path) -> dict[str, dict[str, str]]:
     """
     import pandas as pd
 
-    from testbed.analysis.exports import from_cell
-    from testbed.spec.matrix import folder_name
+    from testbed.analysis.exports import unescape_formula
+    from testbed.spec.matrix import format_cell_name
 
     if not (folder / "sweep.csv").is_file():
         return {}
     table = pd.read_csv(folder / "sweep.csv", dtype=str, keep_default_na=False)
     axes = table.loc[:, :"algorithm"].drop(columns="algorithm").drop_duplicates()
     rows = [
-        {str(axis).removesuffix("_matrix"): from_cell(value) for axis, value in row.items()}
+        {str(axis).removesuffix("_matrix"): unescape_formula(value) for axis, value in row.items()}
         for row in axes.to_dict("records")
     ]
-    return {folder_name(row): row for row in rows}
+    return {format_cell_name(row): row for row in rows}
 
 
-def compare_sweep(sweep: Sweep, results: Path) -> WholeSweep | None:
+def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
     """Compare the finished runs of all combinations; None if there are none."""
     parts, missing = [], []
     runs: dict[str, list[RunSpec]] = {}
     for run in sweep.runs:
         runs.setdefault(run.experiment, []).append(run)
-    for part in _told(sweep.parts, "read"):
+    for part in _log_progress(sweep.parts, "read"):
         if (results / part.experiment.name).is_dir():
             parts.append((part.values, _load(results, part.experiment.name, runs[part.experiment.name])))
         else:
@@ -287,31 +292,31 @@ def compare_sweep(sweep: Sweep, results: Path) -> WholeSweep | None:
     return _compare_parts(results / sweep.name, parts)
 
 
-def _told(combinations: Sequence[T], verb: str) -> Iterator[T]:
+def _log_progress(combinations: Sequence[T], verb: str) -> Iterator[T]:
     """Iterate over combinations, logging progress every few seconds."""
     last_log = time.monotonic()
     for index, combination in enumerate(combinations):
-        if time.monotonic() > last_log + EVERY:
+        if time.monotonic() > last_log + LOG_INTERVAL:
             log.info("%d of %d combinations %s", index, len(combinations), verb)
             last_log = time.monotonic()
         yield combination
 
 
-def _compare_parts(folder: Path, parts: Parts) -> WholeSweep | None:
+def _compare_parts(folder: Path, parts: Parts) -> SweepComparison | None:
     from testbed.analysis.measures.sweep import summarise_sweep
 
-    log_lost_runs(*(records for _, records in parts))
-    warnings = code_differences([records for _, records in parts])
+    log_incomplete_runs(*(records for _, records in parts))
+    warnings = list_provenance_warnings([records for _, records in parts])
     for line in warnings:
         log.warning(line)
     done = [(values, records) for values, records in parts if len(records.done)]
     if not done:
         return None
     try:
-        swept = summarise_sweep(folder.name, _told(done, "compared"))
+        swept = summarise_sweep(folder.name, _log_progress(done, "compared"))
     except ValueError as error:
         raise UserError(f"{error}; move the differing runs to a separate directory") from None
-    return WholeSweep(folder, swept, done, tuple(warnings))
+    return SweepComparison(folder, swept, done, tuple(warnings))
 
 
 def write_report(comparison: Comparison) -> Iterator[Path]:
@@ -320,7 +325,7 @@ def write_report(comparison: Comparison) -> Iterator[Path]:
     Raises:
         UserError: If the directory cannot be written.
     """
-    with writing(COPY):
+    with convert_write_errors(WRITE_HINT):
         for path in comparison.files():
             log.debug("wrote %s", path)
             yield path
@@ -329,12 +334,12 @@ def write_report(comparison: Comparison) -> Iterator[Path]:
 def _collect_descriptions(records: Results) -> dict[str, str]:
     """Return descriptions of built-in algorithms and programs by label, without importing user code."""
     from testbed.node.algorithm_info import describe_algorithms
-    from testbed.node.algorithm_loader import NoSuchAlgorithm
+    from testbed.node.algorithm_loader import AlgorithmLoadError
 
     descriptions = {}
     for run in records.specs.values():
         choice = run.algorithm
-        with suppress(NoSuchAlgorithm):
+        with suppress(AlgorithmLoadError):
             if choice.programs:
                 descriptions[choice.label] = "; ".join(program.run for program in choice.programs)
             elif not choice.file:
@@ -342,11 +347,11 @@ def _collect_descriptions(records: Results) -> dict[str, str]:
     return descriptions
 
 
-def log_lost_runs(*experiments: Results) -> None:
+def log_incomplete_runs(*experiments: Results) -> None:
     """Log a warning with the reason for each run that is not done."""
-    from testbed.analysis.measures.run_status import lost_in_words
+    from testbed.analysis.measures.run_status import describe_excluded_runs
 
     for records in experiments:
         prefix = f"{records.experiment}: " if len(experiments) > 1 else ""
-        for text in lost_in_words(records):
+        for text in describe_excluded_runs(records):
             log.warning(f"{prefix}{text}")

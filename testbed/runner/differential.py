@@ -13,7 +13,7 @@ from testbed.engines.preflight import require_engines
 from testbed.engines.virtual.capacity import require_memory
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import read_rows
-from testbed.runner.executor import ThisMachine
+from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec, Torch
 
 TOLERANCE = 2.0
@@ -55,8 +55,8 @@ def run_temporarily(run: RunSpec) -> Iterator[RunFolder]:
     run = replace(run, torch=Torch(processes=1))
     require_memory([run])
     with TemporaryDirectory() as results:
-        folder = RunFolder.of(Path(results), run)
-        if ThisMachine(require_engines([run]), 1, TIMEOUT).run([(run, folder)], lambda _: None, keep_going=False):
+        folder = RunFolder.for_run(Path(results), run)
+        if LocalExecutor(require_engines([run]), 1, TIMEOUT).run([(run, folder)], lambda _: None, keep_going=False):
             raise RuntimeError(f"{run.experiment}: {folder.failure}")
         yield folder
 
@@ -68,7 +68,7 @@ def measure_case(case: Case) -> Measurement:
         RuntimeError: If a run fails or does not deliver all messages.
     """
     (virtual, drops), (sim, _) = (_time_transfers(case, engine) for engine in ("virtual", "sim"))
-    return Measurement(virtual, sim, case.lower_bound(), case.ideal_time(), drops)
+    return Measurement(virtual, sim, case.compute_lower_bound(), case.compute_ideal_time(), drops)
 
 
 def _time_transfers(case: Case, engine: str) -> tuple[float, int]:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from testbed.runner.comparison import Comparison
     from testbed.spec.run import RunSpec
 
-Show: TypeAlias = "Callable[[Progress], None]"
+ProgressCallback: TypeAlias = "Callable[[Progress], None]"
 """Callback that receives progress updates. It may be called from any thread."""
 
 
@@ -30,7 +30,7 @@ class Batch:
 class Listener:
     """Observer of an experiment. All methods are no-ops by default; override them as needed."""
 
-    def running(self, batch: Batch) -> AbstractContextManager[Show]:
+    def running(self, batch: Batch) -> AbstractContextManager[ProgressCallback]:
         """Handle the start of a batch. Tuning trials and the main runs are separate batches.
 
         Args:

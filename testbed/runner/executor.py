@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from testbed.engines.host.resources import cores
+from testbed.engines.host.resources import count_cpus
 from testbed.engines.registry import create_engine
 from testbed.errors import UserError
 from testbed.record.progress_file import Reporter
 from testbed.record.run_dir import RunFolder
-from testbed.runner.events import Batch, Listener, Show
+from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.forecast import Countdown
 from testbed.runner.reruns import Reruns
 from testbed.spec.engines import ENGINES
@@ -32,14 +32,14 @@ log = logging.getLogger(__name__)
 class Executor(Protocol):
     """Backend that executes runs."""
 
-    def side_by_side(self, engine: str) -> int:
+    def count_slots(self, engine: str) -> int:
         """Return the maximum number of parallel runs on an engine."""
 
     @property
     def longest_first(self) -> bool:
         """Whether runs should always be submitted in order of decreasing duration."""
 
-    def run(self, work: Work, on_progress: Show, keep_going: bool) -> int:
+    def run(self, work: Work, on_progress: ProgressCallback, keep_going: bool) -> int:
         """Execute all runs and return the number of failures.
 
         With `keep_going`, training proceeds even if the measured network is outside its tolerance.
@@ -47,33 +47,33 @@ class Executor(Protocol):
 
 
 @dataclass(frozen=True)
-class ThisMachine:
+class LocalExecutor:
     """Executor for the local machine."""
 
     kernel: Path | None
     """Guest kernel; None if the runs need none."""
-    at_once: int | None
-    limit: float
+    jobs: int | None
+    timeout: float
     """Wall-clock timeout per run, in seconds."""
     longest_first = False
 
-    def side_by_side(self, engine: str) -> int:
-        return 1 if ENGINES[engine].real_time else self.at_once or cores()
+    def count_slots(self, engine: str) -> int:
+        return 1 if ENGINES[engine].real_time else self.jobs or count_cpus()
 
-    def run(self, work: Work, on_progress: Show, keep_going: bool) -> int:
+    def run(self, work: Work, on_progress: ProgressCallback, keep_going: bool) -> int:
         """Execute runs that share an engine, and return the number of failures."""
-        timeout, failed = self.limit, 0
+        timeout, failed = self.timeout, 0
         if ENGINES[work[0][0].engine].real_time:
             timeout += max(run.horizon.time for run, _ in work)
         for programs in (False, True):
             if group := [(run, folder) for run, folder in work if bool(run.algorithm.programs) == programs]:
-                engine = create_engine(group[0][0], on_progress, self.kernel, self.at_once, timeout, keep_going)
+                engine = create_engine(group[0][0], on_progress, self.kernel, self.jobs, timeout, keep_going)
                 failed += engine.run(group)
         return failed
 
 
 @contextmanager
-def executor_for(
+def open_executor(
     runs: Sequence[RunSpec], kernel: Path | None, cluster: str, jobs: int | None, timeout: float
 ) -> Iterator[Executor]:
     """Yield a Dask executor for the scheduler address `cluster`, or a local executor if it is empty."""
@@ -82,20 +82,20 @@ def executor_for(
             from testbed.engines.sim.forkserver import start_server
 
             start_server(simulated)  # start early to hide its startup latency
-        yield ThisMachine(kernel, jobs, timeout)
+        yield LocalExecutor(kernel, jobs, timeout)
         return
     if any(run.algorithm.programs for run in runs):
         raise UserError("programs can only run locally; omit --cluster")
-    from testbed.cluster.validation import require_package
+    from testbed.cluster.validation import require_dask
 
-    require_package()
-    from testbed.cluster.executor import connected
+    require_dask()
+    from testbed.cluster.executor import connect
 
-    with connected(cluster, runs, kernel, jobs, timeout) as executor:
+    with connect(cluster, runs, kernel, jobs, timeout) as executor:
         yield executor
 
 
-def carry_out(
+def execute_batch(
     work: Work,
     executor: Executor,
     listener: Listener,
@@ -122,12 +122,12 @@ def carry_out(
         return 0
     forecast = forecast or Forecast()
     if longest_first or executor.longest_first:
-        work = sorted(work, key=lambda item: forecast.seconds(item[0]), reverse=True)
+        work = sorted(work, key=lambda item: forecast.predict(item[0]), reverse=True)
     runs = tuple(run for run, _ in work)
     log.debug("executing %d runs on the %s engine", len(runs), runs[0].engine)
-    countdown = Countdown(runs, forecast, executor.side_by_side(runs[0].engine))
+    countdown = Countdown(runs, forecast, executor.count_slots(runs[0].engine))
     reruns = Reruns(work, has_result)
-    reporter = Reporter(reruns.work, left=countdown.seconds)
-    with listener.running(Batch(runs, countdown.seconds)) as on_progress:
-        executor.run(reruns.work, countdown.before(reporter.before(reruns.before(on_progress))), keep_going)
+    reporter = Reporter(reruns.work, eta=countdown.estimate_remaining)
+    with listener.running(Batch(runs, countdown.estimate_remaining)) as on_progress:
+        executor.run(reruns.work, countdown.wrap(reporter.wrap(reruns.wrap(on_progress))), keep_going)
     return reruns.finish()

@@ -12,19 +12,19 @@ from threading import Event, Thread
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
-from testbed.paths import cache_folder, owned_by_caller
-from testbed.record.provenance.invocation import choose_other_results, read_command, write_command
-from testbed.record.run_dir import experiment_lock
-from testbed.runner.comparison import Comparison, aim_at, compare, write_report
+from testbed.paths import get_cache_dir, restore_ownership
+from testbed.record.provenance.invocation import choose_reproduction_dir, read_command, write_command
+from testbed.record.run_dir import lock_experiment
+from testbed.runner.comparison import Comparison, compare, retarget_comparison, write_report
 from testbed.runner.events import Listener
-from testbed.runner.executor import carry_out, executor_for
-from testbed.runner.forecast import beyond_limit, forecast_of
-from testbed.runner.loading import holds_runs, no_results, read_experiment, warn_about_ignored_settings
-from testbed.runner.planning import missing_or_outdated
+from testbed.runner.executor import execute_batch, open_executor
+from testbed.runner.forecast import build_forecast, format_timeout_warning
+from testbed.runner.loading import build_no_results_error, contains_runs, read_experiment, warn_about_ignored_settings
+from testbed.runner.planning import find_missing_or_stale
 from testbed.runner.reruns import complete_swaps
-from testbed.runner.smoke_test import try_own_algorithms
-from testbed.runner.tuning import as_many_as_go_on, keep_rates, refuse_foreign, tuned, with_earlier_rates
-from testbed.runner.tuning_trials import missing_trials, try_out
+from testbed.runner.smoke_test import run_smoke_tests
+from testbed.runner.tuning import apply_stored_rates, apply_tuning, assume_finalists, check_sweep_conflicts, write_rates
+from testbed.runner.tuning_trials import find_pending_trials, run_trials
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
-SHORT = 10.0
+PRELOAD_DELAY = 10.0
 """Seconds after which the plotting modules are preloaded if runs are still in progress."""
 
 
@@ -40,13 +40,13 @@ SHORT = 10.0
 class Options:
     """Execution options that are not part of the experiment file."""
 
-    at_once: int | None = None
+    jobs: int | None = None
     """Maximum number of parallel runs; None for one per CPU core."""
-    limit: float = 3600.0
+    timeout: float = 3600.0
     """Wall-clock timeout per run, in seconds."""
     keep_going: bool = False
     """Whether to train even if the measured network is outside its tolerance."""
-    again: bool = False
+    rerun_stale: bool = False
     """Whether to repeat finished runs that were produced by a different version of the code."""
     cluster: str = ""
     """Address of a Dask scheduler; empty for local execution."""
@@ -54,7 +54,7 @@ class Options:
     """Command or Python call that reproduces an experiment without a file."""
 
     def __post_init__(self) -> None:
-        for name, value in (("jobs", self.at_once), ("timeout", self.limit)):
+        for name, value in (("jobs", self.jobs), ("timeout", self.timeout)):
             if value is not None and (not isinstance(value, (int, float)) or not value >= 1):
                 raise UserError(f"invalid {name}: expected a number >= 1, got {value!r}")
 
@@ -84,7 +84,7 @@ class Plan:
         return [run for run, _ in (*self.trials, *self.runs)]
 
 
-def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
+def plan_experiment(sweep: Sweep, results: Path, options: Options) -> Plan:
     """Determine and validate the runs to execute.
 
     While trials are pending, the main runs are provisional: the first algorithms serve as placeholder finalists.
@@ -92,22 +92,22 @@ def plan(sweep: Sweep, results: Path, options: Options) -> Plan:
     Raises:
         UserError: If the runs cannot be executed with these options, or conflict with existing results.
     """
-    from testbed.cluster.validation import require_repeatable
-    from testbed.engines.preflight import require_one_at_a_time, require_programs, require_workload
+    from testbed.cluster.validation import require_reproducible
+    from testbed.engines.preflight import require_programs, require_workload, validate_jobs
     from testbed.engines.virtual.capacity import require_memory
 
     require_workload(sweep.runs)
     require_programs(sweep.runs)
-    trials = missing_trials(sweep, results, options.again)
-    sweep = sweep if trials else tuned(sweep, results)
-    refuse_foreign(sweep, results)
-    runs = with_earlier_rates(as_many_as_go_on(sweep), results) if trials else sweep.runs
-    planned = Plan(trials, missing_or_outdated(runs, results, options.again), sweep)
+    trials = find_pending_trials(sweep, results, options.rerun_stale)
+    sweep = sweep if trials else apply_tuning(sweep, results)
+    check_sweep_conflicts(sweep, results)
+    runs = apply_stored_rates(assume_finalists(sweep), results) if trials else sweep.runs
+    planned = Plan(trials, find_missing_or_stale(runs, results, options.rerun_stale), sweep)
     log.debug("plan for %s: %d trials, %d of %d runs", sweep.name, len(trials), len(planned.runs), len(runs))
-    require_repeatable(options.cluster, planned.specs)
-    require_one_at_a_time(planned.specs, options.at_once)
+    require_reproducible(options.cluster, planned.specs)
+    validate_jobs(planned.specs, options.jobs)
     if not options.cluster:
-        require_memory(planned.specs, options.at_once)
+        require_memory(planned.specs, options.jobs)
     return planned
 
 
@@ -124,45 +124,45 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
 
     for name in {sweep.name, sweep.trials or sweep.name}:
         complete_swaps(results / name)
-    planned = plan(sweep, results, options)
+    planned = plan_experiment(sweep, results, options)
     kernel = require_engines(planned.specs)
-    try_own_algorithms(planned.specs)
+    run_smoke_tests(planned.specs)
     warn_about_ignored_settings(sweep)
     if planned.specs and (scaling := preview_scale_warning(sweep, results)):
         log.warning("%s.", scaling)
     folder, trials = results / sweep.name, results / sweep.trials
     with (
-        owned_by_caller(folder, trials, cache_folder()),
-        executor_for(planned.specs, kernel, options.cluster, options.at_once, options.limit) as executor,
+        restore_ownership(folder, trials, get_cache_dir()),
+        open_executor(planned.specs, kernel, options.cluster, options.jobs, options.timeout) as executor,
     ):
         sweep, work = planned.sweep, planned.runs
         if pending := planned.trials:
-            with experiment_lock(trials):
+            with lock_experiment(trials):
                 while pending:
-                    try_out(pending, results, executor, listener, options.keep_going)
-                    previous, pending = pending, missing_trials(sweep, results)
+                    run_trials(pending, results, executor, listener, options.keep_going)
+                    previous, pending = pending, find_pending_trials(sweep, results)
                     if pending == previous:
                         problem = f"{trials}: the tuning trials are stale as soon as they finish"
                         raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
-            sweep = tuned(sweep, results)
-            work = missing_or_outdated(sweep.runs, results, options.again)
-        keep_rates(sweep, results)
+            sweep = apply_tuning(sweep, results)
+            work = find_missing_or_stale(sweep.runs, results, options.rerun_stale)
+        write_rates(sweep, results)
         failed = 0
         if work:
             finished = Event()
             Thread(target=_import_analysis, args=(finished,), name="imports", daemon=True).start()
-            forecast = forecast_of(sweep.runs, results)
-            if warning := beyond_limit([run for run, _ in work], forecast, options.limit):
+            forecast = build_forecast(sweep.runs, results)
+            if warning := format_timeout_warning([run for run, _ in work], forecast, options.timeout):
                 log.warning(warning)
-            with experiment_lock(folder):
+            with lock_experiment(folder):
                 _record_command(sweep, results, options)
-                failed = carry_out(work, executor, listener, forecast, sweep.swept, options.keep_going)
+                failed = execute_batch(work, executor, listener, forecast, sweep.has_matrix, options.keep_going)
             finished.set()
         else:
             log.info("all runs of %s are already done", sweep.name)
             if not read_command(folder):
                 _record_command(sweep, results, options)
-        return Outcome(failed, conclude(sweep, results, listener))
+        return Outcome(failed, report_experiment(sweep, results, listener))
 
 
 def _record_command(sweep: Sweep, results: Path, options: Options) -> None:
@@ -171,23 +171,23 @@ def _record_command(sweep: Sweep, results: Path, options: Options) -> None:
     if sweep.arguments:
         argv = ["testbed", "run", *sweep.arguments]
         argv += ["--keep-going"] if options.keep_going else []
-        argv += ["--timeout", f"{options.limit:g}"] if options.limit != Options.limit else []
-        command = shlex.join([*argv, "--results", choose_other_results(results)])
+        argv += ["--timeout", f"{options.timeout:g}"] if options.timeout != Options.timeout else []
+        command = shlex.join([*argv, "--results", choose_reproduction_dir(results)])
     with suppress(OSError):  # an unwritable directory is reported when results are written
         write_command(results / sweep.name, command)
 
 
-def begun(file: Path, engine: str | None, results: Path) -> Sweep:
+def read_with_results(file: Path, engine: str | None, results: Path) -> Sweep:
     """Read an experiment that already has results, and apply its tuned learning rates.
 
     Raises:
         UserError: If there are no results, or their settings differ from the file.
     """
     sweep = read_experiment(file, engine)
-    if not holds_runs(results / sweep.name):
-        raise no_results(sweep, file, engine, results)
-    sweep = tuned(sweep, results)
-    refuse_foreign(sweep, results)
+    if not contains_runs(results / sweep.name):
+        raise build_no_results_error(sweep, file, engine, results)
+    sweep = apply_tuning(sweep, results)
+    check_sweep_conflicts(sweep, results)
     return sweep
 
 
@@ -198,25 +198,25 @@ def _import_analysis(finished: Event) -> None:
     """
     for module in ("measures.summary", "text.headline", "text.explanation"):
         importlib.import_module(f"testbed.analysis.{module}")
-    if not finished.wait(SHORT):
+    if not finished.wait(PRELOAD_DELAY):
         for module in ("figures.comparison", "figures.class_distribution", "report.build"):
             importlib.import_module(f"testbed.analysis.{module}")
 
 
-def conclude(sweep: Sweep, results: Path, listener: Listener, target: str = "") -> Comparison | None:
+def report_experiment(sweep: Sweep, results: Path, listener: Listener, target: str = "") -> Comparison | None:
     """Compare the finished runs and write the report, or return None if there are none.
 
     A non-empty `target`, such as "75%", overrides the experiment's target.
     """
     log.debug("comparing the runs of %s", sweep.name)
     comparison = compare(sweep, results)
-    return None if comparison is None else tell(comparison, listener, target)
+    return None if comparison is None else report_comparison(comparison, listener, target)
 
 
-def tell(comparison: Comparison, listener: Listener, target: str = "") -> Comparison:
+def report_comparison(comparison: Comparison, listener: Listener, target: str = "") -> Comparison:
     """Apply an optional target override, notify the listener and write the report."""
     if target:
-        comparison = aim_at(comparison, target)
+        comparison = retarget_comparison(comparison, target)
     listener.compared(comparison)
     listener.reported(comparison, list(write_report(comparison)))
     return comparison

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.errors import UserError, writing
+from testbed.errors import UserError, convert_write_errors
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
 
-def expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
+def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
     """Return the (label, seed) pair of each run, ordered by seed."""
     return [(choice.label, seed) for seed in experiment.seeds for choice in experiment.algorithms]
 
@@ -28,9 +28,9 @@ def update_targets(sweep: Sweep, results: Path) -> None:
     from testbed.record.run_dir import RunFolder
 
     for run in sweep.runs:
-        folder = RunFolder.of(results, run)
+        folder = RunFolder.for_run(results, run)
         # Damaged runs are reported when they are read.
-        with writing(), suppress(FileNotFoundError, UnicodeDecodeError):
+        with convert_write_errors(), suppress(FileNotFoundError, UnicodeDecodeError):
             if folder.done:
                 folder.spec.update_target(run.horizon)
 
@@ -42,17 +42,17 @@ def update_power(sweep: Sweep, results: Path) -> None:
     for part in sweep.parts:
         folder = results / part.experiment.name
         if folder.is_dir():
-            with writing():
+            with convert_write_errors():
                 write_power(folder, part.experiment.power)
 
 
-def with_changes_since(records: Results, runs: Sequence[RunSpec] = ()) -> Results:
+def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Results:
     """Return the results with a warning for each algorithm whose user code or learning rate has changed since it ran.
 
     `runs` are the experiment's current specs. Without them, user files are looked up at their recorded paths.
     """
     from testbed.engines.inputs import collect_user_inputs
-    from testbed.record.provenance.collect import own_part, provenance_differences
+    from testbed.record.provenance.collect import diff_provenance, hash_user_files
     from testbed.record.run_dir import RunFolder
 
     requested = {run.algorithm.label: run for run in runs}
@@ -64,17 +64,17 @@ def with_changes_since(records: Results, runs: Sequence[RunSpec] = ()) -> Result
     for label, folder in folders.items():  # runs with the same label have the same provenance
         if folder.path.parent.name == label:  # skip runs already relabelled "(earlier)"
             run = requested.get(label) or next(spec for (name, _), spec in records.specs.items() if name == label)
-            current = collect_user_inputs(run) if label in requested else own_part(run)
-            if changed := provenance_differences(folder.provenance(run), current):
+            current = collect_user_inputs(run) if label in requested else hash_user_files(run)
+            if changed := diff_provenance(folder.read_provenance(run), current):
                 lines.append(f"{label}: produced by an earlier version of {', '.join(changed)}")
             if label in requested and (old_lr := rates[label]) != run.workload.lr:
                 lines.append(f"{label}: ran with learning rate {old_lr:g}; tuning now selects {run.workload.lr:g}")
     return replace(records, unlike=(*records.unlike, *lines))
 
 
-def code_differences(parts: Sequence[Results]) -> list[str]:
+def list_provenance_warnings(parts: Sequence[Results]) -> list[str]:
     """Return warnings about provenance differences within and between the combinations of a sweep."""
-    from testbed.record.provenance.collect import provenance_differences
+    from testbed.record.provenance.collect import diff_provenance
     from testbed.record.run_dir import RunFolder
 
     latest = []
@@ -82,10 +82,10 @@ def code_differences(parts: Sequence[Results]) -> list[str]:
         done = records.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
         runs = [(RunFolder(Path(path)), records.specs[label, seed]) for label, seed, path in done]
         if runs:
-            latest.append(max(runs, key=lambda run: run[0].ended))
-    provenances = [folder.provenance(spec) for folder, spec in latest]
-    newest = provenances[max(range(len(latest)), key=lambda index: latest[index][0].ended)] if latest else {}
-    counts = Counter(", ".join(provenance_differences(entry, newest)) for entry in provenances)
+            latest.append(max(runs, key=lambda run: run[0].end_time))
+    provenances = [folder.read_provenance(spec) for folder, spec in latest]
+    newest = provenances[max(range(len(latest)), key=lambda index: latest[index][0].end_time)] if latest else {}
+    counts = Counter(", ".join(diff_provenance(entry, newest)) for entry in provenances)
     del counts[""]
     lines = list(dict.fromkeys(line for records in parts for line in records.unlike))
     for changes, count in counts.items():
@@ -93,7 +93,7 @@ def code_differences(parts: Sequence[Results]) -> list[str]:
     return lines
 
 
-def complete_results(experiment: Experiment, results: Path, tables: Collection[str] | None = None) -> Results:
+def load_complete_results(experiment: Experiment, results: Path, tables: Collection[str] | None = None) -> Results:
     """Load all runs of an experiment. If `tables` is given, read only those tables and `metrics`.
 
     Raises:
@@ -102,7 +102,7 @@ def complete_results(experiment: Experiment, results: Path, tables: Collection[s
     from testbed.record import load_results
     from testbed.record.tables import TABLES
 
-    runs, tables = expected_runs(experiment), tuple(TABLES) if tables is None else {"metrics", *tables}
+    runs, tables = list_expected_runs(experiment), tuple(TABLES) if tables is None else {"metrics", *tables}
     records = load_results(results, experiment.name, runs, tables).only(runs)
     for label, seed in sorted(set(runs) - set(records.runs[["algorithm", "seed"]].itertuples(index=False, name=None))):
         raise UserError(f"{label} seed {seed} used different code than the other seeds; rerun the experiment")

@@ -18,31 +18,31 @@ if TYPE_CHECKING:
     from testbed.record.progress import Progress
 
 
-def forecast_of(runs: Sequence[RunSpec], results: Path) -> Forecast:
+def build_forecast(runs: Sequence[RunSpec], results: Path) -> Forecast:
     """Return a runtime estimator fitted to the finished runs among `runs`."""
     from testbed.engines.runtime_estimate import Forecast
 
     forecast = Forecast()
     for run in runs:
-        folder = RunFolder.of(results, run)
+        folder = RunFolder.for_run(results, run)
         if folder.done and (report := read_report(folder.path / FILE)) is not None:
-            forecast.learn(run, report.progress.machine_seconds)
+            forecast.update(run, report.progress.machine_seconds)
     return forecast
 
 
-def beyond_limit(runs: Sequence[RunSpec], forecast: Forecast, timeout: float) -> str:
+def format_timeout_warning(runs: Sequence[RunSpec], forecast: Forecast, timeout: float) -> str:
     """Return a warning if any run is expected to exceed the timeout, or an empty string.
 
     Real-time runs are exempt, because their timeout starts at the horizon.
     """
-    from testbed.analysis.durations import in_words
+    from testbed.analysis.durations import format_duration
 
-    overruns = [eta for run in runs if not ENGINES[run.engine].real_time and (eta := forecast.seconds(run)) > timeout]
+    overruns = [eta for run in runs if not ENGINES[run.engine].real_time and (eta := forecast.predict(run)) > timeout]
     if not overruns:
         return ""
     subject = f"{len(overruns)} of {len(runs)} runs" if len(runs) > 1 else "the run"
     hint = f"use --timeout {ceil(2 * max(overruns) / 3600) * 3600}"
-    return f"{subject} may take up to {in_words(max(overruns))} but will time out after {in_words(timeout)}; {hint}"
+    return f"{subject} may take up to {format_duration(max(overruns))} but will time out after {format_duration(timeout)}; {hint}"
 
 
 class Countdown:
@@ -52,7 +52,7 @@ class Countdown:
     """
 
     def __init__(
-        self, runs: Sequence[RunSpec], forecast: Forecast, at_once: int, clock: Callable[[], float] = time.monotonic
+        self, runs: Sequence[RunSpec], forecast: Forecast, jobs: int, clock: Callable[[], float] = time.monotonic
     ) -> None:
         from testbed.engines.runtime_estimate import estimate
 
@@ -60,10 +60,10 @@ class Countdown:
         self._progress = {(run.title, run.seed): 0.0 for run in runs}
         self._unfinished = {(run.title, run.seed): run for run in runs}
         self._estimates = {key: estimate(run) for key, run in self._unfinished.items()}
-        self._forecast, self._jobs = forecast, at_once
+        self._forecast, self._jobs = forecast, jobs
         self._elapsed: dict[tuple[str, int], float] = {}
 
-    def before(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
+    def wrap(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
         """Wrap a progress callback so that each update also refines the estimate."""
 
         def wrapper(progress: Progress) -> None:
@@ -74,20 +74,20 @@ class Countdown:
             if ended:
                 run, _ = self._unfinished.pop(key, None), self._elapsed.pop(key, None)
                 if run is not None and progress.state == "done":
-                    self._forecast.learn(run, progress.machine_seconds)
+                    self._forecast.update(run, progress.machine_seconds)
             elif key in self._unfinished:
                 self._elapsed[key] = progress.machine_seconds
             on_progress(progress)
 
         return wrapper
 
-    def seconds(self) -> float | None:
+    def estimate_remaining(self) -> float | None:
         """Return the remaining wall-clock seconds, or None if there is no estimate yet."""
-        from testbed.engines.runtime_estimate import makespan
+        from testbed.engines.runtime_estimate import estimate_makespan
 
-        if not self._forecast.learnt:
+        if not self._forecast.calibrated:
             done = sum(self._progress.values())
             return (self._clock() - self._start_time) * (len(self._progress) / done - 1) if done else None
-        durations = [self._estimates[key] * self._forecast.scale(run) for key, run in self._unfinished.items()]
-        total = makespan(durations, self._jobs)
+        durations = [self._estimates[key] * self._forecast.get_scale(run) for key, run in self._unfinished.items()]
+        total = estimate_makespan(durations, self._jobs)
         return max(0.0, total - sum(self._elapsed.values()) / self._jobs)

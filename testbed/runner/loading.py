@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
-from testbed.network.plan import MOST_SITES
+from testbed.network.plan import MAX_SITES
 from testbed.paths import NETWORKS
 from testbed.spec.engines import ENGINES
 
@@ -26,21 +26,21 @@ def read_experiment(file: Path, engine: str | None = None) -> Sweep:
         SpecError: If the file is invalid.
         UserError: If the engine does not support the experiment.
     """
-    from testbed.spec.parsing.yaml_loader import read
+    from testbed.spec.parsing.yaml_loader import read_yaml
 
     arguments = (str(file), "--engine", str(engine)) if engine else (str(file),)
-    return replace(read_document(read(file), file, engine), arguments=arguments)
+    return replace(read_document(read_yaml(file), file, engine), arguments=arguments)
 
 
 def read_document(document: Document, file: Path, engine: str | None = None) -> Sweep:
     """Build a sweep from a parsed YAML document; see `read_experiment`."""
-    from testbed.node.algorithm_loader import catalogue
-    from testbed.spec.parsing.diagnostics import unknown
-    from testbed.spec.sweep import sweep_of
+    from testbed.node.algorithm_loader import build_catalogue
+    from testbed.spec.parsing.diagnostics import format_unknown
+    from testbed.spec.sweep import parse_sweep
 
     if engine is not None and engine not in ENGINES:
-        raise UserError(unknown(str(engine), "an engine", ENGINES))
-    sweep = sweep_of(document, file, catalogue(), [NETWORKS], None if engine is None else str(engine))
+        raise UserError(format_unknown(str(engine), "an engine", ENGINES))
+    sweep = parse_sweep(document, file, build_catalogue(), [NETWORKS], None if engine is None else str(engine))
     for part in sweep.parts:
         _check_engine_limits(part.experiment, document.file)
     return sweep
@@ -48,49 +48,49 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
 
 def warn_about_ignored_settings(sweep: Sweep) -> None:
     """Log a warning for each container setting that the engine ignores."""
-    from testbed.spec.expand import container_warnings
+    from testbed.spec.expand import list_container_warnings
 
-    for warning in dict.fromkeys(text for part in sweep.parts for text in container_warnings(part.experiment)):
+    for warning in dict.fromkeys(text for part in sweep.parts for text in list_container_warnings(part.experiment)):
         logging.getLogger(__name__).warning(warning)
 
 
 def read_single(file: Path, engine: str | None = None) -> tuple[Experiment, list[RunSpec]]:
     """Read an experiment file without a matrix, and return the experiment and its runs."""
-    return only_one(read_experiment(file, engine), file)
+    return require_single(read_experiment(file, engine), file)
 
 
-def only_one(sweep: Sweep, file: Path) -> tuple[Experiment, list[RunSpec]]:
+def require_single(sweep: Sweep, file: Path) -> tuple[Experiment, list[RunSpec]]:
     """Return the only experiment of a sweep, and its runs.
 
     Raises:
         UserError: If the file has a matrix.
     """
-    if sweep.swept:
+    if sweep.has_matrix:
         raise UserError(f"{file} has a matrix of {len(sweep.parts)} experiments; copy one of them to a separate file")
     return sweep.first, sweep.runs
 
 
-def run_command(file: Path, engine: str | None, results: Path) -> str:
+def format_run_command(file: Path, engine: str | None, results: Path) -> str:
     """Format the shell command that runs an experiment file."""
     options = (f" --engine {engine}" if engine else "") + (f" --results {results}" if str(results) != "results" else "")
     return f"testbed run {file}{options}"
 
 
-def holds_runs(folder: Path) -> bool:
+def contains_runs(folder: Path) -> bool:
     """Return whether an experiment or sweep directory contains runs in any state, excluding tuning trials."""
     return any(folder.glob("*/seed=*")) or any(folder.glob("*/*/seed=*"))
 
 
-def no_results(sweep: Sweep, file: Path, engine: str | None, results: Path) -> UserError:
+def build_no_results_error(sweep: Sweep, file: Path, engine: str | None, results: Path) -> UserError:
     """Build the error for an experiment without results, pointing to results on another engine if there are any."""
-    folder, command = results / sweep.name, run_command(file, engine, results)
+    folder, command = results / sweep.name, format_run_command(file, engine, results)
     candidates = {
         "omit --engine": sweep.trials,
         **{f"use --engine {name}": f"{sweep.trials}-{name}" for name in ENGINES},
     }
     problem = "does not contain any runs" if folder.is_dir() else "does not exist"
     for hint, name in candidates.items():
-        if holds_runs(results / name):
+        if contains_runs(results / name):
             return UserError(f"{folder} {problem}, but {results / name} does: {hint}, or run it first: {command}")
     return UserError(f"{folder} {problem}; run it first: {command}")
 
@@ -101,16 +101,16 @@ def _check_engine_limits(experiment: Experiment, file: str) -> None:
     if engine.simulated and any(choice.programs for choice in experiment.algorithms):
         raise UserError(f"{file}: programs need an emulated network; use the virtual or live engine")
     sites = len(experiment.network.network.sites)
-    if engine.emulated and sites > MOST_SITES:
-        problem = f"{file}: the network has {sites} sites, but the {experiment.engine} engine supports {MOST_SITES}"
+    if engine.emulated and sites > MAX_SITES:
+        problem = f"{file}: the network has {sites} sites, but the {experiment.engine} engine supports {MAX_SITES}"
         raise UserError(f"{problem}; use a smaller network or --engine sim")
     if not engine.needs_kernel:
         return
-    from testbed.engines.virtual.guest import MOST_MODELS
-    from testbed.workload.layout import model_bytes
+    from testbed.engines.virtual.guest import MAX_TOTAL_MODEL_BYTES
+    from testbed.workload.layout import get_model_bytes
 
     workload, nodes = experiment.workload, len(experiment.network.network.workers) + 1
-    if (size := model_bytes(workload.model, workload.data) * nodes) > MOST_MODELS:
+    if (size := get_model_bytes(workload.model, workload.data) * nodes) > MAX_TOTAL_MODEL_BYTES:
         problem = f"{nodes} nodes with {workload.model} need {size / 1e6:,.0f} MB for their models, but a guest has"
         hint = f'train a small model with the same payload size ("payload: {size // nodes / 1e6:.3g} MB")'
-        raise UserError(f"{problem} {MOST_MODELS / 1e6:g} MB; {hint}, or use --engine sim")
+        raise UserError(f"{problem} {MAX_TOTAL_MODEL_BYTES / 1e6:g} MB; {hint}, or use --engine sim")

@@ -19,16 +19,16 @@ from testbed.errors import UserError
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import (
     Provenance,
+    compute_provenance,
+    diff_provenance,
     find_changed_keys,
     hash_built_in_algorithms,
-    provenance,
-    provenance_differences,
 )
-from testbed.record.provenance.environment import environment
-from testbed.record.provenance.pooling import may_keep
+from testbed.record.provenance.environment import collect_environment
+from testbed.record.provenance.pooling import can_keep
 from testbed.record.revisions import list_components
 from testbed.record.run_dir import RunFolder
-from testbed.record.spec_diff import summary
+from testbed.record.spec_diff import summarise_changes
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
@@ -38,7 +38,9 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-def missing_runs(runs: Sequence[RunSpec], results: Path, again: bool = False, read_only: bool = False) -> Work:
+def find_pending_runs(
+    runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = False
+) -> Work:
     """Check for conflicting results and return the runs to execute.
 
     With `rerun_stale`, all stale runs are included. With `read_only`, every intact run is accepted as it is.
@@ -46,21 +48,21 @@ def missing_runs(runs: Sequence[RunSpec], results: Path, again: bool = False, re
     Raises:
         UserError: If a finished run has different settings.
     """
-    refuse_other(runs, results)
+    check_conflicts(runs, results)
     if read_only:
         return [(run, folder) for run, folder in _locate_runs(runs, results) if not folder.intact]
-    return missing_or_outdated(runs, results, again)
+    return find_missing_or_stale(runs, results, rerun_stale)
 
 
-def refuse_other(runs: Sequence[RunSpec], results: Path) -> None:
+def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
     """Raise UserError if the directory of any run contains a finished run with different settings."""
     conflicts = []
     for run, folder in _locate_runs(runs, results):
         existing = next(path for path in (folder.path, *folder.path.parents) if path.exists())
         if not existing.is_dir():
             raise UserError(f"{existing} is not a directory; remove it, or use another --results directory")
-        if folder.done and (changes := folder.spec.differences_from(run)):
-            conflicts.append((folder.path, summary(changes)))
+        if folder.done and (changes := folder.spec.find_conflicts(run)):
+            conflicts.append((folder.path, summarise_changes(changes)))
     if conflicts:
         path, description = conflicts[0]
         raise UserError(
@@ -69,7 +71,7 @@ def refuse_other(runs: Sequence[RunSpec], results: Path) -> None:
         )
 
 
-def missing_or_outdated(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False) -> Work:
+def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False) -> Work:
     """Return the runs to execute, without checking for conflicts, and log a warning about stale runs.
 
     A finished run is repeated if its tuned learning rate or its custom algorithm, model, data or image has changed.
@@ -82,8 +84,8 @@ def missing_or_outdated(runs: Sequence[RunSpec], results: Path, rerun_stale: boo
     warnings: dict[tuple[bool, str], list[Path]] = {}
     checker = _StalenessChecker()
     for curve in curves.values():
-        stored = {folder.path: folder.provenance(run) for run, folder in curve if folder.intact}
-        keep = not rerun_stale and may_keep([*stored.values()], incomplete=len(stored) < len(curve))
+        stored = {folder.path: folder.read_provenance(run) for run, folder in curve if folder.intact}
+        keep = not rerun_stale and can_keep([*stored.values()], incomplete=len(stored) < len(curve))
         for run, folder in curve:
             if folder.path not in stored:
                 if folder.done:
@@ -124,18 +126,18 @@ class _StalenessChecker:
         workload, choice = run.workload, run.algorithm
         key = *list_components(run), repr(replace(workload, lr=0.0)), repr(replace(choice, lr=None)), run.container
         if key not in self._current:
-            metadata = environment(_find_kernel() if ENGINES[run.engine].needs_kernel else None, choice)
-            self._current[key] = provenance(run, metadata | describe_inputs(run))
+            metadata = collect_environment(_find_kernel() if ENGINES[run.engine].needs_kernel else None, choice)
+            self._current[key] = compute_provenance(run, metadata | describe_inputs(run))
         return self._current[key]
 
     def check(self, run: RunSpec, folder: RunFolder, stored: Provenance) -> tuple[str, bool]:
         """Return the reason why a run is stale (empty if it is not), and whether that reason forces a rerun."""
-        if rates := folder.spec.differences_from(run):
-            return f"an earlier choice of learning rates ({summary(rates)})", True
-        changed = [*provenance_differences(stored, self._get_current(run)), *folder.spec.naming_differences(run)]
-        if user_changes := provenance_differences(stored, self._get_user_inputs(run)):
-            return f"an earlier version of {summary(user_changes)}", True
-        return f"a different version ({summary(changed)})" if changed else "", False
+        if rates := folder.spec.find_conflicts(run):
+            return f"an earlier choice of learning rates ({summarise_changes(rates)})", True
+        changed = [*diff_provenance(stored, self._get_current(run)), *folder.spec.find_minor_changes(run)]
+        if user_changes := diff_provenance(stored, self._get_user_inputs(run)):
+            return f"an earlier version of {summarise_changes(user_changes)}", True
+        return f"a different version ({summarise_changes(changed)})" if changed else "", False
 
     def find_local_edits(self, run: RunSpec, folder: RunFolder) -> str:
         """Return the names of built-in algorithms that were edited since the run without a change of version.
@@ -146,7 +148,7 @@ class _StalenessChecker:
         if key not in self._built_in:
             self._built_in[key] = hash_built_in_algorithms(run)
         edited = find_changed_keys(stored.get("built_in_sources") or {}, self._built_in[key])
-        same_version = edited and stored.get("testbed") == environment(None, run.algorithm)["testbed"]
+        same_version = edited and stored.get("testbed") == collect_environment(None, run.algorithm)["testbed"]
         return ", ".join(edited) if same_version else ""
 
     def _get_user_inputs(self, run: RunSpec) -> Provenance:
@@ -173,7 +175,7 @@ def _find_kernel() -> Path | None:
 
 def _locate_runs(runs: Sequence[RunSpec], results: Path) -> Work:
 
-    return [(run, RunFolder.of(results, run)) for run in runs]
+    return [(run, RunFolder.for_run(results, run)) for run in runs]
 
 
 def _get_group_key(run: RunSpec) -> tuple[str, str]:

@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from testbed.spec.run import AlgorithmChoice, RunSpec
 
-NOT_NEEDED = {"horizon": {"time": "1 min", "target": "80 %"}, "programs": ["true"]}
+PLACEHOLDER_SECTIONS = {"horizon": {"time": "1 min", "target": "80 %"}, "programs": ["true"]}
 """Placeholders for required sections that do not affect the network."""
 
 
 def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
     """Return a run on the file's network, and the file's program groups. Only `network` is required."""
-    from testbed.runner.loading import only_one, read_document, warn_about_ignored_settings
-    from testbed.spec.parsing.yaml_loader import read
+    from testbed.runner.loading import read_document, require_single, warn_about_ignored_settings
+    from testbed.spec.parsing.yaml_loader import read_yaml
 
-    document = read(file)
+    document = read_yaml(file)
     sections = document.value if isinstance(document.value, dict) else {}
     if sections:
         relevant = {key: value for key, value in sections.items() if key != "algorithms"}
-        document = replace(document, value={**NOT_NEEDED, **relevant})
+        document = replace(document, value={**PLACEHOLDER_SECTIONS, **relevant})
     sweep = read_document(document, file, "virtual")
-    experiment, (run, *_) = only_one(sweep, file)
+    experiment, (run, *_) = require_single(sweep, file)
     warn_about_ignored_settings(sweep)
     return run, [*experiment.algorithms] if "programs" in sections else []

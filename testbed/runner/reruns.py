@@ -7,11 +7,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from testbed.engines.host.signals import defer_signals
-from testbed.errors import writing
+from testbed.errors import convert_write_errors
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder, experiment_lock, run_folders
+from testbed.record.run_dir import RunFolder, find_run_folders, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
-from testbed.runner.events import Show
+from testbed.runner.events import ProgressCallback
 from testbed.spec.run import RunSpec
 
 log = logging.getLogger(__name__)
@@ -36,13 +36,13 @@ class Reruns:
         self._swapped = 0
         for run, folder in work:
             rerun = RunFolder(get_rerun_path(folder.path))
-            with writing():
+            with convert_write_errors():
                 rerun.clear()
             if has_result(folder):
                 folder = self._pending[run.title, run.seed] = rerun
             self.work.append((run, folder))
 
-    def before(self, on_progress: Show) -> Show:
+    def wrap(self, on_progress: ProgressCallback) -> ProgressCallback:
         """Wrap a progress callback so that each rerun is swapped in as soon as it ends with a result."""
 
         def wrapper(progress: Progress) -> None:
@@ -82,9 +82,9 @@ def complete_swaps(folder: Path) -> None:
     """
 
     def find_finished() -> list[Path]:
-        return [path for path in run_folders(folder, reruns=True) if is_rerun(path) and RunFolder(path).intact]
+        return [path for path in find_run_folders(folder, reruns=True) if is_rerun(path) and RunFolder(path).intact]
 
     if find_finished():
-        with experiment_lock(folder), writing(), defer_signals():
+        with lock_experiment(folder), convert_write_errors(), defer_signals():
             for path in find_finished():
                 swap_in(path)

@@ -14,9 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from testbed.record.provenance.environment import algorithm_digest
+from testbed.record.provenance.environment import hash_algorithm
 from testbed.record.revisions import FLOW_MODEL, get_revision
-from testbed.record.scale_error import ScaleError, format_scale_warning, read_scale_errors, write_scale_errors
+from testbed.record.scale_error import ScaleEstimate, format_scale_warning, read_scale_errors, write_scale_errors
 from testbed.spec.expand import expand
 from testbed.spec.run import CONTROL, RunSpec
 from testbed.spec.sweep import Sweep
@@ -24,12 +24,12 @@ from testbed.spec.sweep import Sweep
 log = logging.getLogger(__name__)
 MAX_PREVIEWS = 12
 """Maximum number of estimates computed before the runs start. Reports cover all configurations."""
-BATCH = 24
+BATCH_SIZE = 24
 """Number of estimates between writes, which bounds the work lost on interruption."""
 TIMEOUT = 120.0
 """Wall-clock timeout per estimate, in seconds."""
 
-_cache: dict[str, ScaleError] = {}
+_cache: dict[str, ScaleEstimate] = {}
 """Estimates by digest."""
 
 
@@ -47,8 +47,8 @@ def preview_scale_warning(sweep: Sweep, results: Path) -> str:
 def update_scale_errors(sweep: Sweep, results: Path) -> None:
     """Store up-to-date estimates for all scaled algorithms that have results."""
     pairs = [pair for pair in _pair_runs(sweep) if (results / pair[0].experiment / pair[0].algorithm.label).is_dir()]
-    for start in range(0, len(pairs), BATCH):
-        batch = pairs[start : start + BATCH]
+    for start in range(0, len(pairs), BATCH_SIZE):
+        batch = pairs[start : start + BATCH_SIZE]
         for (scaled, _), error in zip(batch, _estimate(batch, results), strict=True):
             folder, label = results / scaled.experiment, scaled.algorithm.label
             if (stored := read_scale_errors(folder)).get(label) != error:
@@ -67,7 +67,7 @@ def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
     return [(scaled, full) for scaled, full in pairs if scaled.algorithm.name != CONTROL or scaled.algorithm.file]
 
 
-def _estimate(pairs: Sequence[tuple[RunSpec, RunSpec]], results: Path) -> list[ScaleError]:
+def _estimate(pairs: Sequence[tuple[RunSpec, RunSpec]], results: Path) -> list[ScaleEstimate]:
     for name in {scaled.experiment for scaled, _ in pairs}:
         _cache.update({error.digest: error for error in read_scale_errors(results / name).values()})
     digests = [_hash_pair(*pair) for pair in pairs]
@@ -76,17 +76,17 @@ def _estimate(pairs: Sequence[tuple[RunSpec, RunSpec]], results: Path) -> list[S
             log.info("estimating the scaling error for %d configurations", len(missing))
         for digest, error in zip(missing, _simulate(list(missing.values())), strict=False):
             _cache[digest] = replace(error, digest=digest)
-    return [_cache.get(digest, ScaleError(unknown="its simulation did not finish")) for digest in digests]
+    return [_cache.get(digest, ScaleEstimate(unknown="its simulation did not finish")) for digest in digests]
 
 
 def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
     """Hash what an estimate depends on. Learning rates are excluded, so that tuning keeps it valid."""
     algorithm, workload = replace(full.algorithm, lr=None), replace(scaled.workload, lr=0.0)
     run = replace(full, experiment="", algorithm=algorithm, workload=workload)
-    return hashlib.sha256(repr((run, algorithm_digest(algorithm), get_revision(FLOW_MODEL))).encode()).hexdigest()[:16]
+    return hashlib.sha256(repr((run, hash_algorithm(algorithm), get_revision(FLOW_MODEL))).encode()).hexdigest()[:16]
 
 
-def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleError]:
+def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleEstimate]:
     """Compute estimates in a subprocess to isolate user code. A crash or timeout truncates the list."""
     command = [sys.executable, "-m", "testbed.runner.scale_simulation"]
     try:
@@ -95,4 +95,4 @@ def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleError]:
         ).stdout
     except subprocess.TimeoutExpired as error:
         output = error.stdout or b""
-    return [ScaleError(**json.loads(line)) for line in output.splitlines()]
+    return [ScaleEstimate(**json.loads(line)) for line in output.splitlines()]

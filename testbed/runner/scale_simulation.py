@@ -16,11 +16,11 @@ from statistics import fmean
 from typing import Any
 
 from testbed.api import Vector
-from testbed.engines.sim.simulate import Simulated, simulate
-from testbed.network.sysctl import largest_bdp
+from testbed.engines.sim.simulate import SimulationResult, simulate
+from testbed.network.sysctl import compute_max_bdp
 from testbed.node.algorithm_loader import make_algorithm
-from testbed.record.scale_error import TOLERANCE, ScaleError
-from testbed.runner.smoke_test_main import CheapObjective
+from testbed.record.scale_error import TOLERANCE, ScaleEstimate
+from testbed.runner.smoke_test_main import SyntheticObjective
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import FlowModel, RunSpec
 from testbed.workload.optimiser import Optimiser
@@ -35,7 +35,7 @@ CPU_TIMEOUT = 30.0
 """CPU time limit per estimate in seconds, for algorithms that never yield."""
 
 
-class _CountingObjective(CheapObjective):
+class _CountingObjective(SyntheticObjective):
     """Synthetic objective that counts gradients and computes only one per `train` call."""
 
     gradients = 0
@@ -52,25 +52,25 @@ class _CountingObjective(CheapObjective):
         return model - gradient, loss
 
 
-def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleError:
+def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
     """Return the error of a scaled run against its full-size counterpart, according to the flow model."""
     if scaled.algorithm.programs:
-        return ScaleError(unknown="the links are scaled, but the messages of programs are not")
+        return ScaleEstimate(unknown="the links are scaled, but the messages of programs are not")
     estimate = compare_messages(_simulate_messages(scaled), _simulate_messages(full))
     small, large = scaled.tcp.buffer, full.tcp.buffer
-    if ENGINES[scaled.engine].emulated and small and large and large / 2 < largest_bdp(full.network, full.changes):
+    if ENGINES[scaled.engine].emulated and small and large and large / 2 < compute_max_bdp(full.network, full.changes):
         if small > (1 + TOLERANCE) * scaled.workload.scale * large:
-            return ScaleError(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
+            return ScaleEstimate(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
         if estimate.magnitude <= TOLERANCE:
-            return ScaleError(unknown="tcp.buffer limits the window, which the flow model ignores")
+            return ScaleEstimate(unknown="tcp.buffer limits the window, which the flow model ignores")
     if estimate.magnitude <= TOLERANCE and ENGINES[scaled.engine].emulated:
-        window = min(full.workload.payload or 0, largest_bdp(full.network, full.changes))
+        window = min(full.workload.payload or 0, compute_max_bdp(full.network, full.changes))
         if window > LARGE_WINDOW:
             return replace(estimate, unknown="the flow model underestimates loss recovery on fast, long paths")
     return estimate
 
 
-def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleError:
+def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleEstimate:
     """Return the error between two `messages` tables, over as many scaled messages as both contain.
 
     Control messages, which have the same size in both, are excluded.
@@ -82,12 +82,12 @@ def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, 
     tags = {tag for tag, size in small.items() if large.get(tag, 0) > size + slack}
     tables = [sorted((row["arrived"], row["sent"]) for row in rows if row["tag"] in tags) for rows in (scaled, full)]
     if not (count := min(map(len, tables))):
-        return ScaleError(unknown="no vector arrived in a short simulation")
+        return ScaleEstimate(unknown="no vector arrived in a short simulation")
     elapsed = [table[count - 1][0] for table in tables]
     transfer = [fmean(arrived - sent for arrived, sent in table[:count]) for table in tables]
     if not transfer[1]:
-        return ScaleError()
-    return ScaleError(elapsed[0] / elapsed[1] - 1, transfer[0] / transfer[1] - 1)
+        return ScaleEstimate()
+    return ScaleEstimate(elapsed[0] / elapsed[1] - 1, transfer[0] / transfer[1] - 1)
 
 
 def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
@@ -99,7 +99,7 @@ def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
     messages: list[dict[str, Any]] = []
     counted = 0
 
-    def attach(_: float, results: Simulated) -> None:
+    def attach(_: float, results: SimulationResult) -> None:
         nonlocal messages
         messages = results.rows.setdefault("messages", [])
 
@@ -128,7 +128,7 @@ def main() -> None:
             signal.setitimer(signal.ITIMER_PROF, CPU_TIMEOUT, 1.0)
             estimate = estimate_scale_error(scaled, full)
         except Exception as error:  # the real run reports algorithm errors in detail
-            estimate = ScaleError(unknown=f"its simulation raised {type(error).__name__}")
+            estimate = ScaleEstimate(unknown=f"its simulation raised {type(error).__name__}")
         signal.setitimer(signal.ITIMER_PROF, 0)
         print(json.dumps(asdict(estimate)), file=output, flush=True)
 

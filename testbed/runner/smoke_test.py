@@ -13,11 +13,11 @@ from testbed.errors import UserError
 if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
 
-LIMIT = 60.0
+TIMEOUT = 60.0
 """Total timeout in seconds, including the import of torch. On timeout, the smoke test is skipped."""
 
 
-def try_own_algorithms(runs: Iterable[RunSpec]) -> None:
+def run_smoke_tests(runs: Iterable[RunSpec]) -> None:
     """Run each custom algorithm for about one second on the sim engine.
 
     Other problems, such as deadlocks, are left for the real run to report.
@@ -30,7 +30,7 @@ def try_own_algorithms(runs: Iterable[RunSpec]) -> None:
         return
     command, request = [sys.executable, "-m", "testbed.runner.smoke_test_main"], pickle.dumps([*custom.values()])
     try:
-        result = subprocess.run(command, input=request, capture_output=True, timeout=LIMIT, check=False)
+        result = subprocess.run(command, input=request, capture_output=True, timeout=TIMEOUT, check=False)
     except subprocess.TimeoutExpired:
         return
     if errors := result.stdout.decode(errors="replace").splitlines():

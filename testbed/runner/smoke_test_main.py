@@ -19,24 +19,24 @@ from pathlib import Path
 import numpy as np
 
 from testbed.api import ComputeFailed, PeerLost, TestbedError, Vector
-from testbed.engines.sim.simulate import Deadlock, simulate
+from testbed.engines.sim.simulate import DeadlockError, simulate
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
-from testbed.node.placement import places
+from testbed.node.placement import place_nodes
 from testbed.spec.run import RunSpec
-from testbed.spec.user_code import failure
-from testbed.workload.datasets.registry import source
-from testbed.workload.layout import tensors
-from testbed.workload.objective import NotFinite, Objective
+from testbed.spec.user_code import format_user_error
+from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.layout import get_layout
+from testbed.workload.objective import NonFiniteError, Objective
 
-ENOUGH = 1.0
+CPU_BUDGET = 1.0
 """CPU seconds after which an algorithm passes."""
-MOST = 5.0
+TIMEOUT = 5.0
 """Wall-clock seconds after which an algorithm that never yields is killed. This also counts as a pass."""
 CURVATURE = 0.01
 """Curvature of the loss, small enough that typical learning rates do not diverge."""
 
 
-class CheapObjective(Objective):
+class SyntheticObjective(Objective):
     """Quadratic loss with the dimension of the run's model and a different optimum for each mini-batch.
 
     Gradients are distinct, because algorithms may divide by their difference.
@@ -44,13 +44,13 @@ class CheapObjective(Objective):
 
     def __init__(self, run: RunSpec) -> None:
         self.workload = run.workload
-        self.tensors = tensors(run.workload.model, run.workload.data)
+        self.tensors = get_layout(run.workload.model, run.workload.data)
         self.dimension = self.tensors[-1].stop
         rng = np.random.default_rng(run.seed)
         self.initial: Vector = rng.normal(size=self.dimension).astype(np.float32)
         self._optimum: Vector = rng.normal(size=self.dimension).astype(np.float32)
         workers = len(run.network.workers)
-        self.parts = np.array_split(np.arange(max(workers, source(run.workload.data).samples)), workers)
+        self.parts = np.array_split(np.arange(max(workers, get_dataset_info(run.workload.data).samples)), workers)
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
         """Return the gradient and loss for a mini-batch."""
@@ -60,13 +60,13 @@ class CheapObjective(Objective):
     raw_gradient = gradient
 
 
-def fault_of(run: RunSpec) -> str:
+def find_error(run: RunSpec) -> str:
     """Simulate a run briefly and return the algorithm's error message, or an empty string if it passes."""
-    objective = CheapObjective(run)
+    objective = SyntheticObjective(run)
     start = time.process_time()
 
     def exit_if_passed() -> bool:
-        if time.process_time() - start > ENOUGH:
+        if time.process_time() - start > CPU_BUDGET:
             os._exit(0)  # skip cleanup, which would report pending coroutines as errors
         return False
 
@@ -74,23 +74,23 @@ def fault_of(run: RunSpec) -> str:
     try:
         simulate(
             replace(run, engine="sim", failures=()), lambda: make_algorithm(run.algorithm), objective,
-            keep=lambda snapshot: None, finished=exit_if_passed,
+            on_snapshot=lambda snapshot: None, finished=exit_if_passed,
         )  # fmt: skip
-    except (Deadlock, MemoryError):  # may be caused by the flow model or the host
+    except (DeadlockError, MemoryError):  # may be caused by the flow model or the host
         return ""
     except Exception as error:
         if isinstance(error, TestbedError) and not _is_usage_error(error, run):
             return ""
         in_user_code = str(file) in {frame.filename for frame in traceback.extract_tb(error.__traceback__)}
-        return failure(file, "trying the algorithm", error) if in_user_code else ""
+        return format_user_error(file, "trying the algorithm", error) if in_user_code else ""
     return ""
 
 
 def _is_usage_error(error: TestbedError, run: RunSpec) -> bool:
     """Return whether an error is API misuse, rather than an effect of synthetic gradients or the flow model."""
     if isinstance(error, PeerLost):
-        return error.peer not in {node.name for node in places(run, find_algorithm(run.algorithm))}
-    return isinstance(error, ComputeFailed) and not isinstance(error.__cause__, NotFinite)
+        return error.peer not in {node.name for node in place_nodes(run, find_algorithm(run.algorithm))}
+    return isinstance(error, ComputeFailed) and not isinstance(error.__cause__, NonFiniteError)
 
 
 def main() -> None:
@@ -104,8 +104,8 @@ def main() -> None:
             continue
         with suppress(Exception):  # reported by the test below
             make_algorithm(run.algorithm)  # importing PyTorch must not count towards the timeout
-        signal.setitimer(signal.ITIMER_REAL, MOST)
-        if message := fault_of(run):
+        signal.setitimer(signal.ITIMER_REAL, TIMEOUT)
+        if message := find_error(run):
             print(message, file=output, flush=True)
         os._exit(0)
 

@@ -15,11 +15,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.errors import UserError, writing
-from testbed.record.learning_rates import HOW, RATES
+from testbed.errors import UserError, convert_write_errors
+from testbed.record.learning_rates import RATES_FILE, TUNING_FILE
 from testbed.record.run_dir import RunFolder
-from testbed.runner.planning import refuse_other
-from testbed.runner.tuning_trials import NOWHERE, Tried, judged_by_tests, missing, so_far, trial_runs, tried
+from testbed.runner.planning import check_conflicts
+from testbed.runner.tuning_trials import (
+    DIVERGED_RESULT,
+    TrialResult,
+    build_trial_runs,
+    filter_pending_trials,
+    find_current_stage,
+    is_legacy_trial,
+    load_trial_results,
+)
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
@@ -30,17 +38,17 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-def refuse_foreign(sweep: Sweep, results: Path) -> None:
+def check_sweep_conflicts(sweep: Sweep, results: Path) -> None:
     """Raise UserError if finished runs differ from the experiment in anything but a tuned learning rate."""
-    refuse_other(with_earlier_rates(sweep, results), results)
+    check_conflicts(apply_stored_rates(sweep, results), results)
 
 
-def with_earlier_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
+def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return all runs, giving each finished run of a tuned experiment its stored learning rate."""
     runs, tuned_names = [], {part.experiment.name for part in sweep.parts if part.experiment.tune is not None}
     for run in sweep.runs:
-        folder = RunFolder.of(results, run)
-        if run.experiment in tuned_names and folder.done and not folder.same_spec(run):
+        folder = RunFolder.for_run(results, run)
+        if run.experiment in tuned_names and folder.done and not folder.matches_spec(run):
             with suppress(OSError, ValueError, SpecError):
                 stored = read_spec_yaml((folder.path / "spec.yaml").read_text())
                 run = replace(run, workload=replace(run.workload, lr=stored.workload.lr))
@@ -48,7 +56,7 @@ def with_earlier_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
     return runs
 
 
-def tuned(sweep: Sweep, results: Path) -> Sweep:
+def apply_tuning(sweep: Sweep, results: Path) -> Sweep:
     """Return the sweep with the best learning rate applied to each algorithm.
 
     For trials from version 0.1.0, `tune.validation` is set to 0 and a warning is logged.
@@ -62,14 +70,14 @@ def tuned(sweep: Sweep, results: Path) -> Sweep:
     for part in sweep.parts:
         if part.experiment.tune is not None:
             name, single = part.experiment.name, replace(sweep, parts=(part,))
-            fractions[name], cached = so_far(single, results)
-            if pending := missing(trial_runs(single, fractions), results):
+            fractions[name], cached = find_current_stage(single, results)
+            if pending := filter_pending_trials(build_trial_runs(single, fractions), results):
                 for _, folder in pending:
                     if folder.done and (damage := folder.find_damage()):
                         raise UserError(f"{damage}; rerun the experiment to repeat that trial")
                 raise UserError(f"learning rate tuning of {sweep.name} is incomplete; run the experiment first")
-            outcomes[name] = cached or tried(single, results, fractions)[name]
-    is_legacy = any(judged_by_tests(RunFolder.of(results, run)) for run in trial_runs(sweep, fractions))
+            outcomes[name] = cached or load_trial_results(single, results, fractions)[name]
+    is_legacy = any(is_legacy_trial(RunFolder.for_run(results, run)) for run in build_trial_runs(sweep, fractions))
     if is_legacy:
         problem = f"{sweep.name}: an earlier version tuned these learning rates on the test set"
         log.warning("%s; to tune on a validation split, use another --results directory", problem)
@@ -88,7 +96,7 @@ def tuned(sweep: Sweep, results: Path) -> Sweep:
     return replace(sweep, parts=tuple(parts))
 
 
-def as_many_as_go_on(sweep: Sweep) -> Sweep:
+def assume_finalists(sweep: Sweep) -> Sweep:
     """Return the sweep with only its first `tune.finalists` algorithms, as placeholders until tuning is complete."""
     parts = []
     for part in sweep.parts:
@@ -101,36 +109,39 @@ def as_many_as_go_on(sweep: Sweep) -> Sweep:
     return replace(sweep, parts=tuple(parts))
 
 
-def keep_rates(sweep: Sweep, results: Path) -> None:
+def write_rates(sweep: Sweep, results: Path) -> None:
     """Write the selected learning rates and the tuning settings to the results directory."""
     experiments = [part.experiment for part in sweep.parts if part.experiment.tune is not None]
     if not experiments:
         return
     rates = {exp.name: {choice.label: choice.lr for choice in exp.algorithms if choice.lr} for exp in experiments}
     settings = {exp.name: exp.tune.model_dump() for exp in experiments if exp.tune is not None}
-    for path, content in {results / sweep.name / RATES: rates, results / sweep.name / HOW: settings}.items():
-        with writing():
+    for path, content in {
+        results / sweep.name / RATES_FILE: rates,
+        results / sweep.name / TUNING_FILE: settings,
+    }.items():
+        with convert_write_errors():
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(json.dumps(content, indent=1) + "\n")
 
 
 def _select_finalists(
-    outcomes: Mapping[str, Mapping[float, Tried]], count: int | None, controls: Sequence[str] = ()
+    outcomes: Mapping[str, Mapping[float, TrialResult]], count: int | None, controls: Sequence[str] = ()
 ) -> dict[str, float]:
     """Return the best learning rate of each algorithm, or of only the `count` fastest.
 
     Algorithms that diverge at every rate cannot be finalists, unless all do. `controls` are always included and do not
     count towards the limit.
     """
-    rates = {label: best(by_rate) for label, by_rate in outcomes.items()}
+    rates = {label: select_best_rate(by_rate) for label, by_rate in outcomes.items()}
     if count is None:
         return rates
     candidates = [label for label in rates if label not in controls]
-    stable = [label for label in candidates if outcomes[label][rates[label]] != NOWHERE] or candidates
-    ranked = sorted(stable, key=lambda label: outcomes[label][rates[label]].rank)
+    stable = [label for label in candidates if outcomes[label][rates[label]] != DIVERGED_RESULT] or candidates
+    ranked = sorted(stable, key=lambda label: outcomes[label][rates[label]].sort_key)
     return {label: rates[label] for label in (*ranked[:count], *controls)}
 
 
-def best(outcomes: Mapping[float, Tried]) -> float:
+def select_best_rate(outcomes: Mapping[float, TrialResult]) -> float:
     """Return the rate with the shortest median time to target; ties go to more runs that reach it, then the score."""
-    return min(outcomes, key=lambda rate: outcomes[rate].rank)
+    return min(outcomes, key=lambda rate: outcomes[rate].sort_key)

@@ -19,11 +19,11 @@ from statistics import median
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError
-from testbed.record.provenance.collect import provenance_differences
+from testbed.record.provenance.collect import diff_provenance
 from testbed.record.run_dir import RunFolder
-from testbed.runner.executor import Executor, carry_out
-from testbed.runner.finished_runs import complete_results
-from testbed.runner.planning import missing_runs
+from testbed.runner.executor import Executor, execute_batch
+from testbed.runner.finished_runs import load_complete_results
+from testbed.runner.planning import find_pending_runs
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -34,16 +34,16 @@ if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
 
-TRIALS = "trials"
+TRIALS_DIR = "trials"
 """Subdirectory of an experiment that contains its trials."""
-SHARES = (1 / 64, 1 / 16, 1 / 4, 1.0)
+HORIZON_FRACTIONS = (1 / 64, 1 / 16, 1 / 4, 1.0)
 """Successive trial lengths, as fractions of the horizon."""
-LEAST = 10
+MIN_EVALUATIONS = 10
 """Minimum number of evaluations in a shortened trial."""
 
 
 @dataclass(frozen=True)
-class Tried:
+class TrialResult:
     """Result of one algorithm at one learning rate."""
 
     time: float
@@ -54,18 +54,18 @@ class Tried:
     """Mean final score, signed so that higher is better."""
 
     @property
-    def rank(self) -> tuple[float, int, float]:
+    def sort_key(self) -> tuple[float, int, float]:
         """Sort key, best first: time to target, then number of successful runs, then final score."""
         return self.time, -self.reached, -self.score
 
 
-Outcomes: TypeAlias = dict[str, dict[float, Tried]]
+Outcomes: TypeAlias = dict[str, dict[float, TrialResult]]
 """Trial results by algorithm and learning rate."""
-NOWHERE = Tried(math.inf, 0, -math.inf)
+DIVERGED_RESULT = TrialResult(math.inf, 0, -math.inf)
 """Result of a learning rate at which training diverges."""
 
 
-def trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[tuple[str, float, Experiment]]:
+def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[tuple[str, float, Experiment]]:
     """Return (experiment name, learning rate, trial experiment) for each point of the tuning grid.
 
     `fractions` maps experiment names to trial lengths as fractions of the horizon, which default to 1.
@@ -85,7 +85,7 @@ def trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[t
         suffix = f",within={time:g}s" if fraction < 1 else ""
         horizon = experiment.horizon.model_copy(update={"until_target": True, "time": time})
         for rate in tune.lr:
-            name = f"{sweep.trials}/{TRIALS}/{cell + ',' if cell else ''}lr={rate:g}{suffix}"
+            name = f"{sweep.trials}/{TRIALS_DIR}/{cell + ',' if cell else ''}lr={rate:g}{suffix}"
             workload = experiment.workload.model_copy(update={"lr": rate})
             changes = {
                 "name": name, "workload": workload, "seeds": tune.seeds, "engine": tune.engine, "horizon": horizon,
@@ -96,35 +96,35 @@ def trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[t
 
 
 def _check_partition(experiment: Experiment, fraction: float) -> None:
-    from testbed.workload.partition.class_counts import partition_fault
+    from testbed.workload.partition.class_counts import check_partition
 
     workload = experiment.workload
-    num_shards, max_sharing = workload.holders(experiment.network.network)
-    if problem := partition_fault(workload.data, workload.partition, num_shards, max_sharing, fraction):
+    num_shards, max_sharing = workload.count_partitions(experiment.network.network)
+    if problem := check_partition(workload.data, workload.partition, num_shards, max_sharing, fraction):
         context = f"{experiment.name}: tune holds out {100 * fraction:g}% of the training data; in the remainder"
         raise UserError(f"{context}, {problem}")
 
 
-def lasting(sweep: Sweep, results: Path) -> dict[str, float]:
+def find_horizon_fractions(sweep: Sweep, results: Path) -> dict[str, float]:
     """Return the current trial length of each experiment, as a fraction of its horizon.
 
     This is the shortest length whose trials are either incomplete or yield enough finalists.
     """
-    return {part.experiment.name: so_far(replace(sweep, parts=(part,)), results)[0] for part in sweep.parts}
+    return {part.experiment.name: find_current_stage(replace(sweep, parts=(part,)), results)[0] for part in sweep.parts}
 
 
-def so_far(sweep: Sweep, results: Path) -> tuple[float, Outcomes | None]:
+def find_current_stage(sweep: Sweep, results: Path) -> tuple[float, Outcomes | None]:
     """Return the current horizon fraction of a single-experiment sweep, and its trial results if they were loaded."""
     experiment = sweep.first
     *shorter, full = _iter_fractions(experiment)
-    if not shorter or not missing(trial_runs(sweep), results):
+    if not shorter or not filter_pending_trials(build_trial_runs(sweep), results):
         return full, None
     assert experiment.tune is not None and experiment.tune.finalists is not None
     for fraction in shorter:
         fractions = {experiment.name: fraction}
-        if missing(trial_runs(sweep, fractions), results):
+        if filter_pending_trials(build_trial_runs(sweep, fractions), results):
             return fraction, None
-        outcomes = tried(sweep, results, fractions)[experiment.name]
+        outcomes = load_trial_results(sweep, results, fractions)[experiment.name]
         ranked = [rates for label, rates in outcomes.items() if label not in experiment.controls]
         num_reached = sum(any(math.isfinite(item.time) for item in rates.values()) for rates in ranked)
         if num_reached >= min(experiment.tune.finalists, len(ranked)):
@@ -136,28 +136,32 @@ def _iter_fractions(experiment: Experiment) -> Iterator[float]:
     """Yield the candidate horizon fractions in increasing order, ending with 1."""
     horizon, tune = experiment.horizon, experiment.tune
     if tune is not None and tune.finalists is not None:  # otherwise slow algorithms must be tuned too
-        yield from (fraction for fraction in SHARES[:-1] if fraction * horizon.time >= LEAST * horizon.evaluate_every)
-    yield SHARES[-1]
+        yield from (
+            fraction
+            for fraction in HORIZON_FRACTIONS[:-1]
+            if fraction * horizon.time >= MIN_EVALUATIONS * horizon.evaluate_every
+        )
+    yield HORIZON_FRACTIONS[-1]
 
 
-def trials_so_far(sweep: Sweep, results: Path) -> list[RunSpec]:
+def list_staged_trials(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return the trial runs of all stages up to and including the current one."""
-    last, runs = lasting(sweep, results), []
+    last, runs = find_horizon_fractions(sweep, results), []
     for part in sweep.parts:
         name = part.experiment.name
         for fraction in _iter_fractions(part.experiment):
             if fraction <= last[name]:
-                runs += trial_runs(replace(sweep, parts=(part,)), {name: fraction})
+                runs += build_trial_runs(replace(sweep, parts=(part,)), {name: fraction})
     return runs
 
 
-def trial_runs(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[RunSpec]:
+def build_trial_runs(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[RunSpec]:
     """Expand the result of `build_trials` into runs."""
     from testbed.spec.expand import expand
 
     return [
         _set_validation(run, trial.tune.validation)
-        for _, _, trial in trials(sweep, fractions)
+        for _, _, trial in build_trials(sweep, fractions)
         if trial.tune is not None
         for run in expand(trial)
     ]
@@ -167,31 +171,35 @@ def _set_validation(run: RunSpec, fraction: float) -> RunSpec:
     return replace(run, workload=replace(run.workload, validation=fraction))
 
 
-def missing_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) -> Work:
+def find_pending_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) -> Work:
     """Return the missing and stale trials of the current stage."""
-    return missing(trial_runs(sweep, lasting(sweep, results)), results, rerun_stale, read_only=False)
+    return filter_pending_trials(
+        build_trial_runs(sweep, find_horizon_fractions(sweep, results)), results, rerun_stale, read_only=False
+    )
 
 
-def missing(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = True) -> Work:
+def filter_pending_trials(
+    runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = True
+) -> Work:
     """Return the trials among `runs` that must be executed. An incomplete set of legacy trials is repeated."""
-    legacy = [run for run in runs if judged_by_tests(RunFolder.of(results, run))]
-    changed = missing_runs([_set_validation(run, 0.0) for run in legacy], results, rerun_stale, read_only)
+    legacy = [run for run in runs if is_legacy_trial(RunFolder.for_run(results, run))]
+    changed = find_pending_runs([_set_validation(run, 0.0) for run in legacy], results, rerun_stale, read_only)
     if legacy and len(legacy) == len(runs) and not changed:
         return []
-    skipped = {RunFolder.of(results, run) for run in legacy}
+    skipped = {RunFolder.for_run(results, run) for run in legacy}
     if not rerun_stale:
         diverged = [run for run in runs if _has_diverged(run, results)]
-        skipped |= {RunFolder.of(results, run) for run in diverged if read_only or not _is_stale(run, results)}
-    pending = missing_runs(
-        [run for run in runs if RunFolder.of(results, run) not in skipped], results, rerun_stale, read_only
+        skipped |= {RunFolder.for_run(results, run) for run in diverged if read_only or not _is_stale(run, results)}
+    pending = find_pending_runs(
+        [run for run in runs if RunFolder.for_run(results, run) not in skipped], results, rerun_stale, read_only
     )
-    return [*pending, *((run, RunFolder.of(results, run)) for run in legacy)]
+    return [*pending, *((run, RunFolder.for_run(results, run)) for run in legacy)]
 
 
 def _has_diverged(run: RunSpec, results: Path) -> bool:
     """Return whether a stored trial with this spec failed by diverging."""
-    folder = RunFolder.of(results, run)
-    return _failed_by_divergence(folder) and folder.same_spec(run)
+    folder = RunFolder.for_run(results, run)
+    return _failed_by_divergence(folder) and folder.matches_spec(run)
 
 
 def _has_result(folder: RunFolder) -> bool:
@@ -202,19 +210,19 @@ def _has_result(folder: RunFolder) -> bool:
 def _failed_by_divergence(folder: RunFolder) -> bool:
     if (reason := folder.failure) is None:
         return False
-    from testbed.workload.objective import DIVERGED  # slow import
+    from testbed.workload.objective import DIVERGENCE_PATTERN  # slow import
 
-    return bool(DIVERGED.search(reason))
+    return bool(DIVERGENCE_PATTERN.search(reason))
 
 
 def _is_stale(run: RunSpec, results: Path) -> bool:
     """Return whether the custom algorithm, model, data or image has changed since the trial ran."""
     from testbed.engines.inputs import collect_user_inputs
 
-    return bool(provenance_differences(RunFolder.of(results, run).provenance(run), collect_user_inputs(run)))
+    return bool(diff_provenance(RunFolder.for_run(results, run).read_provenance(run), collect_user_inputs(run)))
 
 
-def judged_by_tests(folder: RunFolder) -> bool:
+def is_legacy_trial(folder: RunFolder) -> bool:
     """Return whether a directory contains a finished trial from version 0.1.0, which had no validation split."""
     try:
         return folder.done and "\n  validation: " not in (folder.path / "spec.yaml").read_text()
@@ -222,7 +230,7 @@ def judged_by_tests(folder: RunFolder) -> bool:
         return False
 
 
-def try_out(trials: Work, results: Path, executor: Executor, listener: Listener, keep_going: bool) -> None:
+def run_trials(trials: Work, results: Path, executor: Executor, listener: Listener, keep_going: bool) -> None:
     """Execute trials, grouped by engine.
 
     Raises:
@@ -230,43 +238,45 @@ def try_out(trials: Work, results: Path, executor: Executor, listener: Listener,
     """
     for engine in dict.fromkeys(run.engine for run, _ in trials):
         batch = [item for item in trials if item[0].engine == engine]
-        if carry_out(batch, executor, listener, longest_first=True, keep_going=keep_going, has_result=_has_result):
+        if execute_batch(batch, executor, listener, longest_first=True, keep_going=keep_going, has_result=_has_result):
             raise UserError("a tuning trial failed; rerun the experiment, or remove that learning rate from tune.lr")
 
 
-def tried(sweep: Sweep, results: Path, fractions: Mapping[str, float]) -> dict[str, Outcomes]:
+def load_trial_results(sweep: Sweep, results: Path, fractions: Mapping[str, float]) -> dict[str, Outcomes]:
     """Load the trial results of each experiment at the given horizon fractions."""
     by_experiment: dict[str, Outcomes] = {}
     diverged = {
-        (run.experiment, run.algorithm.label) for run in trial_runs(sweep, fractions) if _has_diverged(run, results)
+        (run.experiment, run.algorithm.label)
+        for run in build_trial_runs(sweep, fractions)
+        if _has_diverged(run, results)
     }
-    for name, rate, trial in trials(sweep, fractions):
+    for name, rate, trial in build_trials(sweep, fractions):
         by_label = by_experiment.setdefault(name, {})
         stable = tuple(choice for choice in trial.algorithms if (trial.name, choice.label) not in diverged)
-        outcomes = {choice.label: NOWHERE for choice in trial.algorithms if choice not in stable}
+        outcomes = {choice.label: DIVERGED_RESULT for choice in trial.algorithms if choice not in stable}
         if stable:
-            records = complete_results(trial.model_copy(update={"algorithms": stable}), results, [])
-            outcomes |= _compute_outcomes(records, trial.horizon.horizon())
+            records = load_complete_results(trial.model_copy(update={"algorithms": stable}), results, [])
+            outcomes |= _compute_outcomes(records, trial.horizon.to_horizon())
         for label, outcome in outcomes.items():
             by_label.setdefault(label, {})[rate] = outcome
     return by_experiment
 
 
-def _compute_outcomes(records: Results, horizon: Horizon) -> dict[str, Tried]:
+def _compute_outcomes(records: Results, horizon: Horizon) -> dict[str, TrialResult]:
     """Return the outcome of each algorithm."""
-    from testbed.analysis.measures.curves import score_steps
-    from testbed.analysis.measures.milestones import run_times
+    from testbed.analysis.measures.curves import compute_scores
+    from testbed.analysis.measures.milestones import compute_run_times
     from testbed.spec.metric import METRICS
 
     metric = METRICS[horizon.metric]
-    steps = score_steps(records.metrics, horizon.time, metric, horizon.score)
-    times = run_times(records, steps, horizon.target, horizon.time, metric)
+    steps = compute_scores(records.metrics, horizon.time, metric, horizon.score)
+    times = compute_run_times(records, steps, horizon.target, horizon.time, metric)
     groups = times.assign(time=times["time"].where(times["reached"], math.inf)).groupby("algorithm")
     scores = steps.groupby(["algorithm", "seed"])["score"].last().groupby("algorithm").mean()
     outcomes = {}
     for label, rows in groups:
         final = float(scores.get(label, math.nan))
-        final = metric.if_missing if math.isnan(final) else final
+        final = metric.worst_value if math.isnan(final) else final
         reached = int(rows["reached"].sum())
-        outcomes[str(label)] = Tried(median(rows["time"]), reached, final if metric.rises else -final)
+        outcomes[str(label)] = TrialResult(median(rows["time"]), reached, final if metric.higher_is_better else -final)
     return outcomes

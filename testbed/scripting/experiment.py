@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.errors import UserError
-from testbed.scripting.source_export import file_of
+from testbed.scripting.source_export import export_definition
 
 if TYPE_CHECKING:
     from testbed.spec.parsing.yaml_loader import Document
 
 Section: TypeAlias = Mapping[str, Any]
-HEAD = "# Written by testbed.Experiment.\n"
+HEADER = "# Written by testbed.Experiment.\n"
 
 
 class Experiment:
@@ -68,7 +68,7 @@ class Experiment:
         Raises:
             UserError: If a value cannot be serialised.
         """
-        return document_of({"name": self.name, **self.sections})
+        return build_document({"name": self.name, **self.sections})
 
     def write(self, file: Path | str) -> Path:
         """Write the experiment to a YAML file for `testbed run`.
@@ -85,13 +85,13 @@ class Experiment:
         from ruamel.yaml import YAML
 
         file = Path(file)
-        if file.is_file() and not file.read_bytes().startswith(HEAD.encode()):
+        if file.is_file() and not file.read_bytes().startswith(HEADER.encode()):
             raise UserError(f"{file} already exists and was not written by testbed.Experiment; use another name")
         content = self.document().value
         yaml = YAML()
         yaml.default_flow_style = None
         with file.open("w", encoding="utf-8") as stream:
-            stream.write(HEAD)
+            stream.write(HEADER)
             yaml.dump(content, stream)
         return file
 
@@ -99,7 +99,7 @@ class Experiment:
         return f"<testbed.Experiment {self.name}: {', '.join(self.sections)}>"
 
 
-def document_of(sections: Section) -> Document:
+def build_document(sections: Section) -> Document:
     """Convert experiment sections to a YAML document.
 
     Raises:
@@ -125,4 +125,4 @@ def _to_plain(value: Any) -> Any:
         return value.tolist()
     if isinstance(value, (list, tuple, set, frozenset, range)):
         return [_to_plain(item) for item in value]
-    return file_of(value)
+    return export_definition(value)

@@ -13,17 +13,17 @@ from typing import Any
 from rich.console import Console
 
 from testbed.record.progress import Progress
-from testbed.runner.events import Batch, Listener, Show
-from testbed.terminal.console import as_text
-from testbed.terminal.listener import RunsInTerminal, view_of
+from testbed.runner.events import Batch, Listener, ProgressCallback
+from testbed.terminal.console import render_plain
+from testbed.terminal.listener import ProgressListener, create_view
 
-EVERY = 0.5
+REFRESH_INTERVAL = 0.5
 """Seconds between table refreshes."""
 
 
-def default_listener() -> Listener:
+def create_listener() -> Listener:
     """Return a notebook listener under Jupyter, and a terminal listener otherwise."""
-    return RunsInNotebook() if _in_notebook() else RunsInTerminal(Console(stderr=True))
+    return NotebookListener() if _in_notebook() else ProgressListener(Console(stderr=True))
 
 
 def _in_notebook() -> bool:
@@ -31,19 +31,19 @@ def _in_notebook() -> bool:
     return shell is not None and type(shell.get_ipython()).__name__ == "ZMQInteractiveShell"
 
 
-class RunsInNotebook(Listener):
+class NotebookListener(Listener):
     """Listener that displays a live progress table in the cell output."""
 
     @contextmanager
-    def running(self, batch: Batch) -> Iterator[Show]:
+    def running(self, batch: Batch) -> Iterator[ProgressCallback]:
         from IPython.display import display
 
         # Force terminal mode so that the view renders a table instead of log lines.
         console = Console(file=StringIO(), force_terminal=True, width=100, height=30)
-        view, lock, last_refresh = view_of(batch, console), Lock(), 0.0
+        view, lock, last_refresh = create_view(batch, console), Lock(), 0.0
 
         def render() -> dict[str, Any]:
-            return {"text/plain": as_text(view.render())}
+            return {"text/plain": render_plain(view.render())}
 
         handle = display(render(), raw=True, display_id=True)  # type: ignore[no-untyped-call]
 
@@ -51,7 +51,7 @@ class RunsInNotebook(Listener):
             nonlocal last_refresh
             view.update(progress)
             with lock:
-                if time.monotonic() - last_refresh >= EVERY:
+                if time.monotonic() - last_refresh >= REFRESH_INTERVAL:
                     last_refresh = time.monotonic()
                     handle.update(render(), raw=True)
 

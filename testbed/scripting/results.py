@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from testbed.analysis.measures.energy import energy_frame
-from testbed.analysis.measures.sweep import axis_column
+from testbed.analysis.measures.energy import build_energy_frame
+from testbed.analysis.measures.sweep import get_axis_column
 from testbed.record.results import Results as Records
-from testbed.terminal.console import as_text
+from testbed.terminal.console import render_plain
 from testbed.terminal.listener import format_tables
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class Results:
         frames: list[pd.DataFrame] = []
         for values, records in self._parts:
             frame = table(records)
-            axes = {axis_column(axis, frame.columns): value for axis, value in values.items()}
+            axes = {get_axis_column(axis, frame.columns): value for axis, value in values.items()}
             frames.append(pd.DataFrame(axes, index=frame.index).join(frame) if axes else frame)
         return pd.concat([frame for frame in frames if len(frame)] or frames[:1], ignore_index=True)
 
@@ -63,7 +63,7 @@ class Results:
 
         Includes the energy to target if the experiment specifies power parameters.
         """
-        return self._comparison.swept.frame()
+        return self._comparison.swept.to_frame()
 
     @cached_property
     def by_worker(self) -> pd.DataFrame:
@@ -111,7 +111,7 @@ class Results:
 
         Empty unless the experiment specifies power parameters.
         """
-        return self._concat(energy_frame)
+        return self._concat(build_energy_frame)
 
     @property
     def records(self) -> Records:
@@ -136,7 +136,7 @@ class Results:
         return self._comparison.figure()
 
     def __str__(self) -> str:
-        return f"{as_text(format_tables(self._comparison))}\n{self.answer}"
+        return f"{render_plain(format_tables(self._comparison))}\n{self.answer}"
 
     __repr__ = __str__
 
@@ -148,6 +148,6 @@ class Results:
         source = b64encode(buffer.getvalue()).decode()
         return (
             f"<p><strong>{html.escape(self.answer)}</strong></p>"
-            f'<pre style="line-height: 1.2">{html.escape(as_text(format_tables(self._comparison)))}</pre>'
+            f'<pre style="line-height: 1.2">{html.escape(render_plain(format_tables(self._comparison)))}</pre>'
             f'<img alt="{html.escape(self.answer)}" src="data:image/png;base64,{source}">'
         )

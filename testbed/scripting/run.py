@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from testbed.errors import UserError
-from testbed.scripting.experiment import Experiment, document_of
+from testbed.scripting.experiment import Experiment, build_document
 from testbed.scripting.results import Results
 
 if TYPE_CHECKING:
@@ -54,20 +54,20 @@ def run(
         UserError: If the experiment or an argument is invalid, or this machine lacks a requirement.
         RuntimeError: If all runs fail.
     """
-    from testbed.record.provenance.invocation import choose_other_results
+    from testbed.record.provenance.invocation import choose_reproduction_dir
     from testbed.runner.events import Listener
     from testbed.runner.experiment import Options, run_experiment
-    from testbed.scripting.progress import default_listener
+    from testbed.scripting.progress import create_listener
 
-    sweep = read(experiment, engine)
-    listener = progress if isinstance(progress, Listener) else default_listener() if progress else Listener()
+    sweep = parse_experiment(experiment, engine)
+    listener = progress if isinstance(progress, Listener) else create_listener() if progress else Listener()
     jobs, timeout = at_once if jobs is None else jobs, limit if timeout is None else timeout
-    if at_once not in (None, jobs) or limit not in (Options.limit, timeout):
+    if at_once not in (None, jobs) or limit not in (Options.timeout, timeout):
         raise UserError("conflicting arguments: at_once is an alias of jobs, and limit of timeout; pass one of each")
     options = Options(jobs, timeout, keep_going, rerun_stale or again, cluster)
     if not isinstance(experiment, (str, Path)):
-        document = experiment.document() if isinstance(experiment, Experiment) else document_of(experiment)
-        settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_other_results(Path(results))!r}"
+        document = experiment.document() if isinstance(experiment, Experiment) else build_document(experiment)
+        settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"
         options = replace(options, command=f"testbed.run({document.value!r}, {settings})")
     outcome = run_experiment(sweep, Path(results), options, listener)
     if outcome.comparison is None or outcome.failed == len(sweep.runs):
@@ -97,7 +97,7 @@ def load(folder: Path | str) -> Results:
     return Results(comparison)
 
 
-def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | None = None) -> Sweep:
+def parse_experiment(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | None = None) -> Sweep:
     """Parse an experiment file, dict or `Experiment` into a sweep.
 
     Raises:
@@ -115,7 +115,7 @@ def read(experiment: Experiment | Mapping[str, Any] | Path | str, engine: str | 
     elif "name" not in experiment:
         raise UserError('an experiment dict requires a "name" key, which names its results directory')
     else:
-        document = document_of(experiment)
+        document = build_document(experiment)
     try:
         return read_document(document, Path.cwd() / "experiment.yaml", engine)
     except SpecError as error:  # line numbers are meaningless without a file

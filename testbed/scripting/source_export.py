@@ -21,13 +21,13 @@ from typing import Any, TypeAlias
 
 from testbed.api import Algorithm
 from testbed.errors import UserError
-from testbed.paths import cache_folder
+from testbed.paths import get_cache_dir
 
 Definition: TypeAlias = type | FunctionType
 _HINT = "define it in a file and pass the path, e.g. ./custom.py"
 
 
-def file_of(value: Any) -> str:
+def export_definition(value: Any) -> str:
     """Return the experiment file reference for an algorithm class, or for a dataset or model function.
 
     Raises:
@@ -66,7 +66,7 @@ def _write_source(value: Definition) -> Path:
     header = f'"""{value.__name__}, as it was defined in Python."""\n\nfrom __future__ import annotations'
     text = "\n\n".join([header, *collector.fragments]) + "\n"
     name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", value.__name__).lower()
-    folder = cache_folder() / "from-python" / hashlib.sha256(text.encode()).hexdigest()[:16]
+    folder = get_cache_dir() / "from-python" / hashlib.sha256(text.encode()).hexdigest()[:16]
     folder.mkdir(parents=True, exist_ok=True)
     file = folder / f"{name}.py"
     file.write_text(text, encoding="utf-8")

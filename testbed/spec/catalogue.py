@@ -17,7 +17,7 @@ if TYPE_CHECKING:  # guests import this module, and importing pydantic is slow i
 
 
 @dataclass(frozen=True)
-class KnownAlgorithm:
+class AlgorithmSchema:
     """Algorithm metadata required for validation."""
 
     hyper: type
@@ -31,7 +31,7 @@ def is_path(name: str) -> bool:
     return name.endswith(".py") or "/" in name
 
 
-def _reject_custom(path: Path) -> KnownAlgorithm:
+def _reject_custom(path: Path) -> AlgorithmSchema:
     raise ValueError(f"{path}: only built-in algorithms are supported in this context")
 
 
@@ -42,25 +42,25 @@ class Catalogue:
     The `check_*` callbacks return an error message, or an empty string on success.
     """
 
-    algorithms: Mapping[str, KnownAlgorithm]
+    algorithms: Mapping[str, AlgorithmSchema]
     data: Collection[str]
     models: Collection[str]
-    partition_fault: Callable[[str, Partition, int, int], str] = lambda data, partition, num_parts, group_size: ""
+    check_partition: Callable[[str, Partition, int, int], str] = lambda data, partition, num_parts, group_size: ""
     """Check that a dataset can be split into `num_parts` parts, each shared by up to `group_size` workers."""
-    data_fault: Callable[[str], str] = lambda data: ""
+    check_dataset: Callable[[str], str] = lambda data: ""
     """Check a custom dataset function."""
-    model_fault: Callable[[str, str, int], str] = lambda model, data, batch: ""
+    check_model: Callable[[str, str, int], str] = lambda model, data, batch: ""
     """Check that a model can be trained on a dataset with the given batch size."""
-    metric_fault: Callable[[str, str], str] = lambda data, metric: ""
+    check_metric: Callable[[str, str], str] = lambda data, metric: ""
     """Check that a metric is defined for a dataset."""
     model_bytes: Callable[[str, str], int] = lambda model, data: 0
     """Return a model's parameter size in bytes. An empty dataset name selects the model's default dataset."""
-    load: Callable[[Path], KnownAlgorithm] = _reject_custom
+    load: Callable[[Path], AlgorithmSchema] = _reject_custom
     """Load an algorithm from an absolute path, raising `ValueError` if the file is invalid."""
     model_shapes: Callable[[str], tuple[tuple[int, ...], ...]] = lambda model: ()
     """Return the tensor shapes of a built-in model on its default dataset."""
 
-    def known(self, choice: AlgorithmChoice) -> KnownAlgorithm:
+    def lookup(self, choice: AlgorithmChoice) -> AlgorithmSchema:
         """Return the metadata of a built-in or custom algorithm."""
         return self.load(Path(choice.file)) if choice.file else self.algorithms[choice.name]
 
@@ -76,6 +76,6 @@ class Context:
     """Base directory for relative paths."""
 
     @staticmethod
-    def of(info: ValidationInfo) -> Context:
+    def get(info: ValidationInfo) -> Context:
         """Return the context of the current validation."""
         return cast(Context, info.context)

@@ -8,16 +8,16 @@ from typing import Annotated, Any, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from testbed.spec.parsing.diagnostics import shown, value_error
+from testbed.spec.parsing.diagnostics import quote, value_error
 from testbed.spec.parsing.key_aliases import canonicalise
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import SHARE, parse
-from testbed.spec.parsing.yaml_loader import read, validated
+from testbed.spec.parsing.units import PERCENTAGE, parse_quantity
+from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
 
 
 def _to_labels(cell: Any) -> Any:
     """Convert axis values to the string labels used by sweeps, so that `workers: 8` matches "8"."""
-    return {axis: shown(value).strip('"') for axis, value in cell.items()} if isinstance(cell, dict) else cell
+    return {axis: quote(value).strip('"') for axis, value in cell.items()} if isinstance(cell, dict) else cell
 
 
 def _check_ascending(factors: list[float]) -> list[float]:
@@ -58,10 +58,10 @@ def _parse_score(score: Any) -> Any:
     """Convert a percentage such as "80%" to a fraction, and pass numbers through."""
     if isinstance(score, str) and not score.rstrip().endswith("%"):
         raise value_error('a score such as 4.62 or an accuracy such as "80%"', score)
-    return parse(score, SHARE) if isinstance(score, str) else score
+    return parse_quantity(score, PERCENTAGE) if isinstance(score, str) else score
 
 
-class Ending(Section):
+class QualityClaim(Section):
     """Published claim about final model quality."""
 
     claim: Annotated[str, Field(examples=["DiLoCo matches all-reduce with 50 local steps"])]
@@ -90,7 +90,7 @@ class Claims(Section):
     """A file of claims and studies."""
 
     claims: list[Claim] = Field(default_factory=list, examples=["[{claim: NetMax is faster than AD-PSGD, ...}]"])
-    endings: list[Ending] = Field(default_factory=list, examples=["[{claim: DiLoCo matches all-reduce, ...}]"])
+    endings: list[QualityClaim] = Field(default_factory=list, examples=["[{claim: DiLoCo matches all-reduce, ...}]"])
     studies: list[Study] = Field(default_factory=list, examples=["[{question: What makes it fast?, ...}]"])
     summary: str = ""
     """Free-text summary for the top of the generated page."""
@@ -101,7 +101,7 @@ class Claims(Section):
             raise ValueError("no claims found; add an entry under `claims` or `endings`")
         return self
 
-    def unexplained(self) -> Claims:
+    def strip_explanations(self) -> Claims:
         """Return a copy without the free-text summary, explanations and answers."""
         claims = [claim.model_copy(update={"why": ""}) for claim in self.claims]
         endings = [ending.model_copy(update={"why": ""}) for ending in self.endings]
@@ -111,7 +111,7 @@ class Claims(Section):
     @property
     def experiments(self) -> list[str]:
         """Unique experiment files referenced by the entries."""
-        entries: tuple[Claim | Ending | Study, ...] = (*self.claims, *self.endings, *self.studies)
+        entries: tuple[Claim | QualityClaim | Study, ...] = (*self.claims, *self.endings, *self.studies)
         return list(dict.fromkeys(entry.experiment for entry in entries))
 
 
@@ -121,5 +121,5 @@ def read_claims(file: Path) -> Claims:
     Raises:
         SpecError: If the file is invalid.
     """
-    document = read(file)
-    return validated(document, lambda: Claims.model_validate(document.value))
+    document = read_yaml(file)
+    return validate_document(document, lambda: Claims.model_validate(document.value))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from testbed.network.scaling import scale_tcp, scaled_event, scaled_network, scaled_traffic
+from testbed.network.scaling import scale_event, scale_network, scale_tcp, scale_traffic
 from testbed.spec.engines import ENGINES
 from testbed.spec.experiment import Experiment
 from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Torch
@@ -22,15 +22,15 @@ def expand(experiment: Experiment) -> list[RunSpec]:
 
     Runs are ordered by seed, so an interrupted experiment still yields complete comparisons.
     """
-    workload, topology = experiment.workload.workload(), experiment.network
+    workload, topology = experiment.workload.to_workload(), experiment.network
     network, tcp, events, traffic = topology.network, topology.tcp, topology.events, topology.traffic
     if workload.scale != 1:
         tcp = scale_tcp(tcp, workload.scale)
-        network = scaled_network(network, workload.scale)
-        events = tuple(scaled_event(event, workload.scale) for event in events)
-        traffic = tuple(scaled_traffic(sender, workload.scale) for sender in traffic)
+        network = scale_network(network, workload.scale)
+        events = tuple(scale_event(event, workload.scale) for event in events)
+        traffic = tuple(scale_traffic(sender, workload.scale) for sender in traffic)
     section = experiment.compute
-    compute = section.compute(network.workers, workload.batch) if section else Compute(0.0)
+    compute = section.to_compute(network.workers, workload.batch) if section else Compute(0.0)
     return [
         RunSpec(
             experiment=experiment.name,
@@ -40,13 +40,13 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             tcp=tcp,
             workload=workload if choice.lr is None else replace(workload, lr=choice.lr),
             compute=compute,
-            horizon=experiment.horizon.horizon(),
+            horizon=experiment.horizon.to_horizon(),
             engine=experiment.engine,
             failures=experiment.failures,
             traffic=traffic,
             events=events,
-            sim=experiment.sim.flow_model(),
-            fidelity=experiment.fidelity.fidelity(experiment.engine),
+            sim=experiment.sim.to_flow_model(),
+            fidelity=experiment.fidelity.to_fidelity(experiment.engine),
             torch=Torch(**experiment.torch.model_dump()),
             container=_select_container(experiment, choice),
         )
@@ -70,7 +70,7 @@ def _select_container(experiment: Experiment, choice: AlgorithmChoice) -> Contai
     return container if engine.real_time or choice.programs or container.image.startswith("/") else None
 
 
-def container_warnings(experiment: Experiment) -> list[str]:
+def list_container_warnings(experiment: Experiment) -> list[str]:
     """Return a warning for each part of `workers.container` that has no effect on the experiment's engine."""
     if experiment.workers is None:
         return []

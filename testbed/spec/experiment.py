@@ -18,39 +18,39 @@ from pydantic import Field, PlainValidator, ValidationInfo, field_validator, mod
 
 from testbed.spec.catalogue import Catalogue, Context
 from testbed.spec.folder_names import is_valid_name
-from testbed.spec.horizon import ROUNDING, Horizon
+from testbed.spec.horizon import TIME_RTOL, Horizon
 from testbed.spec.matrix import KEY as MATRIX
-from testbed.spec.network.presets import UP_DOWN
-from testbed.spec.network.topology import Topology, topology
+from testbed.spec.network.presets import LINK_EXAMPLE
+from testbed.spec.network.topology import Topology, parse_topology
 from testbed.spec.parsing.diagnostics import (
-    Fault,
+    Diagnostic,
     SpecError,
+    field_error,
+    find_closest,
     format_expected,
-    nearest,
+    format_unknown,
+    quote,
     raise_issues,
-    refusal,
-    shown,
-    unknown,
 )
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
-from testbed.spec.parsing.yaml_loader import Document, read, validated
+from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.sections.algorithms import choices
+from testbed.spec.sections.algorithms import parse_algorithms
 from testbed.spec.sections.compute import ComputeSection
-from testbed.spec.sections.energy import Energy, read_energy
+from testbed.spec.sections.energy import Energy, parse_energy
 from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, TuneSection, WorkersSection
-from testbed.spec.sections.failures import Failures, failure_findings
+from testbed.spec.sections.failures import Failures, check_failures
 from testbed.spec.sections.power import Power
 from testbed.spec.sections.profiles import Profile
 from testbed.spec.sections.programs import Programs
 from testbed.spec.sections.seeds import parse_seeds
-from testbed.spec.sections.target import Goal
+from testbed.spec.sections.target import TargetKey
 from testbed.spec.sections.workload import WorkloadSection
 
-LONGEST = 9e9
+MAX_DURATION = 9e9
 """Maximum run duration in seconds, limited by 64-bit nanosecond clocks."""
-MOST_EVALUATIONS = 10_000_000
+MAX_EVALUATIONS = 10_000_000
 """Maximum number of evaluations per run; more would take days."""
 
 
@@ -59,7 +59,7 @@ class HorizonSection(Section):
 
     time: Annotated[Duration, Field(gt=0, examples=["120 s"])]
     evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])]
-    target: Goal
+    target: TargetKey
     """Target test accuracy, or the target value of a named metric."""
     until_target: bool = False
     """Whether to stop shortly after reaching the target."""
@@ -69,14 +69,14 @@ class HorizonSection(Section):
     """Maximum number of samples, summed over all workers."""
     score: Annotated[Literal["consensus", "workers"], Field(examples=["workers"])] = "consensus"
     """Scoring of decentralised methods: the averaged model, or the mean score of the workers' local models."""
-    sustain: Annotated[int, Field(ge=1, le=MOST_EVALUATIONS, examples=["3"])] = 1
+    sustain: Annotated[int, Field(ge=1, le=MAX_EVALUATIONS, examples=["3"])] = 1
     """The number of consecutive evaluations that must meet the target."""
 
     @field_validator("time")
     @classmethod
     def _check_time(cls, time: float) -> float:
-        if time > LONGEST:
-            raise ValueError(f"must be at most {LONGEST:g} s, got {time:g} s.")
+        if time > MAX_DURATION:
+            raise ValueError(f"must be at most {MAX_DURATION:g} s, got {time:g} s.")
         return time
 
     @field_validator("evaluate_every")
@@ -85,34 +85,34 @@ class HorizonSection(Section):
         time = info.data.get("time")
         if time is not None and interval > time:
             raise ValueError(f"must not exceed horizon.time ({time:g} s), got {interval:g} s.")
-        if time is not None and time > interval * MOST_EVALUATIONS:
-            problem = f"{interval:g} s gives more than {MOST_EVALUATIONS:,} evaluations in {time:g} s"
-            raise ValueError(f"{problem}; use at least {time / MOST_EVALUATIONS:g} s.")
+        if time is not None and time > interval * MAX_EVALUATIONS:
+            problem = f"{interval:g} s gives more than {MAX_EVALUATIONS:,} evaluations in {time:g} s"
+            raise ValueError(f"{problem}; use at least {time / MAX_EVALUATIONS:g} s.")
         return interval
 
     @field_validator("sustain")
     @classmethod
     def _check_sustain(cls, sustain: int, info: ValidationInfo) -> int:
         time, interval = info.data.get("time"), info.data.get("evaluate_every")
-        if time and interval and sustain > (evaluations := int(time / interval * (1 + ROUNDING))):
+        if time and interval and sustain > (evaluations := int(time / interval * (1 + TIME_RTOL))):
             raise ValueError(
                 f"{sustain} exceeds the number of evaluations ({evaluations}); reduce it or evaluate_every."
             )
         return sustain
 
-    def horizon(self) -> Horizon:
+    def to_horizon(self) -> Horizon:
         """Convert the section to a `Horizon`."""
         metric, target = self.target
         return Horizon(**dict(self, metric=metric, target=target))
 
 
 def _parse_network(value: Any, info: ValidationInfo) -> Topology:
-    context = Context.of(info)
-    return topology(value, context.networks, context.folder)
+    context = Context.get(info)
+    return parse_topology(value, context.networks, context.folder)
 
 
 def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
-    return choices(value, Context.of(info))
+    return parse_algorithms(value, Context.get(info))
 
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}")
@@ -127,24 +127,24 @@ class Experiment(Section):
     consumed_keys = (MATRIX,)
 
     @classmethod
-    def unexpected(cls, key: str) -> str:
+    def format_unknown_key(cls, key: str) -> str:
         """Return the error message for an unknown key, pointing to the right section if it is misplaced."""
         for name, section in (("workload", WorkloadSection), ("compute", ComputeSection), ("horizon", HorizonSection)):
             if key in section._map_keys():
                 return f'belongs in "{name}"; move it there (in a matrix, use "{name}.{key}").'
-        return super().unexpected(key)
+        return super().format_unknown_key(key)
 
     name: Annotated[str, Field(examples=["quickstart"])]
     network: Annotated[
         Topology,
         PlainValidator(_parse_network),
-        Field(examples=[f"{{preset: star, workers: 8, links: {UP_DOWN}}}"]),
+        Field(examples=[f"{{preset: star, workers: 8, links: {LINK_EXAMPLE}}}"]),
     ]
     workload: Annotated[WorkloadSection, Field(examples=["{data: digits, model: mlp, batch_size: 32, lr: 0.1}"])]
     compute: Annotated[ComputeSection | None, Field(examples=["{step: 40 ms}"])]
     """None if the experiment has only programs and no `compute` section; steps then take no virtual time."""
     energy: Annotated[
-        Energy | None, PlainValidator(read_energy), Field(examples=["{computing: 10 W, waiting: 3 W}"])
+        Energy | None, PlainValidator(parse_energy), Field(examples=["{computing: 10 W, waiting: 3 W}"])
     ] = None
     algorithms: Annotated[
         tuple[AlgorithmChoice, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
@@ -166,7 +166,7 @@ class Experiment(Section):
     def _check_tuning_seeds(cls, tune: TuneSection | None, info: ValidationInfo) -> TuneSection | None:
         if tune is not None and (common := set(tune.seeds) & set(info.data.get("seeds", ()))):
             problem = f"seed {min(common)} is also used for reported runs, which would bias the results"
-            raise refusal(f"{problem}; use separate tuning seeds, e.g. 1001.", "seeds")
+            raise field_error(f"{problem}; use separate tuning seeds, e.g. 1001.", "seeds")
         return tune
 
     # Cross-section checks are attached to the later field, so errors in unrelated sections do not suppress them.
@@ -175,18 +175,18 @@ class Experiment(Section):
     @classmethod
     def _check_name(cls, name: str) -> str:
         if not is_valid_name(name, _NAME):
-            raise ValueError(f"invalid experiment name {shown(name)}; {_NAME_RULE}")
+            raise ValueError(f"invalid experiment name {quote(name)}; {_NAME_RULE}")
         return name
 
     @field_validator("workload")
     @classmethod
     def _check_partition(cls, workload: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
         if "network" in info.data:
-            num_parts, group_size = workload.holders(info.data["network"].network)
-            if problem := Context.of(info).catalogue.partition_fault(
+            num_parts, group_size = workload.count_partitions(info.data["network"].network)
+            if problem := Context.get(info).catalogue.check_partition(
                 workload.data, workload.partition, num_parts, group_size
             ):
-                raise refusal(
+                raise field_error(
                     problem, "partition", *(workload.partition if isinstance(workload.partition, dict) else ())
                 )
         return workload
@@ -195,7 +195,7 @@ class Experiment(Section):
     @classmethod
     def _check_compute(cls, compute: ComputeSection | None, info: ValidationInfo) -> ComputeSection | None:
         if compute and "network" in info.data:
-            raise_issues(compute.findings(info.data["network"].network.workers))
+            raise_issues(compute.check_workers(info.data["network"].network.workers))
         return compute
 
     @field_validator("energy")
@@ -213,7 +213,7 @@ class Experiment(Section):
         raise_issues(
             ((index,), f'"{choice.name}" requires a parameter server; add one to the network, e.g. "server: s1".')
             for index, choice in enumerate(entries)
-            if "server" in Context.of(info).catalogue.known(choice).roles
+            if "server" in Context.get(info).catalogue.lookup(choice).roles
         )
         return entries
 
@@ -221,8 +221,8 @@ class Experiment(Section):
     @classmethod
     def _check_metric(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
         metric, workload = horizon.target[0], info.data.get("workload")
-        if workload is not None and (problem := Context.of(info).catalogue.metric_fault(workload.data, metric)):
-            raise refusal(problem, "target")
+        if workload is not None and (problem := Context.get(info).catalogue.check_metric(workload.data, metric)):
+            raise field_error(problem, "target")
         return horizon
 
     @field_validator("horizon")
@@ -237,7 +237,7 @@ class Experiment(Section):
     @classmethod
     def _check_failures(cls, failures: Failures, info: ValidationInfo) -> Failures:
         topology, horizon = info.data.get("network"), info.data.get("horizon")
-        raise_issues(failure_findings(failures, topology and topology.network, horizon and horizon.time))
+        raise_issues(check_failures(failures, topology and topology.network, horizon and horizon.time))
         return failures
 
     @field_validator("programs")
@@ -247,24 +247,24 @@ class Experiment(Section):
         hosts = topology.network.hosts if topology else ()
         for choice in programs:
             if choice.label in labels:
-                raise refusal(f'label "{choice.label}" is already used by an algorithm; rename the program.')
+                raise field_error(f'label "{choice.label}" is already used by an algorithm; rename the program.')
             for name in (name for program in choice.programs for name in program.on if topology):
                 if name not in hosts:
-                    raise refusal(unknown(name, "a host of this network", hosts))
+                    raise field_error(format_unknown(name, "a host of this network", hosts))
         return programs
 
     @model_validator(mode="after")
     def _check_roles(self, info: ValidationInfo) -> Self:
         """Reject likely typos in role names. Other unknown roles may be intended for other experiments."""
-        catalogue = Context.of(info).catalogue
-        roles = {role for choice in self.algorithms for role in catalogue.known(choice).roles}
+        catalogue = Context.get(info).catalogue
+        roles = {role for choice in self.algorithms for role in catalogue.lookup(choice).roles}
         unused = [placement.role for placement in self.network.network.roles if placement.role not in roles]
         if unused:  # avoid importing every algorithm in the common case
             for name in catalogue.algorithms:
                 with suppress(ValueError):  # skip algorithms that fail to load
                     roles |= set(catalogue.algorithms[name].roles)
-            unused = [role for role in unused if role not in roles and nearest(role, roles)]
-        raise_issues((("network", "roles", role), unknown(role, "an algorithm role", roles)) for role in unused)
+            unused = [role for role in unused if role not in roles and find_closest(role, roles)]
+        raise_issues((("network", "roles", role), format_unknown(role, "an algorithm role", roles)) for role in unused)
         return self
 
     @property
@@ -278,7 +278,7 @@ class Experiment(Section):
         step, energy = self.compute and self.compute.step, self.energy
         if energy is None and isinstance(step, Profile) and step.energy is not None:
             energy = Energy(step.energy.power)
-        return energy.of(self.network.network) if energy else {}
+        return energy.assign_to_hosts(self.network.network) if energy else {}
 
 
 def load_experiment(path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
@@ -287,18 +287,18 @@ def load_experiment(path: Path, catalogue: Catalogue, networks: Iterable[Path] =
     Raises:
         SpecError: With all errors found in the file.
     """
-    return experiment_of(read(path), path, catalogue, networks)
+    return parse_experiment(read_yaml(path), path, catalogue, networks)
 
 
-def experiment_of(document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
+def parse_experiment(document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
     """Validate the parsed content of the file at `path`; see `load_experiment`."""
     content = _require_mapping(document)
     programs_only = "programs" in content and "algorithms" not in content
     if programs_only:
         content = _add_placeholders(content)
     context = Context(catalogue, tuple(networks), path.parent)
-    name = {} if "name" in content else {"name": named_after(path)}
-    experiment = validated(document, lambda: Experiment.model_validate({**name, **content}, context=context))
+    name = {} if "name" in content else {"name": derive_name(path)}
+    experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
     changes: dict[str, Any] = {"algorithms": (() if programs_only else experiment.algorithms) + experiment.programs}
     if programs_only and "compute" not in _require_mapping(document):
         changes["compute"] = None
@@ -316,7 +316,7 @@ def _add_placeholders(content: dict[str, Any]) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def named_after(path: Path) -> str:
+def derive_name(path: Path) -> str:
     """Derive an experiment name from a file name: "experiment copy (1).yaml" gives "experiment-copy-1".
 
     Raises:
@@ -329,8 +329,8 @@ def named_after(path: Path) -> str:
     name = re.sub(r"[^\w.]+", "-", stem).strip("-.")
     if _NAME.fullmatch(name):
         return name
-    problem = f"cannot derive an experiment name from {shown(path.stem)}"
-    raise SpecError([Fault(str(path), None, (), f'{problem}; rename the file or add e.g. "name: first".')])
+    problem = f"cannot derive an experiment name from {quote(path.stem)}"
+    raise SpecError([Diagnostic(str(path), None, (), f'{problem}; rename the file or add e.g. "name: first".')])
 
 
 def _require_mapping(document: Document) -> dict[str, Any]:
@@ -339,4 +339,4 @@ def _require_mapping(document: Document) -> dict[str, Any]:
         return document.value
     keys = ", ".join(name for name, field in Experiment.model_fields.items() if field.is_required() and name != "name")
     message = format_expected(f"a mapping with the keys {keys}", document.value)
-    raise SpecError([Fault(document.file, document.line(()), (), message)])
+    raise SpecError([Diagnostic(document.file, document.line(()), (), message)])

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-NOTICE = 0.01
+STOP_GRACE_PERIOD = 0.01
 """Seconds allowed for notifying all nodes after the last round or sample; sufficient in virtual time."""
-ROUNDING = 1e-12
+TIME_RTOL = 1e-12
 """Relative tolerance for floating-point error, as in 3 * 0.4 > 1.2."""
 CONSENSUS, WORKERS = "consensus", "workers"
 SCORES = {CONSENSUS: "score of the consensus (averaged) model", WORKERS: "mean score of the workers' own models"}
@@ -40,7 +40,7 @@ class Horizon:
     def instants(self) -> Iterator[float]:
         """Yield the evaluation times: positive multiples of `evaluate_every`, up to and including `time`."""
         index = 1
-        while (time := index * self.evaluate_every) <= self.time * (1 + ROUNDING):
+        while (time := index * self.evaluate_every) <= self.time * (1 + TIME_RTOL):
             yield min(time, self.time)
             index += 1
 

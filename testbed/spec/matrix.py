@@ -19,14 +19,14 @@ from itertools import product
 from math import prod
 from typing import Any
 
-from testbed.spec.importers.site_names import tidy
-from testbed.spec.parsing.diagnostics import Fault, Place, SpecError, dotted, format_expected, shown
+from testbed.spec.importers.site_names import clean_name
+from testbed.spec.parsing.diagnostics import Diagnostic, KeyPath, SpecError, format_expected, format_key_path, quote
 from testbed.spec.parsing.key_aliases import canonicalise, merge_keys
 from testbed.spec.parsing.yaml_loader import Document
 
 KEY = "matrix"
-MOST_CELLS = 1000
-LONGEST_NAME = 230
+MAX_CELLS = 1000
+MAX_NAME_BYTES = 230
 """Maximum length of a cell's directory name. File systems allow 255 bytes, and tuning trials add a suffix."""
 _UNSWEEPABLE = {
     KEY: "matrices cannot be nested; list all axes here",
@@ -51,10 +51,10 @@ class Cell:
     @property
     def name(self) -> str:
         """Directory name, such as "rate=5-Mbit-s,slowdown=mixed"."""
-        return folder_name(self.values)
+        return format_cell_name(self.values)
 
 
-def folder_name(values: Mapping[str, str]) -> str:
+def format_cell_name(values: Mapping[str, str]) -> str:
     """Return the sanitised directory name of the cell with these axis labels."""
     return ",".join(f"{_sanitise(axis)}={_sanitise(value)}" for axis, value in values.items())
 
@@ -66,7 +66,7 @@ class _AxisValue:
     """Path, value and source line of each field to set."""
 
 
-def cells(document: Document) -> list[Cell]:
+def expand_matrix(document: Document) -> list[Cell]:
     """Return all cells, with the last axis varying fastest. A document without a matrix has one cell.
 
     Raises:
@@ -79,8 +79,8 @@ def cells(document: Document) -> list[Cell]:
         raise _matrix_error(document, (), format_expected("a mapping such as {workload.lr: [0.05, 0.1]}", matrix))
     names, combinations = _name_axes(_resolve_paths(document, matrix)), []
     axes = {path: _parse_axis(document, path, values) for path, values in matrix.items()}
-    if (count := prod(map(len, axes.values()))) > MOST_CELLS:
-        raise _matrix_error(document, (), f"expands to {count:,} experiments; the maximum is {MOST_CELLS:,}.")
+    if (count := prod(map(len, axes.values()))) > MAX_CELLS:
+        raise _matrix_error(document, (), f"expands to {count:,} experiments; the maximum is {MAX_CELLS:,}.")
     for selection in product(*axes.values()):
         cell = replace(document, value=rest)
         for axis, value in zip(axes, selection, strict=True):
@@ -89,8 +89,8 @@ def cells(document: Document) -> list[Cell]:
         combinations.append(Cell({name: value.name for name, value in zip(names, selection, strict=True)}, cell))
     if len({cell.name for cell in combinations}) < len(combinations):
         raise _matrix_error(document, (), "several values map to the same directory name; give them distinct labels.")
-    if (longest := max(len(cell.name.encode()) for cell in combinations)) > LONGEST_NAME:
-        problem = f"directory name too long ({longest} bytes, maximum {LONGEST_NAME})"
+    if (longest := max(len(cell.name.encode()) for cell in combinations)) > MAX_NAME_BYTES:
+        problem = f"directory name too long ({longest} bytes, maximum {MAX_NAME_BYTES})"
         raise _matrix_error(document, (), f'{problem}; use short labels, e.g. "{{mixed: [1, 1, 2, 4]}}".')
     return combinations
 
@@ -101,13 +101,13 @@ def _parse_axis(document: Document, path: str, values: Any) -> list[_AxisValue]:
         raise _matrix_error(document, (path,), format_expected("a list of values such as [1, 2]", values))
     if isinstance(values, dict):
         read = _read_group if "." not in path and all(map(_is_group, values.values())) else _read_field
-        return [_AxisValue(tidy(name) or "-", tuple(read(document, path, name))) for name in values]
+        return [_AxisValue(clean_name(name) or "-", tuple(read(document, path, name))) for name in values]
     for index, value in enumerate(values):
         if value is None or isinstance(value, (dict, list)):
-            problem = f'{shown(value)} requires a label, e.g. "{{mixed: [1, 1, 2, 4]}}".'
+            problem = f'{quote(value)} requires a label, e.g. "{{mixed: [1, 1, 2, 4]}}".'
             raise _matrix_error(document, (path, index), problem)
     return [
-        _AxisValue(shown(value).strip('"'), _read_field(document, path, index)) for index, value in enumerate(values)
+        _AxisValue(quote(value).strip('"'), _read_field(document, path, index)) for index, value in enumerate(values)
     ]
 
 
@@ -151,7 +151,7 @@ def _name_axes(paths: Sequence[str]) -> list[str]:
 
 def _apply_override(file: Document, cell: Document, axis: str, path: str, content: Any, line: int) -> Document:
     """Return a copy of `cell` with `path` set to `content`, attributed to `line` of the matrix."""
-    loc: Place = tuple(word or int(number) for word, number in _COMPONENT.findall(path))
+    loc: KeyPath = tuple(word or int(number) for word, number in _COMPONENT.findall(path))
     root = dict(cell.value)
     parent: Any = root
     for depth, step in enumerate(loc[:-1], 1):
@@ -162,7 +162,7 @@ def _apply_override(file: Document, cell: Document, axis: str, path: str, conten
         elif isinstance(child, list) and isinstance(loc[depth], int) and int(loc[depth]) < len(child):
             parent[step] = list(child)
         else:
-            problem = f"cannot set {dotted(loc[depth:][:1])} because {dotted(loc[:depth])} is {shown(child)}"
+            problem = f"cannot set {format_key_path(loc[depth:][:1])} because {format_key_path(loc[:depth])} is {quote(child)}"
             raise _matrix_error(file, (axis,), f"{problem}; define the field in the file or correct the path.")
         parent = parent[step]
     parent[loc[-1]] = content
@@ -178,5 +178,5 @@ def _sanitise(text: str) -> str:
     return _UNSAFE.sub("-", text).strip("-") or re.sub(r"\W+", "-", text).strip("-") or "-"
 
 
-def _matrix_error(document: Document, loc: Place, message: str) -> SpecError:
-    return SpecError([Fault(document.file, document.line((KEY, *loc)), (KEY, *loc), message)])
+def _matrix_error(document: Document, loc: KeyPath, message: str) -> SpecError:
+    return SpecError([Diagnostic(document.file, document.line((KEY, *loc)), (KEY, *loc), message)])

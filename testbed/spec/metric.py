@@ -13,17 +13,17 @@ class Metric:
 
     name: str
     """Name used in experiment files."""
-    words: str
+    label: str
     column: str
     """Source column in the `metrics` table."""
-    rises: bool
+    higher_is_better: bool
 
     @property
-    def if_missing(self) -> float:
+    def worst_value(self) -> float:
         """Worst possible value, used as a substitute for NaN."""
-        return 0.0 if self.rises else math.inf
+        return 0.0 if self.higher_is_better else math.inf
 
-    def of(self, rows: Any) -> Any:
+    def extract(self, rows: Any) -> Any:
         """Extract the metric from a row or a data frame, preserving missing values."""
         values = rows[self.column]
         if self.name != "perplexity":
@@ -33,30 +33,30 @@ class Metric:
         with np.errstate(over="ignore"):
             return np.exp(values)
 
-    def reached(self, values: Any, target: float, slack: float) -> Any:
+    def meets_target(self, values: Any, target: float, slack: float) -> Any:
         """Return whether `values` meet the target within the tolerance `slack`, elementwise for arrays."""
-        return values >= target - slack if self.rises else values <= target + slack
+        return values >= target - slack if self.higher_is_better else values <= target + slack
 
-    def shown(self, value: float, digits: int | None = None) -> str:
+    def format_value(self, value: float, digits: int | None = None) -> str:
         """Format a value, such as "80 %" or "0.512". `digits` is the number of decimals of a percentage."""
-        if not self.rises:
+        if not self.higher_is_better:
             return f"{value:.4g}"
         return f"{value * 100:.6g} %" if digits is None else f"{value * 100:.{digits}f} %"
 
-    def goal(self, value: float) -> str:
+    def format_target(self, value: float) -> str:
         """Format a target, such as "80 %", "80 % for every worker" or "loss 0.5"."""
-        if self.rises:
-            return self.shown(value) + (" for every worker" if self.name == "worst" else "")
-        return f"{self.name} {self.shown(value)}"
+        if self.higher_is_better:
+            return self.format_value(value) + (" for every worker" if self.name == "worst" else "")
+        return f"{self.name} {self.format_value(value)}"
 
 
-ACCURACY = Metric("accuracy", "test accuracy", "accuracy", rises=True)
+ACCURACY = Metric("accuracy", "test accuracy", "accuracy", higher_is_better=True)
 METRICS: dict[str, Metric] = {
     metric.name: metric
     for metric in (
         ACCURACY,
-        Metric("worst", "worst-worker test accuracy", "worst", rises=True),
-        Metric("loss", "test loss", "loss", rises=False),
-        Metric("perplexity", "test perplexity", "loss", rises=False),
+        Metric("worst", "worst-worker test accuracy", "worst", higher_is_better=True),
+        Metric("loss", "test loss", "loss", higher_is_better=False),
+        Metric("perplexity", "test perplexity", "loss", higher_is_better=False),
     )
 }

@@ -22,7 +22,7 @@ class Purpose(IntEnum):
     VALIDATION = 7
 
 
-def stream(seed: int, purpose: Purpose, *indices: int) -> np.random.Generator:
+def make_rng(seed: int, purpose: Purpose, *indices: int) -> np.random.Generator:
     """Create the generator for `purpose` and `indices`. Spawn keys avoid the collisions of seed arithmetic."""
     import numpy as np  # not every guest needs NumPy
 

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from testbed.network.dynamics import Event, changes
+from testbed.network.dynamics import Event, expand_events
 from testbed.network.model import Change, Network, Tcp
-from testbed.network.traffic import Traffic, transfers
+from testbed.network.traffic import Traffic, generate_transfers
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import WORKERS, Horizon
-from testbed.spec.rng import Purpose, stream
+from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.throughput import Compression
 
 if TYPE_CHECKING:
@@ -349,12 +349,14 @@ class RunSpec:
     @cached_property
     def changes(self) -> tuple[Change, ...]:
         """All link changes up to the horizon, in chronological order."""
-        return changes(self.network, self.events, self._make_rngs(Purpose.EVENTS, len(self.events)), self.horizon.time)
+        return expand_events(
+            self.network, self.events, self._make_rngs(Purpose.EVENTS, len(self.events)), self.horizon.time
+        )
 
     def transfers(self) -> list[Iterator[tuple[float, int]]]:
         """Return an infinite iterator of (time, bytes) transfers for each background flow."""
         streams = self._make_rngs(Purpose.TRAFFIC, len(self.traffic))
-        return [transfers(sender, rng) for sender, rng in zip(self.traffic, streams, strict=True)]
+        return [generate_transfers(sender, rng) for sender, rng in zip(self.traffic, streams, strict=True)]
 
     def _make_rngs(self, purpose: Purpose, count: int) -> list[np.random.Generator]:
-        return [stream(self.seed, purpose, index) for index in range(count)]
+        return [make_rng(self.seed, purpose, index) for index in range(count)]

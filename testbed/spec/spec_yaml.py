@@ -11,8 +11,8 @@ from typing import Any, cast
 from ruamel.yaml import YAML
 from ruamel.yaml.representer import SafeRepresenter
 
-from testbed.spec.parsing.diagnostics import Fault, SpecError, refuse_if_any
-from testbed.spec.parsing.yaml_loader import parse
+from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, raise_diagnostics
+from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain, to_plain
 
@@ -70,10 +70,10 @@ def _read_cached(text: str) -> RunSpec:
 
 
 def _read(text: str, file: str) -> RunSpec:
-    document = parse(text, file)
-    refuse_if_any(document.diagnostics, file)
+    document = parse_yaml(text, file)
+    raise_diagnostics(document.diagnostics, file)
     try:
         return cast(RunSpec, from_plain(RunSpec, document.value))
     except (TypeError, KeyError, AttributeError, ValueError) as error:
         message = f"incompatible run spec ({error}); rerun the experiment with another results directory."
-        raise SpecError([Fault(file, 1, (), message)]) from None
+        raise SpecError([Diagnostic(file, 1, (), message)]) from None

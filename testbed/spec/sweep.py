@@ -9,10 +9,10 @@ from pathlib import Path
 
 from testbed.spec.catalogue import Catalogue
 from testbed.spec.expand import expand, with_engine
-from testbed.spec.experiment import Experiment, experiment_of
-from testbed.spec.matrix import cells
-from testbed.spec.parsing.diagnostics import Fault, refuse_if_any
-from testbed.spec.parsing.yaml_loader import Document, read
+from testbed.spec.experiment import Experiment, parse_experiment
+from testbed.spec.matrix import expand_matrix
+from testbed.spec.parsing.diagnostics import Diagnostic, raise_diagnostics
+from testbed.spec.parsing.yaml_loader import Document, read_yaml
 from testbed.spec.run import RunSpec
 
 
@@ -44,7 +44,7 @@ class Sweep:
         return self.parts[0].experiment
 
     @property
-    def swept(self) -> bool:
+    def has_matrix(self) -> bool:
         """Whether the file has a matrix."""
         return bool(self.parts[0].values)
 
@@ -60,16 +60,16 @@ def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), 
     Raises:
         SpecError: With all errors of the first invalid matrix cell.
     """
-    return sweep_of(read(path), path, catalogue, networks, engine)
+    return parse_sweep(read_yaml(path), path, catalogue, networks, engine)
 
 
-def sweep_of(
+def parse_sweep(
     document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
 ) -> Sweep:
     """Build a sweep from the parsed content of the file at `path`; see `load_sweep`."""
     parts, trials = [], ""
-    for cell in cells(document):
-        original = experiment_of(cell.document, path, catalogue, networks)
+    for cell in expand_matrix(document):
+        original = parse_experiment(cell.document, path, catalogue, networks)
         trials, experiment = original.name, with_engine(original, engine)
         _check_tunable(experiment, cell.document)
         name = f"{experiment.name}/{cell.name}" if cell.values else experiment.name
@@ -81,4 +81,4 @@ def _check_tunable(experiment: Experiment, document: Document) -> None:
     """Reject per-algorithm learning rates when tuning, because they would override the rate of every trial."""
     message = 'a per-algorithm "lr" cannot be combined with "tune"; remove one.'
     locs = [("algorithms", i) for i, choice in enumerate(experiment.algorithms) if experiment.tune and choice.lr]
-    refuse_if_any([Fault(document.file, document.line(loc), loc, message) for loc in locs], document.file)
+    raise_diagnostics([Diagnostic(document.file, document.line(loc), loc, message) for loc in locs], document.file)

@@ -21,13 +21,13 @@ from typing import Any
 
 from testbed.errors import UserError
 
-FILES = (".py", ".txt")
+USER_FILE_SUFFIXES = (".py", ".txt")
 """File suffixes allowed in a reference."""
-LONGEST_REASON = 500
+MAX_ERROR_LENGTH = 500
 """Maximum number of characters quoted from an exception message, which may contain entire arrays."""
 
 
-class CannotUse(UserError, ValueError):
+class UserCodeError(UserError, ValueError):
     """Failure to load or run custom code."""
 
 
@@ -36,29 +36,29 @@ def is_user_code(name: str) -> bool:
     return ":" in name
 
 
-def unknown_name(name: str, kind: str, known: Iterable[str]) -> str:
+def format_unknown_name(name: str, kind: str, known: Iterable[str]) -> str:
     """Format an error for an unknown name, with a hint if it looks like a reference to custom code."""
-    from testbed.spec.parsing.diagnostics import shown, unknown  # imports pydantic
+    from testbed.spec.parsing.diagnostics import format_unknown, quote  # imports pydantic
 
     if name.endswith(".py"):
-        return f"{shown(name)} is not {kind}; add the function name, e.g. {name}:function."
+        return f"{quote(name)} is not {kind}; add the function name, e.g. {name}:function."
     if name.endswith(".txt"):
-        return f"{shown(name)} is not {kind}; to load a text file as a dataset, use {name}:characters."
+        return f"{quote(name)} is not {kind}; to load a text file as a dataset, use {name}:characters."
     if "/" in name or name.startswith("."):
-        return f"{shown(name)} is not {kind}; specify a file and a function, e.g. ./mine.py:function."
-    return unknown(name, kind, known)
+        return f"{quote(name)} is not {kind}; specify a file and a function, e.g. ./mine.py:function."
+    return format_unknown(name, kind, known)
 
 
-def resolved(name: str, folder: Path) -> str:
+def resolve_reference(name: str, folder: Path) -> str:
     """Resolve the file of a reference against `folder`. Module references are returned unchanged."""
     source, _, function = name.rpartition(":")
-    return f"{(folder / source).resolve()}:{function}" if source.endswith(FILES) else name
+    return f"{(folder / source).resolve()}:{function}" if source.endswith(USER_FILE_SUFFIXES) else name
 
 
-def code_files(name: str) -> list[Path]:
+def find_source_files(name: str) -> list[Path]:
     """Return the source file of a reference, followed by the other files of its package, if any."""
     source = name.rpartition(":")[0]
-    if source.endswith(FILES):
+    if source.endswith(USER_FILE_SUFFIXES):
         return [Path(source)]
     try:
         spec, package = (importlib.util.find_spec(module) for module in (source, source.partition(".")[0]))
@@ -69,43 +69,45 @@ def code_files(name: str) -> list[Path]:
     return first + sorted(file for folder in folders for file in Path(folder).rglob("*.py") if file not in first)
 
 
-def text_of(files: Iterable[Path]) -> bytes:
+def read_sources(files: Iterable[Path]) -> bytes:
     """Concatenate the contents of the existing files, for hashing."""
     return b"".join(file.read_bytes() for file in files if file.is_file())
 
 
-def function_of(name: str) -> Callable[..., Any]:
+def load_function(name: str) -> Callable[..., Any]:
     """Load the function referenced by `file.py:function` or `module:function`.
 
     Raises:
         UserCodeError: If the import fails or the module has no such callable.
     """
     source, _, function = name.rpartition(":")
-    module = module_of_file(Path(source)) if source.endswith(".py") else _import_module(source)
+    module = import_file(Path(source)) if source.endswith(".py") else _import_module(source)
     target: Any = getattr(module, function, None)
     if not callable(target):
-        from testbed.spec.parsing.diagnostics import unknown  # imports pydantic
+        from testbed.spec.parsing.diagnostics import format_unknown  # imports pydantic
 
         known = [attr for attr, value in vars(module).items() if callable(value) and not attr.startswith("_")]
-        raise CannotUse(f"{source}: {unknown(function, 'a function in this module', known).removesuffix('.')}")
+        raise UserCodeError(
+            f"{source}: {format_unknown(function, 'a function in this module', known).removesuffix('.')}"
+        )
     return target  # type: ignore[no-any-return]
 
 
-def call(name: str, action: str, *arguments: Any) -> Any:
+def call_user_function(name: str, action: str, *arguments: Any) -> Any:
     """Call a custom function. `action` describes the call in error messages, as in "building the model".
 
     Raises:
         UserCodeError: If loading or calling the function fails.
     """
-    function = function_of(name)
+    function = load_function(name)
     try:
         with chdir("."):  # restores the working directory if the function changes it
             return function(*arguments)
     except (Exception, SystemExit) as error:
-        raise CannotUse(call_failed(name, action, error)) from error
+        raise UserCodeError(format_call_error(name, action, error)) from error
 
 
-def type_name(value: object) -> str:
+def describe_type(value: object) -> str:
     """Describe the type of a return value for an error message."""
     return "None" if value is None else f"an object of type {type(value).__name__}"
 
@@ -114,11 +116,11 @@ def _import_module(name: str) -> ModuleType:
     try:
         return importlib.import_module(name)
     except (Exception, SystemExit) as error:
-        raise CannotUse(import_failed(Path(name), error)) from error
+        raise UserCodeError(format_import_error(Path(name), error)) from error
 
 
 @cache
-def module_of_file(path: Path) -> ModuleType:
+def import_file(path: Path) -> ModuleType:
     """Import a file once per process. The file may import other modules from its directory.
 
     Raises:
@@ -135,7 +137,7 @@ def module_of_file(path: Path) -> ModuleType:
             exec(code, module.__dict__)
     except (Exception, SystemExit) as error:
         del sys.modules[module.__name__]
-        raise CannotUse(import_failed(path, error)) from error
+        raise UserCodeError(format_import_error(path, error)) from error
     return module
 
 
@@ -143,40 +145,40 @@ def _compile_file(path: Path) -> Any:
     try:
         return compile(path.read_bytes(), str(path), "exec", dont_inherit=True)
     except FileNotFoundError:
-        raise CannotUse(f"no such file: {path}; check the path") from None
+        raise UserCodeError(f"no such file: {path}; check the path") from None
     except IsADirectoryError:
-        raise CannotUse(f"{path} is a directory; expected a Python file") from None
+        raise UserCodeError(f"{path} is a directory; expected a Python file") from None
     except OSError as error:
-        raise CannotUse(f"cannot read {path}: {error.strerror}; check the path") from None
+        raise UserCodeError(f"cannot read {path}: {error.strerror}; check the path") from None
     except SyntaxError as error:
         location = f"{path}:{error.lineno}" if error.lineno else str(path)
-        raise CannotUse(f"{location}: syntax error: {error.msg}") from None
+        raise UserCodeError(f"{location}: syntax error: {error.msg}") from None
     except (ValueError, RecursionError, MemoryError) as error:
-        raise CannotUse(f"{path}: invalid Python source: {error}") from None
+        raise UserCodeError(f"{path}: invalid Python source: {error}") from None
 
 
-def import_failed(path: Path, error: BaseException) -> str:
+def format_import_error(path: Path, error: BaseException) -> str:
     """Format an exception raised while importing a file, with its line number."""
     if isinstance(error, SyntaxError) and error.filename == str(path):
         return f"{path}:{error.lineno}: syntax error: {error.msg}"
     if isinstance(error, ModuleNotFoundError):
         return f"{_locate_error(path, error)}: no module named {error.name}; install it or remove the import"
-    return failure(path, "importing the file", error)
+    return format_user_error(path, "importing the file", error)
 
 
-def call_failed(name: str, action: str, error: BaseException) -> str:
+def format_call_error(name: str, action: str, error: BaseException) -> str:
     """Format an exception raised by a custom function, with its file and line number."""
-    return failure((code_files(name) or [Path(name)])[0], action, error)
+    return format_user_error((find_source_files(name) or [Path(name)])[0], action, error)
 
 
-def failure(path: Path, action: str, error: BaseException) -> str:
+def format_user_error(path: Path, action: str, error: BaseException) -> str:
     """Format an exception raised by the code in `path` during `action`."""
     try:
         message = " ".join(str(error).encode(errors="backslashreplace").decode().split())
     except Exception:  # the exception's __str__ raised
         message = ""
-    if len(message) > LONGEST_REASON:
-        message = f"{message[:LONGEST_REASON]}..."
+    if len(message) > MAX_ERROR_LENGTH:
+        message = f"{message[:MAX_ERROR_LENGTH]}..."
     reason = f"{type(error).__name__}: {message}" if message else type(error).__name__
     return "; ".join(
         filter(None, (f"{_locate_error(path, error)}: {action} failed with {reason}", _suggest_fix(error, message)))
@@ -185,7 +187,7 @@ def failure(path: Path, action: str, error: BaseException) -> str:
 
 def _suggest_fix(error: BaseException, message: str) -> str:
     """Suggest a fix for common mistakes with `testbed.api`, or return an empty string."""
-    from testbed.spec.parsing.diagnostics import nearest
+    from testbed.spec.parsing.diagnostics import find_closest
 
     if "'coroutine'" in message:
         return 'add "await" before the call'
@@ -197,7 +199,7 @@ def _suggest_fix(error: BaseException, message: str) -> str:
         return "use a NumPy array"
     if isinstance(error, AttributeError) and error.name:
         names = [name for name in dir(error.obj) if not name.startswith("_")]
-        if closest := nearest(error.name, names):
+        if closest := find_closest(error.name, names):
             return f'did you mean "{closest}"?'
     return ""
 

@@ -10,24 +10,24 @@ from importlib.resources import files
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.node.algorithm_loader import algorithm_names
+from testbed.node.algorithm_loader import list_algorithm_names
 from testbed.paths import EXPERIMENTS, PROJECT
-from testbed.spec.parsing.diagnostics import shown, unknown
+from testbed.spec.parsing.diagnostics import format_unknown, quote
 
 log = logging.getLogger(__name__)
-LONGEST_NAME = 30
+MAX_NAME_LENGTH = 30
 """Maximum name length that keeps the generated code within the line length limit."""
 _NAME = re.compile(r"[a-z][a-z0-9_]*")
 _CLASS = "StartingPoint"
 _IMPORT = f"from testbed.templates.algorithm import Hyper, {_CLASS}\n"
 
 
-class CannotStart(UserError):
+class TemplateError(UserError):
     """Invalid name or destination for a generated file."""
 
 
 @dataclass(frozen=True)
-class Started:
+class Scaffold:
     """Paths of a generated algorithm and its test."""
 
     algorithm: Path
@@ -35,7 +35,7 @@ class Started:
     entry: str
     """Entry that selects the algorithm in an experiment file."""
 
-    def advice(self) -> list[str]:
+    def format_summary(self) -> list[str]:
         """Return output lines that list the generated files and the next steps."""
         location = " in the same directory" if self.entry.startswith("./") else ""
         return [
@@ -46,7 +46,7 @@ class Started:
         ]
 
 
-def start_algorithm(name: str, cwd: Path, folder: Path | None = None, project: Path = PROJECT) -> Started:
+def create_algorithm(name: str, cwd: Path, folder: Path | None = None, project: Path = PROJECT) -> Scaffold:
     """Generate an algorithm and its test file.
 
     The files are written to `folder`, or to `cwd` by default. Inside a source checkout, the default is `algorithms/`
@@ -61,18 +61,18 @@ def start_algorithm(name: str, cwd: Path, folder: Path | None = None, project: P
     algorithm, tests = _read_template("algorithm"), _read_template("algorithm_checks")
     class_name = _make_class_name(name, algorithm + tests)
     if is_checkout and in_tree:
-        result = Started(project / "algorithms" / f"{name}.py", project / "tests" / "sim" / f"test_{name}.py", name)
+        result = Scaffold(project / "algorithms" / f"{name}.py", project / "tests" / "sim" / f"test_{name}.py", name)
         tests = _import_from_package(tests, name, class_name)
     else:
         destination = cwd if folder is None else folder
-        result = Started(destination / f"{name}.py", destination / f"test_{name}.py", f"./{name}.py")
+        result = Scaffold(destination / f"{name}.py", destination / f"test_{name}.py", f"./{name}.py")
         tests = _import_from_file(tests, name)
     texts = {result.algorithm: algorithm, result.test: tests}
     _write({path: text.replace(_CLASS, class_name) for path, text in texts.items()}, "another --folder")
     return result
 
 
-def start_experiment(file: Path, like: str) -> Path:
+def create_experiment(file: Path, like: str) -> Path:
     """Copy the built-in experiment `like` to `file` and return the new path.
 
     If Fashion-MNIST is not installed, the copy uses the digits dataset, which needs no download.
@@ -80,17 +80,17 @@ def start_experiment(file: Path, like: str) -> Path:
     Raises:
         TemplateError: If the experiment is unknown or the file cannot be created.
     """
-    from testbed.workload.datasets.registry import source
+    from testbed.workload.datasets.registry import get_dataset_info
 
     known = {path.stem: path for path in EXPERIMENTS.glob("*.yaml") if "\nnetwork:" in path.read_text(encoding="utf-8")}
     known["template"] = Path(__file__).with_name("experiment.yaml")
     if like not in known:
-        raise CannotStart(unknown(like, "a built-in experiment", known))
+        raise TemplateError(format_unknown(like, "a built-in experiment", known))
     if not file.name:
-        raise CannotStart("expected a file name such as first.yaml")
+        raise TemplateError("expected a file name such as first.yaml")
     file = file if file.suffix else file.with_suffix(".yaml")
     text = known[like].read_text(encoding="utf-8").replace(f"experiments/{like}.yaml", str(file))
-    missing = source("fashion-mnist").missing() if "fashion-mnist" in text else ""
+    missing = get_dataset_info("fashion-mnist").missing() if "fashion-mnist" in text else ""
     if missing:
         text = text.replace("fashion-mnist #", "digits        #").replace("fashion-mnist", "digits")
     _write({file: text})
@@ -101,20 +101,20 @@ def start_experiment(file: Path, like: str) -> Path:
 
 def _check_name(name: str) -> None:
     if keyword.iskeyword(name):
-        raise CannotStart(f'invalid algorithm name {shown(name)}: reserved Python keyword; use e.g. "{name}_idea"')
-    if not _NAME.fullmatch(name) or len(name) > LONGEST_NAME:
-        rule = f'use up to {LONGEST_NAME} lower-case letters, digits and "_", starting with a letter'
-        raise CannotStart(f"invalid algorithm name {shown(name)}; {rule}, e.g. {_suggest_name(name)}")
-    if name in algorithm_names():
-        raise CannotStart(f"algorithms/{name}.py already exists; choose another name")
+        raise TemplateError(f'invalid algorithm name {quote(name)}: reserved Python keyword; use e.g. "{name}_idea"')
+    if not _NAME.fullmatch(name) or len(name) > MAX_NAME_LENGTH:
+        rule = f'use up to {MAX_NAME_LENGTH} lower-case letters, digits and "_", starting with a letter'
+        raise TemplateError(f"invalid algorithm name {quote(name)}; {rule}, e.g. {_suggest_name(name)}")
+    if name in list_algorithm_names():
+        raise TemplateError(f"algorithms/{name}.py already exists; choose another name")
 
 
 def _suggest_name(name: str) -> str:
     """Return `name` in snake case if that is a valid, unused name, and "my_idea" otherwise."""
     snake_case = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name.removesuffix(".py")).lower()
     candidate = re.sub(r"[^a-z0-9]+", "_", snake_case).strip("_")
-    usable = _NAME.fullmatch(candidate) and len(candidate) <= LONGEST_NAME and not keyword.iskeyword(candidate)
-    return candidate if usable and candidate not in algorithm_names() else "my_idea"
+    usable = _NAME.fullmatch(candidate) and len(candidate) <= MAX_NAME_LENGTH and not keyword.iskeyword(candidate)
+    return candidate if usable and candidate not in list_algorithm_names() else "my_idea"
 
 
 def _read_template(name: str) -> str:
@@ -149,7 +149,7 @@ def _write(texts: dict[Path, str], hint: str = "another directory") -> None:
     """Create all files, rolling back on failure."""
     for path in texts:
         if path.exists():
-            raise CannotStart(f"{path} already exists; choose another name or {hint}")
+            raise TemplateError(f"{path} already exists; choose another name or {hint}")
     written: list[Path] = []
     try:
         for path, text in texts.items():
@@ -160,4 +160,4 @@ def _write(texts: dict[Path, str], hint: str = "another directory") -> None:
     except OSError as error:
         for path in written:
             path.unlink()
-        raise CannotStart(f"cannot write {error.filename}: {error.strerror}; choose {hint}") from None
+        raise TemplateError(f"cannot write {error.filename}: {error.strerror}; choose {hint}") from None

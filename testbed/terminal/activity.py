@@ -15,32 +15,32 @@ from rich.text import Text
 
 from testbed.record.progress import Progress
 
-LINES = 3
+NUM_LINES = 3
 """Number of lines per run, one for each heading."""
-ALIKE, DIFFERENT = 2, 25
+MIN_SPREAD, MAX_SPREAD = 2, 25
 """Thresholds in percentage points: adjacent workers are always grouped within the first, never beyond the second."""
-HEADS = {"samples": "samples %", "computing": "computing %", "fullest": "links %"}
+HEADINGS = {"samples": "samples %", "computing": "computing %", "fullest": "links %"}
 """Line heading for each `Progress` field. Sample counts are relative to the fastest worker."""
 
 
-def doing(progress: Progress, width: int) -> list[Text]:
+def render_activity(progress: Progress, width: int) -> list[Text]:
     """Render the activity of a run in `NUM_LINES` lines, or none before the first training step."""
     fastest = max(progress.samples.values(), default=0)
     if progress.state != "training" or not fastest:
         return []
     name = f"{progress.label} {progress.seed}"
-    heading_width = max(map(len, HEADS.values()))
+    heading_width = max(map(len, HEADINGS.values()))
     max_width = width - len(name) - heading_width - 4
     samples = {worker: count / fastest for worker, count in progress.samples.items()}
     fields = {
-        "samples": folded(samples, progress.dead, max_width),
-        "computing": folded(progress.computing, progress.dead, max_width),
+        "samples": format_percentages(samples, progress.dead, max_width),
+        "computing": format_percentages(progress.computing, progress.dead, max_width),
         "fullest": ", ".join(f"{port} {min(100, _to_percent(load))}" for port, load in progress.fullest.items()),
     }
     lines = []
     for index, (key, text) in enumerate(fields.items()):
         line = Text(f"{'' if index else name:<{len(name)}}", no_wrap=True, overflow="ellipsis")
-        line.append(f"  {HEADS[key]:<{heading_width}}  ", style="dim").append(text or "-")
+        line.append(f"  {HEADINGS[key]:<{heading_width}}  ", style="dim").append(text or "-")
         line.highlight_words(["dead"], "bold red")
         lines.append(line)
     return lines
@@ -70,7 +70,7 @@ class _Group(NamedTuple):
         return f"{names} {self.low}" + (f" to {self.high}" if self.low < self.high else "")
 
 
-def folded(fractions: Mapping[str, float], dead: Collection[str], max_width: int) -> str:
+def format_percentages(fractions: Mapping[str, float], dead: Collection[str], max_width: int) -> str:
     """Format per-worker percentages on one line, such as "w1 100, w2..w4 60 to 65, w5 dead".
 
     Merges the most similar neighbours until the line fits in `max_width`. If they differ too much, falls back to the
@@ -82,9 +82,9 @@ def folded(fractions: Mapping[str, float], dead: Collection[str], max_width: int
         spreads = [group.measure_spread(other) for group, other in pairwise(groups)]
         closest = min(spreads, default=math.inf)
         line = ", ".join(map(str, groups))
-        if closest > ALIKE and len(line) <= max_width:
+        if closest > MIN_SPREAD and len(line) <= max_width:
             return line
-        if closest > DIFFERENT:
+        if closest > MAX_SPREAD:
             break
         index = spreads.index(closest)
         groups[index : index + 2] = [groups[index].merge(groups[index + 1])]

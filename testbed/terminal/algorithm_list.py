@@ -14,17 +14,17 @@ from rich.text import Text
 from testbed.node.algorithm_info import AlgorithmDescription
 
 
-def json_of(algorithms: Iterable[AlgorithmDescription]) -> str:
+def format_json(algorithms: Iterable[AlgorithmDescription]) -> str:
     """Serialise algorithm descriptions as JSON."""
     return json.dumps([dataclasses.asdict(info) for info in algorithms], indent=1, ensure_ascii=False, default=str)
 
 
-def listed(algorithms: Iterable[AlgorithmDescription]) -> RenderableType:
+def render_algorithms(algorithms: Iterable[AlgorithmDescription]) -> RenderableType:
     """Render a summary of each algorithm."""
     return Group(*(_render_summary(info) for info in algorithms))
 
 
-def in_full(algorithms: Iterable[AlgorithmDescription]) -> RenderableType:
+def render_details(algorithms: Iterable[AlgorithmDescription]) -> RenderableType:
     """Render the summary and module docstring of each algorithm."""
     return Group(*(Group(_render_summary(info), Padding(_reflow(info.text), (0, 0, 0, 2))) for info in algorithms))
 

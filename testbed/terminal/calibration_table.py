@@ -6,14 +6,14 @@ from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.measures.sim_caveats import signed
-from testbed.record.calibration import Calibration, Compared
+from testbed.analysis.measures.sim_caveats import format_signed_percent
+from testbed.record.calibration import Calibration, EventTiming
 
 TOLERANCE = 0.10
 """Relative timing error above which simulated times are considered unreliable."""
 
 
-def calibration_table(calibration: Calibration) -> Table:
+def build_calibration_table(calibration: Calibration) -> Table:
     """Build a table of the times on both engines, highlighting errors above `TOLERANCE`."""
     table = Table(
         title=Text(f"{calibration.experiment}: sim vs virtual engine, seed {calibration.seed}"),
@@ -33,7 +33,7 @@ def calibration_table(calibration: Calibration) -> Table:
     return table
 
 
-def _format_row(row: Compared, goal: str, *, first: bool) -> list[Text]:
+def _format_row(row: EventTiming, goal: str, *, first: bool) -> list[Text]:
     if row.kind == "target":
         description = f"time to {goal}"
     else:
@@ -43,7 +43,7 @@ def _format_row(row: Compared, goal: str, *, first: bool) -> list[Text]:
     return [Text(row.label if first else "", style="bold"), Text(description), *map(Text, times), _format_error(row)]
 
 
-def _format_error(row: Compared) -> Text:
+def _format_error(row: EventTiming) -> Text:
     if row.error is None:
         return Text("-" if row.sim == row.virtual else "!", style="" if row.sim == row.virtual else "bold red")
-    return Text(signed(row.error), style="bold red" if abs(row.error) > TOLERANCE else "")
+    return Text(format_signed_percent(row.error), style="bold red" if abs(row.error) > TOLERANCE else "")

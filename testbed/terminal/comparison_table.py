@@ -6,27 +6,27 @@ from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.measures.bootstrap import interval_name
+from testbed.analysis.measures.bootstrap import describe_interval
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
 from testbed.analysis.text.headline import (
-    NOTHING,
-    joules,
-    megabytes,
-    score_notes,
-    seconds,
-    short_factor,
-    three_digits,
-    time_notes,
+    MISSING,
+    format_joules,
+    format_megabytes,
+    format_number,
+    format_score_range,
+    format_seconds,
+    format_short_speedup,
+    format_time_range,
 )
 from testbed.analysis.text.scores import format_score_note, format_score_table
 from testbed.record.scale_error import format_scale_warning
 from testbed.spec.metric import ACCURACY
 
-WHOLE_NAME = 20
+MAX_UNWRAPPED_NAME = 20
 """Algorithm names up to this length are never wrapped; on a narrow terminal, ranges wrap instead."""
 
 
-def table(summary: Summary) -> Table:
+def build_comparison_table(summary: Summary) -> Table:
     """Build the result table, fastest algorithm first, with a legend and warnings below it.
 
     Details go on the second line of each row so that the table fits a narrow terminal.
@@ -42,7 +42,7 @@ def table(summary: Summary) -> Table:
         leading=1,
     )
     longest = max((len(row.algorithm) for row in summary.algorithms), default=0)
-    grid.add_column(Text("algorithm"), overflow="fold", no_wrap=longest <= WHOLE_NAME, min_width=10)
+    grid.add_column(Text("algorithm"), overflow="fold", no_wrap=longest <= MAX_UNWRAPPED_NAME, min_width=10)
     time, final = f"time\nto {summary.short_goal}", f"final\n{summary.metric.name}"
     sent = "MB sent" + ",\nenergy" * _has_energy(summary)
     epoch = ["s per\nepoch"] * _has_epochs(summary)
@@ -56,7 +56,7 @@ def table(summary: Summary) -> Table:
     return grid
 
 
-def score_table(summary: Summary) -> Table | None:
+def build_score_table(summary: Summary) -> Table | None:
     """Build the table of consensus and per-worker scores, or return None without decentralised methods."""
     if not (rows := format_score_table(summary)):
         return None
@@ -79,20 +79,35 @@ def _has_epochs(summary: Summary) -> bool:
 
 def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     """Return one algorithm's cells, in the order of the headings."""
-    metric, final, phases = summary.metric, row.final, row.shares
-    scores = [NOTHING] if final is None else [metric.shown(final.middle, 1), *score_notes(metric, final, row.seeds)]
+    metric, final, phases = summary.metric, row.final, row.phase_fractions
+    scores = (
+        [MISSING]
+        if final is None
+        else [metric.format_value(final.value, 1), *format_score_range(metric, final, row.seeds)]
+    )
     if row.replicas is not None:
-        scores += [f"worst {metric.shown(row.replicas.worst, 1).rstrip(' %')}", f"dist. {row.replicas.distance:.2g}"]
-    energy = [] if row.energy is None else [joules(row.energy.to_target.middle), f"of {joules(row.energy.whole)}"]
+        scores += [
+            f"worst {metric.format_value(row.replicas.worst, 1).rstrip(' %')}",
+            f"dist. {row.replicas.distance:.2g}",
+        ]
+    energy = (
+        []
+        if row.energy is None
+        else [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]
+    )
     return [
         _stack(Text(row.algorithm, style="bold"), f"{row.seeds} seed{'s' if row.seeds != 1 else ''}"),
-        _stack(Text(seconds(row.time.middle, row.limit), style="bold"), *time_notes(row)),
-        *[_stack(Text(NOTHING if row.epoch is None else three_digits(row.epoch.middle)))] * _has_epochs(summary),
-        _stack(Text("control" if row.control else short_factor(row.speedup))),
-        _stack(Text(megabytes(row.payload_to_target)), "" if row.control else f"of {megabytes(row.payload)}", *energy),
+        _stack(Text(format_seconds(row.time.value, row.limit), style="bold"), *format_time_range(row)),
+        *[_stack(Text(MISSING if row.epoch is None else format_number(row.epoch.value)))] * _has_epochs(summary),
+        _stack(Text("control" if row.control else format_short_speedup(row.speedup))),
+        _stack(
+            Text(format_megabytes(row.payload_to_target)),
+            "" if row.control else f"of {format_megabytes(row.payload)}",
+            *energy,
+        ),
         _stack(Text(_format_integer(row.rounds)), _format_integer(row.samples)),
         _stack(Text(scores[0]), *scores[1:]),
-        _stack(Text(NOTHING if phases is None else "/".join(f"{100 * s:.0f}" for s in phases.values()) + "%")),
+        _stack(Text(MISSING if phases is None else "/".join(f"{100 * s:.0f}" for s in phases.values()) + "%")),
     ]
 
 
@@ -104,7 +119,7 @@ def _stack(cell: Text, *details: str) -> Text:
 
 
 def _format_integer(value: float | None) -> str:
-    return NOTHING if value is None else f"{value:,.0f}"
+    return MISSING if value is None else f"{value:,.0f}"
 
 
 def _format_legend(summary: Summary) -> str:
@@ -112,7 +127,7 @@ def _format_legend(summary: Summary) -> str:
     seeds = max((row.seeds for row in summary.algorithms), default=1)
     has_interval = any(row.speedup and row.speedup.interval for row in summary.algorithms)
     notes = {
-        f"Medians (last two columns: means) with {interval_name(seeds)}.": seeds > 1,
+        f"Medians (last two columns: means) with {describe_interval(seeds)}.": seeds > 1,
         f"Speedup over {summary.baseline}{'; [95% confidence interval]' if has_interval else ''}.": len(summary.ranked)
         > 1,
         'Counts are up to the target ("of": whole run).': True,
@@ -125,13 +140,13 @@ def _format_legend(summary: Summary) -> str:
 def _list_notes(summary: Summary) -> list[str]:
     """Return the legend, followed by one line per warning."""
     notes = [_format_legend(summary)]
-    if summary.ends:
+    if summary.end_times:
         notes.append("Runs stop early, so final scores and totals cover different durations.")
-    if summary.truth:
-        notes.append(f"Simulated times. {summary.truth}.")
-    notes += summary.unlike
+    if summary.sim_caveat:
+        notes.append(f"Simulated times. {summary.sim_caveat}.")
+    notes += summary.version_warnings
     notes += [f"{line}." for line in summary.payload_warnings]
-    notes += [f"Not counted: {run}" for run in summary.lost]
+    notes += [f"Not counted: {run}" for run in summary.excluded]
     notes += [f"Degraded: {run}" for run in summary.degraded]
     if scaling := format_scale_warning(summary.scale_errors):
         notes.append(f"{scaling}.")

@@ -9,18 +9,18 @@ from typing import Literal
 
 from rich.console import Console, RenderableType
 
-out = Console()
+CONSOLE = Console()
 LogLevel = Literal["debug", "info", "warning", "error"]
 
 
-def say(text: str) -> None:
+def echo(text: str) -> None:
     """Print text, word-wrapped if stdout is a terminal."""
-    out.print(text, markup=False, highlight=False, soft_wrap=not out.is_terminal)
+    CONSOLE.print(text, markup=False, highlight=False, soft_wrap=not CONSOLE.is_terminal)
 
 
-def say_whole(text: str) -> None:
+def echo_unwrapped(text: str) -> None:
     """Print a path or a command without wrapping it, so that it can be copied."""
-    out.print(text, markup=False, highlight=False, soft_wrap=True)
+    CONSOLE.print(text, markup=False, highlight=False, soft_wrap=True)
 
 
 def show(content: RenderableType) -> None:
@@ -29,10 +29,10 @@ def show(content: RenderableType) -> None:
     if console.is_terminal:
         console.print(content, highlight=False)
     else:
-        print(as_text(content, console.width))
+        print(render_plain(content, console.width))
 
 
-def as_text(content: RenderableType, width: int = 100) -> str:
+def render_plain(content: RenderableType, width: int = 100) -> str:
     """Render content as plain text of at most `width` columns, without trailing whitespace."""
     stream = StringIO()
     Console(file=stream, width=width, color_system=None, force_terminal=False).print(content, highlight=False)
@@ -46,7 +46,7 @@ class _ConsoleHandler(logging.Handler):
         print(record.getMessage(), file=sys.stderr if record.levelno >= logging.WARNING else sys.stdout, flush=True)
 
 
-def print_log() -> None:
+def configure_logging() -> None:
     """Install the default handler on the `testbed` logger."""
     log = logging.getLogger("testbed")
     if not any(isinstance(handler, _ConsoleHandler) for handler in log.handlers):

@@ -9,11 +9,11 @@ from typing import Any
 
 from typer.core import TyperCommand, TyperGroup
 
-UNCUT = 1000
+MAX_SUMMARY_LENGTH = 1000
 """Length limit for command summaries, high enough to disable truncation."""
 _MAX_NAME_WIDTH = 30
 """Width above which Click moves a description to the next line."""
-MANY = 9
+MIN_SECTIONED_PARAMS = 9
 """Minimum number of parameters for which a command's options are grouped into sections."""
 
 
@@ -21,10 +21,10 @@ class Heading(StrEnum):
     """Sections of `testbed --help`, in display order."""
 
     RUN = "Run and compare"
-    WRITE = "Create"
-    LOOK_UP = "Inspect"
+    CREATE = "Create"
+    INSPECT = "Inspect"
     VALIDATE = "Validate"
-    MACHINE = "System"
+    SYSTEM = "System"
 
 
 class SectionedGroup(TyperGroup):
@@ -47,7 +47,11 @@ class SectionedGroup(TyperGroup):
         """Write the list of commands."""
         commands = [(name, self.commands[name]) for name in self.list_commands(ctx)]
         rows = [
-            (getattr(command, "rich_help_panel", None) or "Commands", name, command.get_short_help_str(UNCUT))
+            (
+                getattr(command, "rich_help_panel", None) or "Commands",
+                name,
+                command.get_short_help_str(MAX_SUMMARY_LENGTH),
+            )
             for name, command in commands
             if not command.hidden
         ]
@@ -59,7 +63,7 @@ class SectionedCommand(TyperCommand):
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the lists of arguments and options."""
-        if len(self.params) < MANY:
+        if len(self.params) < MIN_SECTIONED_PARAMS:
             super().format_options(ctx, formatter)
             return
         rows = []

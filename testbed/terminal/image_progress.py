@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from rich.console import Console
 
-from testbed.images.image import unpacked
+from testbed.images.image import prepare_image
 
 
 def unpack_image(name: str) -> None:
     """Unpack an image unless it is cached, showing progress on stderr."""
     with Console(stderr=True).status("") as status:
-        unpacked(name, lambda fraction: status.update(f"unpacking {name}: {fraction:.0%}"))
+        prepare_image(name, lambda fraction: status.update(f"unpacking {name}: {fraction:.0%}"))

@@ -10,21 +10,21 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.text.caption import span, unit_of
-from testbed.analysis.text.network import channel_in_words, headline, hosts_in_words, rate_in_words
+from testbed.analysis.text.caption import choose_rate_unit, format_range
+from testbed.analysis.text.network import describe_channel, describe_topology, format_hosts, format_rate
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
 from testbed.spec.network.topology import Topology
 
-MOST_ROWS = 30
+MAX_ROWS = 30
 """Maximum number of sites or links listed."""
-NOTHING = "\N{MIDDLE DOT}"
+EMPTY_CELL = "\N{MIDDLE DOT}"
 
 
-def summary(topology: Topology, width: int) -> RenderableType:
+def render_network(topology: Topology, width: int) -> RenderableType:
     """Render a description of a network in at most `width` columns."""
     network = topology.network
-    parts: list[RenderableType] = [Text(headline(topology), style="bold")]
+    parts: list[RenderableType] = [Text(describe_topology(topology), style="bold")]
     if topology.source:
         parts.append(Text(f"Source: {topology.source}"))
     if topology.lacks_rates:
@@ -33,12 +33,12 @@ def summary(topology: Topology, width: int) -> RenderableType:
         parts.append(Text("Links change during a run; the values below are the initial ones."))
     parts += [Text(), _render_sites(network)]
     num_pairs = len(network.sites) * (len(network.sites) - 1) // 2
-    if 0 < len(network.links) <= MOST_ROWS and len(network.links) < max(num_pairs, 4):  # the matrices cover full meshes
+    if 0 < len(network.links) <= MAX_ROWS and len(network.links) < max(num_pairs, 4):  # the matrices cover full meshes
         parts += [Text(), _render_links(network)]
     return Group(*parts, *_render_matrices(network, width))
 
 
-def listed(topologies: Iterable[Topology]) -> RenderableType:
+def build_network_table(topologies: Iterable[Topology]) -> RenderableType:
     """Build a table with one row per network."""
     table = _create_grid("name", "sites", "links", "workers", "source")
     for topology in topologies:
@@ -52,11 +52,11 @@ def _render_sites(network: Network) -> RenderableType:
     """Build a table of the sites with their hosts and LANs."""
     table = _create_grid("site", "hosts", "LAN link per host")
     host_sites = [site for site in network.sites if site.hosts]
-    for site in host_sites[:MOST_ROWS]:
-        lan = "unlimited" if site.lan == Channel() else channel_in_words(site.lan)
-        table.add_row(site.name, hosts_in_words(site), lan)
+    for site in host_sites[:MAX_ROWS]:
+        lan = "unlimited" if site.lan == Channel() else describe_channel(site.lan)
+        table.add_row(site.name, format_hosts(site), lan)
     omitted = [
-        (len(host_sites) - MOST_ROWS, "more with hosts"),
+        (len(host_sites) - MAX_ROWS, "more with hosts"),
         (len(network.sites) - len(host_sites), "without hosts"),
     ]
     for count, label in omitted:
@@ -68,8 +68,8 @@ def _render_sites(network: Network) -> RenderableType:
 def _render_links(network: Network) -> RenderableType:
     table = _create_grid("link", "forward (one-way)", "reverse")
     for link in network.links:
-        reverse = "same" if link.backward == link.forward else channel_in_words(link.backward)
-        table.add_row(f"{link.a} > {link.b}", channel_in_words(link.forward), reverse)
+        reverse = "same" if link.backward == link.forward else describe_channel(link.backward)
+        table.add_row(f"{link.a} > {link.b}", describe_channel(link.forward), reverse)
     return table
 
 
@@ -84,25 +84,25 @@ def _create_grid(*headings: str) -> Table:
 def _render_matrices(network: Network, width: int) -> list[RenderableType]:
     """Render the RTT and bottleneck bandwidth between the first hosts of each pair of sites."""
     sites = [site for site in network.sites if site.hosts]
-    pairs = [_pick_hosts(a, b) for a in sites[:MOST_ROWS] for b in sites[:MOST_ROWS]]
+    pairs = [_pick_hosts(a, b) for a in sites[:MAX_ROWS] for b in sites[:MAX_ROWS]]
     endpoints = [pair for pair in pairs if pair]
     if not endpoints:
         return []
     parts: list[RenderableType] = []
-    if len(sites) > MOST_ROWS:
-        parts += [Text(), Text(f"Between the first {MOST_ROWS} of the {len(sites)} sites with hosts:")]
-        sites = sites[:MOST_ROWS]
-    parts += _render_matrix("RTT in ms", sites, lambda a, b: 1e3 * routes.round_trip(network, a, b), width)
-    rates = [rate for a, b in endpoints if (rate := routes.bottleneck(network, a, b)) is not None]
+    if len(sites) > MAX_ROWS:
+        parts += [Text(), Text(f"Between the first {MAX_ROWS} of the {len(sites)} sites with hosts:")]
+        sites = sites[:MAX_ROWS]
+    parts += _render_matrix("RTT in ms", sites, lambda a, b: 1e3 * routes.compute_rtt(network, a, b), width)
+    rates = [rate for a, b in endpoints if (rate := routes.get_bottleneck_rate(network, a, b)) is not None]
     if any(link.lacks_rate for link in network.links):
         return parts
     if len(set(rates)) == 1 and len(rates) == len(endpoints):
-        parts += [Text(), Text(f"Bottleneck bandwidth: {rate_in_words(rates[0])} for all pairs.", style="bold")]
+        parts += [Text(), Text(f"Bottleneck bandwidth: {format_rate(rates[0])} for all pairs.", style="bold")]
     elif rates:
-        size, unit = unit_of(min(rates))
+        size, unit = choose_rate_unit(min(rates))
 
         def compute_bandwidth(a: str, b: str) -> float | None:
-            rate = routes.bottleneck(network, a, b)
+            rate = routes.get_bottleneck_rate(network, a, b)
             return None if rate is None else rate / size
 
         parts += _render_matrix(f"Bottleneck bandwidth in {unit}, from row to column", sites, compute_bandwidth, width)
@@ -124,7 +124,7 @@ def _render_matrix(
     for a in sites:
         ends = [_pick_hosts(a, b) for b in sites]
         values = [measure(*pair) if pair else None for pair in ends]
-        cells.append([NOTHING if number is None else span([number]) for number in values])
+        cells.append([EMPTY_CELL if number is None else format_range([number]) for number in values])
     names = [f"{number} {site.name}" for number, site in enumerate(sites, 1)]
     name_width = max(map(cell_len, names))
     widest = max(len(cell) for row in cells for cell in row)

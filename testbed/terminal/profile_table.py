@@ -13,7 +13,7 @@ from rich.text import Text
 from testbed.spec.sections.profiles import Profile
 
 
-def listed(profiles: Mapping[str, Profile]) -> RenderableType:
+def render_profiles(profiles: Mapping[str, Profile]) -> RenderableType:
     """Render the step time, power and published throughput of each profile, grouped by source."""
     groups = groupby(profiles.items(), key=lambda entry: entry[1].source)
     return Group(*(_render_group(source, dict(entries)) for source, entries in groups))
@@ -23,7 +23,7 @@ def _render_group(source: str, profiles: Mapping[str, Profile]) -> RenderableTyp
     rows = Table.grid(padding=(0, 2, 0, 0))
     for name, profile in profiles.items():
         published = ", ".join(f"{rate:g}/s at {batch}" for batch, rate in (profile.samples_per_s or {}).items())
-        costs = [str(profile.per_sample)] if profile.tells_time else []
+        costs = [str(profile.step_model)] if profile.has_step_time else []
         if profile.energy is not None:
             costs.append(f"{profile.energy.computing:g} W computing, {profile.energy.waiting:g} W idle")
         rows.add_row(Text(name, style="bold"), "; ".join(costs), Text(published, style="dim"))

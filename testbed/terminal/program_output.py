@@ -10,33 +10,33 @@ from typing import TYPE_CHECKING
 from testbed.analysis.text.formatting import format_count
 
 if TYPE_CHECKING:
-    from testbed.engines.programs.supervisor import Line, Outcome
+    from testbed.engines.programs.supervisor import Outcome, OutputLine
 
 
-def printer(names: Sequence[str]) -> Callable[[Line], None]:
+def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
     """Return a function that prints output lines, prefixed with the process name if there are several processes."""
     width = max(map(len, names)) if len(names) > 1 else 0
 
-    def show(line: Line) -> None:
+    def show(line: OutputLine) -> None:
         prefix = f"{line.name:{width}} | " if width else ""
         print(prefix + line.text, file=sys.stderr if line.error else sys.stdout, flush=True)
 
     return show
 
 
-def ending(outcome: Outcome) -> str:
+def format_outcome(outcome: Outcome) -> str:
     """Summarise the exit status, virtual time and traffic of the programs."""
-    failed = [f"{name} ({_format_exit_code(code)})" for name, code in outcome.codes.items() if code]
+    failed = [f"{name} ({_format_exit_code(code)})" for name, code in outcome.exit_codes.items() if code]
     parts = [f"failed: {', '.join(failed)}"] if failed else []
     if outcome.running:
-        parts.append(f"still running: {', '.join(outcome.running)}" + (f"; {outcome.fault}" if outcome.fault else ""))
-    elif outcome.fault:
-        parts.append(outcome.fault)
+        parts.append(f"still running: {', '.join(outcome.running)}" + (f"; {outcome.error}" if outcome.error else ""))
+    elif outcome.error:
+        parts.append(outcome.error)
     if not parts:
-        elapsed = max(outcome.times.values())
-        parts = [f"{format_count(len(outcome.codes), 'program')} ended after {elapsed:.6g} s of virtual time"]
-    if outcome.sent is not None:
-        parts.append(f"{outcome.sent / 1e6:.3g} MB crossed the links between sites")
+        elapsed = max(outcome.exit_times.values())
+        parts = [f"{format_count(len(outcome.exit_codes), 'program')} ended after {elapsed:.6g} s of virtual time"]
+    if outcome.total_bytes is not None:
+        parts.append(f"{outcome.total_bytes / 1e6:.3g} MB crossed the links between sites")
     return "; ".join(parts)
 
 

@@ -16,8 +16,8 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.durations import in_words
-from testbed.analysis.measures.run_status import outcome
+from testbed.analysis.durations import format_duration
+from testbed.analysis.measures.run_status import get_display_status
 from testbed.record.progress import Progress
 from testbed.spec.metric import ACCURACY, Metric
 
@@ -25,43 +25,43 @@ log = logging.getLogger(__name__)
 
 FINAL_STATES = ("done", "failed")
 COLOURS = {"done": "green", "failed": "bold red", "training": "cyan", "evaluating": "cyan"}
-DROPPED_FIRST = {"failed": 1, "done": 2}
+HIDE_PRIORITY = {"failed": 1, "done": 2}
 """Priority for hiding rows when the table does not fit. The highest value is hidden first."""
-PLAIN_EVERY = 30.0
+STATUS_INTERVAL = 30.0
 """Wall-clock seconds between periodic status lines when there is no terminal."""
-REASONS = 3
+MAX_FAILURES = 3
 """Number of recent failures explained below the table."""
-FRAME = 6 + REASONS
+RESERVED_LINES = 6 + MAX_FAILURES
 """Terminal lines reserved for the table's frame and caption, and for the prompt."""
 
 
-def time_passed(progress: Progress, horizon: float) -> str:
+def format_elapsed(progress: Progress, horizon: float) -> str:
     """Format the elapsed time of a run and its fraction of the horizon, such as "23.4 s (20%)"."""
     return f"{progress.time:.1f} s ({100 * progress.time / horizon:.0f}%)" if horizon > 0 else "-"
 
 
-def score(progress: Progress, metric: Metric) -> str:
+def format_latest_score(progress: Progress, metric: Metric) -> str:
     """Format the most recent score."""
-    return "-" if progress.score is None else metric.shown(progress.score, 1)
+    return "-" if progress.score is None else metric.format_value(progress.score, 1)
 
 
-def speed(progress: Progress) -> str:
+def format_speed(progress: Progress) -> str:
     """Format the ratio of virtual time to wall-clock time, or "-" before the run starts."""
     if progress.machine_seconds <= 0 or progress.time <= 0:
         return "-"
     return f"{progress.time / progress.machine_seconds:.1f}x"
 
 
-def plain_line(progress: Progress, horizon: float, metric: Metric = ACCURACY) -> str:
+def format_progress(progress: Progress, horizon: float, metric: Metric = ACCURACY) -> str:
     """Format the progress of a run on one line."""
-    state, detail = outcome(progress.state, progress.detail)
+    state, detail = get_display_status(progress.state, progress.detail)
     fields = [
         f"{progress.label} seed {progress.seed}: {state}",
-        time_passed(progress, horizon),
-        f"{metric.name} {score(progress, metric)}",
+        format_elapsed(progress, horizon),
+        f"{metric.name} {format_latest_score(progress, metric)}",
         f"{progress.sent_bytes / 1e6:.1f} MB on links",
         f"{progress.machine_seconds:.1f} s wall-clock",
-        speed(progress),
+        format_speed(progress),
     ]
     return ", ".join(fields) + (f" - {_join_lines(detail)}" if detail else "")
 
@@ -126,12 +126,12 @@ class LiveView:
             if self._console.is_terminal:
                 return  # redrawn by Rich's refresh thread
             if previous is None or previous.state != progress.state:
-                line = plain_line(progress, self._horizon, self._metric)
+                line = format_progress(progress, self._horizon, self._metric)
                 if progress.state in FINAL_STATES:
                     self._console.out(line, highlight=False)
                 else:
                     log.debug("%s", line)
-            if (now := self._clock()) - self._last_summary >= PLAIN_EVERY:
+            if (now := self._clock()) - self._last_summary >= STATUS_INTERVAL:
                 self._last_summary = now
                 self._console.out(
                     self._format_status(list(self._latest.values()), len(self._latest))[0], highlight=False
@@ -141,7 +141,7 @@ class LiveView:
         """Render the table, hiding finished runs first if the terminal is too short."""
         with self._lock:
             runs = list(self._latest.values())
-        shown = visible(runs, max(1, self._console.size.height - FRAME))
+        shown = select_visible(runs, max(1, self._console.size.height - RESERVED_LINES))
         table = Table(box=SIMPLE_HEAD, padding=(0, 1, 0, 0), caption_justify="left")
         table.caption = Text("\n".join(self._format_status(runs, len(shown))), overflow="ellipsis", no_wrap=True)
         table.add_column("algorithm", style="bold")
@@ -150,7 +150,7 @@ class LiveView:
         for heading in (self._time_heading, self._metric.name, "MB on links", "elapsed", "speed"):
             table.add_column(heading, justify="right", no_wrap=True)
         for run in shown:
-            status, detail = outcome(run.state, run.detail)
+            status, detail = get_display_status(run.state, run.detail)
             state = Text(status, style=COLOURS.get(status, "yellow"), no_wrap=True, overflow="ellipsis")
             if detail and status not in ("failed", "stopped"):
                 state.append(f" {_join_lines(detail)}", style="dim")
@@ -158,28 +158,28 @@ class LiveView:
                 Text(run.label),
                 str(run.seed),
                 state,
-                time_passed(run, self._horizon),
-                score(run, self._metric),
+                format_elapsed(run, self._horizon),
+                format_latest_score(run, self._metric),
                 f"{run.sent_bytes / 1e6:.1f}",
                 f"{run.machine_seconds:.1f} s",
-                speed(run),
+                format_speed(run),
             )
         return table
 
     def _format_status(self, runs: list[Progress], num_shown: int) -> list[str]:
         """Return a summary such as "5 of 12 runs done, 1 failed, 3 not shown", followed by the latest failures."""
-        states = [outcome(run.state, run.detail)[0] for run in runs]
+        states = [get_display_status(run.state, run.detail)[0] for run in runs]
         total = "" if self._total is None else f" of {self._total}"
         text = f"{states.count('done')}{total} runs done"
         text += "".join(f", {count} {state}" for state in ("failed", "stopped") if (count := states.count(state)))
         text += f", {len(runs) - num_shown} not shown" if num_shown < len(runs) else ""
         remaining = self._estimate_remaining()
-        text += f", about {in_words(remaining)} left" if remaining else ""
-        failed = [run for run, state in zip(runs, states, strict=True) if state == "failed"][-REASONS:]
+        text += f", about {format_duration(remaining)} left" if remaining else ""
+        failed = [run for run, state in zip(runs, states, strict=True) if state == "failed"][-MAX_FAILURES:]
         return [text, *(f"{run.label} seed {run.seed}: {_join_lines(run.detail)}" for run in failed)]
 
 
-def visible(runs: list[Progress], rows: int) -> list[Progress]:
+def select_visible(runs: list[Progress], rows: int) -> list[Progress]:
     """Select at most `rows` runs, preserving their order. Prefer active runs, then failed runs."""
-    order = sorted(range(len(runs)), key=lambda i: DROPPED_FIRST.get(runs[i].state, 0))
+    order = sorted(range(len(runs)), key=lambda i: HIDE_PRIORITY.get(runs[i].state, 0))
     return [runs[i] for i in sorted(order[:rows])]

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 BARS = "▁▂▃▄▅▆▇█"
 
 
-def sparkline(
+def render_sparkline(
     curves: Sequence[Sequence[tuple[float, float]]], until: float, width: int, low: float, high: float
 ) -> str:
     """Render the mean of several (time, value) step functions from 0 to `until`, in `width` columns.

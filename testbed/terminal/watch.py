@@ -15,30 +15,30 @@ from pathlib import Path
 from rich.console import Console, Group
 from rich.text import Text
 
-from testbed.analysis.durations import in_words
+from testbed.analysis.durations import format_duration
 from testbed.record.progress import Progress
-from testbed.record.progress_file import Command, Report, reports_below
+from testbed.record.progress_file import Command, Report, find_reports
 from testbed.record.run_dir import RunFolder
 from testbed.spec.metric import METRICS
-from testbed.terminal.activity import LINES, doing
-from testbed.terminal.progress import COLOURS, FINAL_STATES, FRAME, LiveView
-from testbed.terminal.sparkline import sparkline
+from testbed.terminal.activity import NUM_LINES, render_activity
+from testbed.terminal.progress import COLOURS, FINAL_STATES, RESERVED_LINES, LiveView
+from testbed.terminal.sparkline import render_sparkline
 
-CURVE = 40
+CURVE_WIDTH = 40
 """Sparkline width in columns."""
-ROWS = 4
+MIN_ROWS = 4
 """Number of table rows that take priority over the activity lines."""
 
 
 @dataclass(frozen=True)
-class Watched:
+class CommandStatus:
     """Progress of one command on one experiment."""
 
     experiment: str
     command: Command
     reports: tuple[Report, ...]
     """Latest report of each started run."""
-    lives: bool
+    alive: bool
     seconds: float
     """Elapsed wall-clock time."""
     killed: bool = False
@@ -50,32 +50,36 @@ class Watched:
         return [report.progress for report in self.reports]
 
     @property
-    def going(self) -> bool:
+    def active(self) -> bool:
         """Whether the process is alive and has unfinished runs."""
-        return self.lives and sum(run.state in FINAL_STATES for run in self.progress) < self.command.runs
+        return self.alive and sum(run.state in FINAL_STATES for run in self.progress) < self.command.runs
 
     @property
-    def left(self) -> float | None:
+    def remaining(self) -> float | None:
         """Remaining seconds as estimated by the command, or None if there is no estimate yet."""
         latest = max(self.reports, key=lambda report: report.written)
         return None if latest.left is None else max(0.0, latest.left - (time.time() - latest.written))
 
-    def headline(self) -> str:
+    def format_headline(self) -> str:
         """Format the status, such as "quickstart: 3 of 6 runs ended after 41 s, about 40 s left"."""
-        return f"{self.experiment}: {self.in_words()}"
+        return f"{self.experiment}: {self.describe()}"
 
-    def in_words(self) -> str:
+    def describe(self) -> str:
         """Format the status without the experiment name."""
         ended = sum(run.state in FINAL_STATES for run in self.progress)
-        text = f"{ended} of {self.command.runs} runs ended after {in_words(self.seconds)}"
-        if not self.lives and ended < self.command.runs:
+        text = f"{ended} of {self.command.runs} runs ended after {format_duration(self.seconds)}"
+        if not self.alive and ended < self.command.runs:
             return f"{text}; the process has exited"
-        return text + (f", about {in_words(self.left)} left" if self.going and self.left is not None else "")
+        return text + (
+            f", about {format_duration(self.remaining)} left" if self.active and self.remaining is not None else ""
+        )
 
-    def shown(self, console: Console, height: int) -> Group:
+    def render(self, console: Console, height: int) -> Group:
         """Render the headline, progress table, sparklines and activity in about `height` lines."""
         footer = self._render_curves()
-        footer += self._render_activity(console.width, height - 1 - len(footer) - FRAME - min(ROWS, len(self.reports)))
+        footer += self._render_activity(
+            console.width, height - 1 - len(footer) - RESERVED_LINES - min(MIN_ROWS, len(self.reports))
+        )
         metric = METRICS[self.reports[0].metric]
         viewport = Console(force_terminal=True, width=console.width, height=max(1, height - len(footer) - 1))
         view = LiveView(self.reports[0].horizon, self.command.runs, viewport, metric=metric)
@@ -83,12 +87,12 @@ class Watched:
             view.update(run)
         table = view.render()
         table.show_edge = False
-        return Group(Text(self.headline(), style="bold"), table, *footer, Text())
+        return Group(Text(self.format_headline(), style="bold"), table, *footer, Text())
 
     def _render_activity(self, width: int, lines: int) -> list[Text]:
         """Render the worker and link activity of as many active runs as fit in `lines`."""
-        blocks = [block for run in self.progress if (block := doing(run, width))]
-        return [line for block in blocks[: max(0, lines // LINES)] for line in block]
+        blocks = [block for run in self.progress if (block := render_activity(run, width))]
+        return [line for block in blocks[: max(0, lines // NUM_LINES)] for line in block]
 
     def _render_curves(self) -> list[Text]:
         """Render a sparkline of each algorithm's mean score over virtual time."""
@@ -102,22 +106,24 @@ class Watched:
             return []
         metric, clip = METRICS[self.reports[0].metric], len(values) // 10
         # Clip the worst 10%: the initial scores would otherwise flatten the rest of the curve.
-        low, high = (values[clip], values[-1]) if metric.rises else (values[0], values[-1 - clip])
+        low, high = (values[clip], values[-1]) if metric.higher_is_better else (values[0], values[-1 - clip])
         label_width = max(map(len, by_label))
         lines = []
         for label, curves in by_label.items():
             text = Text(f"{label:<{label_width}} ", no_wrap=True, overflow="ellipsis")
-            text.append(sparkline(curves, self.reports[0].horizon, CURVE, low, high), style=COLOURS["training"])
+            text.append(
+                render_sparkline(curves, self.reports[0].horizon, CURVE_WIDTH, low, high), style=COLOURS["training"]
+            )
             last_time = max(curve[-1][0] for curve in curves)
             latest = [curve[-1][1] for curve in curves if curve[-1][0] == last_time]
-            lines.append(text.append(f" {metric.shown(sum(latest) / len(latest), 1)}"))
+            lines.append(text.append(f" {metric.format_value(sum(latest) / len(latest), 1)}"))
         return lines
 
 
-def look(folder: Path) -> list[Watched]:
+def scan_commands(folder: Path) -> list[CommandStatus]:
     """Return the status of every command that has written progress files under `folder`."""
     by_command = defaultdict(list)
-    for path, report in reports_below(folder.resolve()):
+    for path, report in find_reports(folder.resolve()):
         by_command[report.command].append((report, RunFolder(path)))
     statuses = []
     for command, runs in by_command.items():
@@ -128,7 +134,9 @@ def look(folder: Path) -> list[Watched]:
         reports = [_mark_killed(report) if dead else report for (report, _), dead in zip(runs, orphaned, strict=True)]
         ended = sum(report.progress.state in FINAL_STATES for report in reports) == command.runs
         end = time.time() if alive and not ended else max(report.written for report in reports)
-        statuses.append(Watched(experiment.name, command, tuple(reports), alive, end - command.began, any(orphaned)))
+        statuses.append(
+            CommandStatus(experiment.name, command, tuple(reports), alive, end - command.began, any(orphaned))
+        )
     return statuses
 
 

@@ -21,15 +21,17 @@ class Tracker:
     """Packages that the exporter imports."""
     requirement: str
     """The pip requirement that provides `packages`."""
-    view: str
+    view_command: str
     """Command template for viewing the export in `{folder}`."""
 
     def require_packages(self) -> None:
         """Raise UserError if a package is missing."""
         if any(find_spec(package) is None for package in self.packages):
-            from testbed.engines.host.dependencies import install
+            from testbed.engines.host.dependencies import format_install_command
 
-            raise UserError(f"--to {self.name} needs {self.requirement}; install it with: {install(self.requirement)}")
+            raise UserError(
+                f"--to {self.name} needs {self.requirement}; install it with: {format_install_command(self.requirement)}"
+            )
 
     def write(self, runs: Sequence[TrackedRun], folder: Path) -> None:
         """Export runs to a directory.

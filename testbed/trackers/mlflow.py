@@ -19,10 +19,10 @@ from testbed.trackers.tracked_run import CURVES, TrackedRun
 if TYPE_CHECKING:
     from mlflow.tracking import MlflowClient
 
-STORE = "mlflow.db"
-KEY = "testbed.run"
+STORE_FILE = "mlflow.db"
+RUN_TAG = "testbed.run"
 """Tag that identifies a run across exports."""
-MOST = 50_000
+MAX_RESULTS = 50_000
 """Maximum number of results of an MLflow search."""
 
 
@@ -36,29 +36,31 @@ def write(runs: Sequence[TrackedRun], folder: Path) -> None:
 
     folder.mkdir(parents=True, exist_ok=True)
     try:
-        with closing(sqlite3.connect(folder / STORE)) as store:  # MLflow retries an unreadable store for minutes
+        with closing(sqlite3.connect(folder / STORE_FILE)) as store:  # MLflow retries an unreadable store for minutes
             store.execute("PRAGMA schema_version")
         _write_experiments(runs, folder)
     except (MlflowException, SQLAlchemyError, sqlite3.Error) as error:
         cause = str(error).partition("\n")[0].rstrip(".")
-        raise UserError(f"{folder / STORE} cannot be written: {cause}; choose another directory with --into") from None
+        raise UserError(
+            f"{folder / STORE_FILE} cannot be written: {cause}; choose another directory with --into"
+        ) from None
 
 
 def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
     from mlflow.tracking import MlflowClient
 
-    client = MlflowClient(f"sqlite:///{folder.resolve() / STORE}", registry_uri=str(folder.resolve()))
+    client = MlflowClient(f"sqlite:///{folder.resolve() / STORE_FILE}", registry_uri=str(folder.resolve()))
     for name in dict.fromkeys(run.experiment for run in runs):
         existing = client.get_experiment_by_name(name)
         if existing and existing.lifecycle_stage == "deleted":
             # The name stays reserved. Restoring the experiment also restores all its runs, so delete them again.
             client.restore_experiment(existing.experiment_id)
-            for restored in client.search_runs([existing.experiment_id], max_results=MOST):
+            for restored in client.search_runs([existing.experiment_id], max_results=MAX_RESULTS):
                 client.delete_run(restored.info.run_id)
         artifacts = (folder / "files").resolve().as_uri()
         experiment_id = existing.experiment_id if existing else client.create_experiment(name, artifacts)
-        stored = client.search_runs([experiment_id], max_results=MOST)
-        run_ids = {run.data.tags.get(KEY): run.info.run_id for run in stored}
+        stored = client.search_runs([experiment_id], max_results=MAX_RESULTS)
+        run_ids = {run.data.tags.get(RUN_TAG): run.info.run_id for run in stored}
         for run in runs:
             if run.experiment == name:
                 if run.name in run_ids:
@@ -69,8 +71,8 @@ def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
 def _write_run(run: TrackedRun, client: MlflowClient, experiment_id: str) -> None:
     from mlflow.entities import Metric, Param
 
-    start_ms, end_ms = (round(1000 * seconds) for seconds in (run.began, run.ended))
-    tags = {KEY: run.name, "algorithm": run.algorithm}
+    start_ms, end_ms = (round(1000 * seconds) for seconds in (run.start_time, run.end_time))
+    tags = {RUN_TAG: run.name, "algorithm": run.algorithm}
     run_id = client.create_run(experiment_id, start_ms, tags, run.name).info.run_id
     metrics = [
         Metric(name, point[name], round(start_ms + 1000 * point["time"]), int(point["samples"]))

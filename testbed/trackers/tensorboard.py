@@ -19,10 +19,12 @@ if TYPE_CHECKING:
 def write(runs: Sequence[TrackedRun], folder: Path) -> None:
     """Write runs to `folder`, replacing earlier exports of the same runs."""
     for run in runs:
-        _write_run(run, folder / run.experiment / run.part.replace("/", "-") / run.algorithm / f"seed={run.seed}")
+        _write_run(
+            run, folder / run.experiment / run.combination.replace("/", "-") / run.algorithm / f"seed={run.seed}"
+        )
     figures = {run.experiment: file for run in runs for file in run.files if file.suffix == ".png"}
     for experiment, figure in figures.items():
-        _write_figure(figure, folder / experiment / "comparison", runs[0].ended)
+        _write_figure(figure, folder / experiment / "comparison", runs[0].end_time)
 
 
 def _write_run(run: TrackedRun, folder: Path) -> None:
@@ -32,15 +34,15 @@ def _write_run(run: TrackedRun, folder: Path) -> None:
         for name in CURVES:
             if name in run.curve:
                 for point in run.curve.to_dict("records"):
-                    writer.add_scalar(name, point[name], int(point["samples"]), run.began + point["time"])
+                    writer.add_scalar(name, point[name], int(point["samples"]), run.start_time + point["time"])
         for name, value in run.results.items():
-            writer.add_scalar(f"results/{name}", value, 0, run.ended)
+            writer.add_scalar(f"results/{name}", value, 0, run.end_time)
         results = {f"results/{name}": value for name, value in run.results.items()}
         # TensorBoard applies the first schema that it finds to all runs. Without any, it derives one from all of
         # them, including those of other experiments in the same directory.
         _schema, *session = hparams(run.parameters, results)  # type: ignore[no-untyped-call]
         for summary in session:
-            writer.file_writer.add_summary(summary, walltime=run.ended)
+            writer.file_writer.add_summary(summary, walltime=run.end_time)
 
 
 def _write_figure(figure: Path, folder: Path, timestamp: float) -> None:

@@ -10,9 +10,9 @@ from typing import Any
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN, score_steps, with_payload, with_progress
+from testbed.analysis.measures.curves import RUN_KEY, add_bytes_sent, add_progress, compute_scores
 from testbed.analysis.measures.milestones import EPOCH, QUANTITIES, milestones
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results
 from testbed.record.run_dir import RunFolder
 from testbed.spec.metric import METRICS
@@ -31,11 +31,11 @@ class TrackedRun:
     """A run of one algorithm with one seed."""
 
     experiment: str
-    part: str
+    combination: str
     """Matrix combination, e.g. "rate=10 Mbit/s"; empty if there is no matrix."""
     algorithm: str
     seed: int
-    ended: float
+    end_time: float
     """Unix time at which the run finished."""
     parameters: dict[str, Value]
     """Flattened run spec, e.g. {"workload.lr": 0.1}."""
@@ -49,15 +49,17 @@ class TrackedRun:
     @property
     def name(self) -> str:
         """Run name, unique within the experiment."""
-        return " ".join(filter(None, [self.part, self.algorithm, f"seed={self.seed}"]))
+        return " ".join(filter(None, [self.combination, self.algorithm, f"seed={self.seed}"]))
 
     @property
-    def began(self) -> float:
+    def start_time(self) -> float:
         """Unix time that represents virtual time 0, chosen so that the last point falls on `end_time`."""
-        return self.ended - (float(self.curve["time"].iloc[-1]) if len(self.curve) else 0.0)
+        return self.end_time - (float(self.curve["time"].iloc[-1]) if len(self.curve) else 0.0)
 
 
-def tracked_runs(experiment: str, values: Mapping[str, str], records: Results, figure: Path) -> Iterator[TrackedRun]:
+def build_tracked_runs(
+    experiment: str, values: Mapping[str, str], records: Results, figure: Path
+) -> Iterator[TrackedRun]:
     """Yield the finished runs of an experiment, or of the matrix combination given by `values`."""
     curves = _build_curves(records)
     target_costs = milestones(records).set_index(["algorithm", "seed"])
@@ -73,8 +75,8 @@ def tracked_runs(experiment: str, values: Mapping[str, str], records: Results, f
         tags |= {f"matrix.{axis}": value for axis, value in values.items()}
         files = (folder.path / "spec.yaml", figure)
         yield TrackedRun(
-            experiment, ", ".join(f"{axis}={value}" for axis, value in values.items()), label, seed, folder.ended,
-            {**tags, **parameters(records.specs[label, seed])},
+            experiment, ", ".join(f"{axis}={value}" for axis, value in values.items()), label, seed, folder.end_time,
+            {**tags, **flatten_spec(records.specs[label, seed])},
             curve, {name: value for name, value in results.items() if math.isfinite(value)},
             tuple(file for file in files if file.is_file()),
         )  # fmt: skip
@@ -83,19 +85,21 @@ def tracked_runs(experiment: str, values: Mapping[str, str], records: Results, f
 def _build_curves(records: Results) -> pd.DataFrame:
     """Return the curves of all runs, with a column for each of `AXES`."""
     accuracy, loss = (
-        score_steps(records.metrics, metric=METRICS[name], score=records.horizon.score).rename(columns={"score": name})
+        compute_scores(records.metrics, metric=METRICS[name], score=records.horizon.score).rename(
+            columns={"score": name}
+        )
         for name in CURVES
     )
     curves = accuracy.merge(loss, on=["algorithm", "seed", "time"])
-    runs = pd.MultiIndex.from_frame(curves[RUN])
+    runs = pd.MultiIndex.from_frame(curves[RUN_KEY])
     for name in CURVES:  # regression tasks have no accuracy, and programs may not report a loss
         curves[name] = curves[name].where(
-            runs.isin(pd.MultiIndex.from_frame(records.metrics.dropna(subset=[name])[RUN]))
+            runs.isin(pd.MultiIndex.from_frame(records.metrics.dropna(subset=[name])[RUN_KEY]))
         )
-    return with_payload(with_progress(curves, records.metrics), crossing(records))
+    return add_bytes_sent(add_progress(curves, records.metrics), get_network_messages(records))
 
 
-def parameters(run: RunSpec) -> dict[str, Value]:
+def flatten_spec(run: RunSpec) -> dict[str, Value]:
     """Flatten a run spec into dotted keys, omitting sites, links and events."""
     spec = {**to_plain(run), "workers": len(run.network.workers)}
     del spec["experiment"]

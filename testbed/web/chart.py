@@ -8,12 +8,12 @@ from dataclasses import dataclass
 
 from matplotlib.ticker import MaxNLocator
 
-from testbed.analysis.figures.metric_axis import limits
-from testbed.analysis.figures.styles import CONTROL_GREY, styles_of
+from testbed.analysis.figures.metric_axis import compute_limits
+from testbed.analysis.figures.styles import CONTROL_GREY, assign_styles
 from testbed.spec.metric import Metric
 from testbed.web.summary import Curve
 
-FULL = 1000
+PLOT_SIZE = 1000
 DASHES = {"-": "", "--": "6 4", "-.": "9 3 2 3", ":": "2 3"}
 """SVG dash array in pixels for each Matplotlib line style."""
 
@@ -62,13 +62,13 @@ class Chart:
         return list(dict.fromkeys(line.stroke for line in self.lines))
 
 
-def strokes(labels: Iterable[str], controls: Collection[str] = ()) -> dict[str, Stroke]:
+def assign_strokes(labels: Iterable[str], controls: Collection[str] = ()) -> dict[str, Stroke]:
     """Assign each algorithm the line style that it has in the Matplotlib figures."""
-    styles = styles_of(sorted(set(labels)), controls)
+    styles = assign_styles(sorted(set(labels)), controls)
     return {label: Stroke(label, style.colour, DASHES[style.dash]) for label, style in styles.items()}
 
 
-def draw(
+def plot_curves(
     title: str, curves: Sequence[tuple[Stroke, Curve]], metric: Metric, targets: Iterable[float], horizon: float
 ) -> Chart:
     """Plot curves on shared axes, clipping outliers such as the initial scores."""
@@ -78,11 +78,13 @@ def draw(
     low, high = _compute_limits([curve.scores for _, curve in curves], metric, goals, controls)
 
     def to_x(time: float) -> int:
-        return round(FULL * min(1.0, time / horizon))
+        return round(PLOT_SIZE * min(1.0, time / horizon))
 
     def to_y(score: float) -> int:
         fraction = (high - score) / (high - low) if math.isfinite(score) else math.copysign(2.0, -score)
-        return round(FULL * min(2.0, max(-1.0, fraction)))  # clamp outside the plot, so lines do not run along its edge
+        return round(
+            PLOT_SIZE * min(2.0, max(-1.0, fraction))
+        )  # clamp outside the plot, so lines do not run along its edge
 
     lines = []
     for stroke, curve in curves:
@@ -95,9 +97,9 @@ def draw(
     return Chart(
         title,
         tuple(lines),
-        tuple(Tick(to_y(goal) / 10, metric.goal(goal)) for goal in goals),
+        tuple(Tick(to_y(goal) / 10, metric.format_target(goal)) for goal in goals),
         tuple(Tick(to_x(time) / 10, f"{time:g}") for time in _choose_ticks(0.0, horizon)),
-        tuple(Tick(to_y(score) / 10, metric.shown(score)) for score in _choose_ticks(low, high)),
+        tuple(Tick(to_y(score) / 10, metric.format_value(score)) for score in _choose_ticks(low, high)),
     )
 
 
@@ -108,9 +110,11 @@ def _compute_limits(
     curves = [finite for curve in scores if (finite := [score for score in curve if math.isfinite(score)])]
     if not curves:
         return 0.0, 1.0
-    best, worst = (pick(map(pick, curves)) for pick in ((max, min) if metric.rises else (min, max)))
+    best, worst = (pick(map(pick, curves)) for pick in ((max, min) if metric.higher_is_better else (min, max)))
     finals = [curve[-1] for curve in curves]
-    lows, highs = zip(*(limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]), strict=True)
+    lows, highs = zip(
+        *(compute_limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]), strict=True
+    )
     return min(lows), max(highs)
 
 
@@ -134,6 +138,6 @@ def _format_path(corners: Sequence[tuple[int, int]]) -> str:
     return "M" + "L".join(f"{x} {y}" for x, y in corners) if corners else ""
 
 
-def legend_of(charts: Iterable[Chart]) -> Mapping[str, Stroke]:
+def merge_legends(charts: Iterable[Chart]) -> Mapping[str, Stroke]:
     """Merge the legends of several charts, keyed by label."""
     return {stroke.name: stroke for chart in charts for stroke in chart.legend}

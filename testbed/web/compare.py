@@ -9,21 +9,21 @@ from itertools import cycle
 from typing import TypeAlias
 
 from testbed.analysis.figures.styles import COLOURS
-from testbed.analysis.measures.bootstrap import interval_name
-from testbed.analysis.text.headline import NOTHING, score_notes, seconds, three_digits, time_notes
-from testbed.record.provenance.collect import provenance_differences
+from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.text.headline import MISSING, format_number, format_score_range, format_seconds, format_time_range
+from testbed.record.provenance.collect import diff_provenance
 from testbed.record.run_dir import RunFolder
-from testbed.record.spec_diff import changed_settings, summary
+from testbed.record.spec_diff import find_changes, summarise_changes
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
-from testbed.web.chart import Chart, Stroke, draw, strokes
+from testbed.web.chart import Chart, Stroke, assign_strokes, plot_curves
 from testbed.web.link_diff import diff_links
 from testbed.web.runs import Run
 from testbed.web.summary import Curve, Digest
 
 DASHES = ("", "6 4", "2 3", "12 3 2 3", "14 5", "6 3 2 3 2 3", "1 5", "3 8")
 """SVG dash arrays in pixels, assigned to experiments in order."""
-MOST_VALUES = 4
+MAX_VALUES = 4
 """Maximum number of values listed for a multi-valued setting, such as link bandwidths."""
 _LINK_KEYS = ("network.links", "network.sites.lan")
 _ALGORITHM_KEYS = ("workload", "horizon.evaluate_every")
@@ -59,13 +59,13 @@ Cell: TypeAlias = tuple[str, str]
 """A value and its range, which is shown on a second line."""
 
 
-def charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
+def build_charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
     """Overlay the curves of all algorithms, or of `only`, in one chart per metric.
 
     Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify
     experiments only if these have a single algorithm, or if one is selected and the dash patterns run out.
     """
-    by_label, by_experiment = _merge_strokes(experiments), strokes(entry.name for entry in experiments)
+    by_label, by_experiment = _merge_strokes(experiments), assign_strokes(entry.name for entry in experiments)
     labels = {label for label in by_label if only in ("", label)}
     colour_experiments = len(by_label) == 1 or (len(labels) == 1 and len(experiments) > len(DASHES))
     by_metric: dict[str, list[tuple[Stroke, Curve]]] = defaultdict(list)
@@ -80,7 +80,9 @@ def charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
                 by_metric[entry.spec.horizon.metric].append((stroke, curve))
                 targets[entry.spec.horizon.metric].add(entry.spec.horizon.target)
     return [
-        draw(METRICS[name].words, curves, METRICS[name], targets[name], max(curve.times[-1] for _, curve in curves))
+        plot_curves(
+            METRICS[name].label, curves, METRICS[name], targets[name], max(curve.times[-1] for _, curve in curves)
+        )
         for name, curves in by_metric.items()
     ]
 
@@ -92,7 +94,7 @@ def _merge_strokes(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
         taken = {stroke.colour for stroke in assigned.values()}
         added = {
             label: stroke
-            for label, stroke in strokes(experiment.algorithms, experiment.digest.controls).items()
+            for label, stroke in assign_strokes(experiment.algorithms, experiment.digest.controls).items()
             if label not in assigned
         }
         reserved = taken | {stroke.colour for stroke in added.values()}
@@ -107,7 +109,7 @@ def describe_workload(spec: RunSpec) -> str:
     return "custom programs" if spec.algorithm.programs else f"{spec.workload.model} on {spec.workload.data}"
 
 
-def headings(experiment: Experiment) -> tuple[str, ...]:
+def format_headings(experiment: Experiment) -> tuple[str, ...]:
     """Return the column headings of one experiment."""
     if experiment.digest.summary is None:
         return ("time to target", "time per epoch", "final score", "runs")
@@ -115,7 +117,7 @@ def headings(experiment: Experiment) -> tuple[str, ...]:
     return (f"time to {goal}", "time per epoch", f"final {metric.name}", "runs reaching target")
 
 
-def table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
+def build_table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
     """Return the cells of all experiments for each algorithm, ordered as in the first experiment."""
     labels = dict.fromkeys(label for entry in experiments for label in entry.algorithms)
     return {label: [cell for entry in experiments for cell in _format_cells(entry.digest, label)] for label in labels}
@@ -125,24 +127,26 @@ def describe_intervals(experiments: Sequence[Experiment]) -> str:
     """Return the note that explains the second lines of the table; empty if no algorithm has several seeds."""
     summaries = [entry.digest.summary for entry in experiments if entry.digest.summary]
     seeds = max((entry.seeds for summary in summaries for entry in summary.algorithms), default=0)
-    return f"Median times and mean scores, with {interval_name(seeds)}." if seeds > 1 else ""
+    return f"Median times and mean scores, with {describe_interval(seeds)}." if seeds > 1 else ""
 
 
 def _format_cells(digest: Digest, label: str) -> list[Cell]:
     summary = digest.summary
     matches = [result for result in summary.algorithms if result.algorithm == label] if summary is not None else []
     if summary is None or not matches:
-        return [(NOTHING, "")] * 4
+        return [(MISSING, "")] * 4
     result, metric, final = matches[0], summary.metric, matches[0].final
     return [
-        (seconds(result.time.middle, result.limit), "; ".join(time_notes(result))),
-        (f"{three_digits(result.epoch.middle)} s" if result.epoch else NOTHING, ""),
-        (metric.shown(final.middle, 1), "".join(score_notes(metric, final, result.seeds))) if final else (NOTHING, ""),
+        (format_seconds(result.time.value, result.limit), "; ".join(format_time_range(result))),
+        (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
+        (metric.format_value(final.value, 1), "".join(format_score_range(metric, final, result.seeds)))
+        if final
+        else (MISSING, ""),
         (f"{result.reached} of {result.seeds}", ""),
     ]
 
 
-def settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:
+def diff_settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:
     """Return each experiment's value for every setting that differs, keyed by its YAML name."""
     first, *others = experiments
     diffs = [_diff_experiments(first, other) for other in others]
@@ -152,7 +156,7 @@ def settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:
         rows[name] = [base, *(diff[name][1] if name in diff else base for diff in diffs)]
         for column, experiment in enumerate(experiments):
             if name != "workload" and name.startswith(_ALGORITHM_KEYS) and _runs_only_programs(experiment):
-                rows[name][column] = NOTHING
+                rows[name][column] = MISSING
     specs = [entry.spec for entry in experiments if entry.spec is not None]
     if len(specs) == len(experiments):
         rows = {name: cells for name, cells in rows.items() if not name.startswith(_LINK_KEYS)} | diff_links(specs)
@@ -186,7 +190,7 @@ def _runs_only_programs(experiment: Experiment) -> bool:
 
 def _diff_specs(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, str]]]:
     by_name: dict[str, list[tuple[str, str]]] = {}
-    for change in changed_settings(old, new):
+    for change in find_changes(old, new):
         pair = (change.old, change.new) if change.old or change.new else ("from a file", "from a different file")
         by_name.setdefault(change.name, []).append(pair)
     for name, values in by_name.items():
@@ -195,27 +199,29 @@ def _diff_specs(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, st
 
 
 def _join_values(values: Sequence[str]) -> str:
-    return ", ".join(values[:MOST_VALUES]) + (", ..." if len(values) > MOST_VALUES else "")
+    return ", ".join(values[:MAX_VALUES]) + (", ..." if len(values) > MAX_VALUES else "")
 
 
 def _describe_scope(experiment: Experiment) -> dict[str, str]:
     """Format the algorithms, seeds and target, which the diff of run specs does not cover."""
     spec, labels = experiment.spec, sorted(experiment.algorithms)
     seeds = sorted({int(run.folder.name.partition("=")[2]) for run in experiment.runs})
-    target = METRICS[spec.horizon.metric].goal(spec.horizon.target) if spec else ""
+    target = METRICS[spec.horizon.metric].format_target(spec.horizon.target) if spec else ""
     return {"algorithms": ", ".join(labels), "seeds": ", ".join(map(str, seeds)), "target": target}
 
 
-def other_code(experiments: Sequence[Experiment]) -> list[str]:
+def list_version_warnings(experiments: Sequence[Experiment]) -> list[str]:
     """Return a warning for each experiment whose latest run differs in provenance from the first experiment."""
     provenances = {}
     for entry in experiments:
         done = [run for run in entry.runs if run.ended]
         if done and entry.spec is not None:
-            provenances[entry.name] = RunFolder(max(done, key=lambda run: run.mtime_ns).folder).provenance(entry.spec)
+            provenances[entry.name] = RunFolder(max(done, key=lambda run: run.mtime_ns).folder).read_provenance(
+                entry.spec
+            )
     lines = []
     for path, provenance in list(provenances.items())[1:]:
         first = next(iter(provenances))
-        if changes := provenance_differences(provenances[first], provenance):
-            lines.append(f"{path} and {first} were produced by different versions: {summary(changes)}")
+        if changes := diff_provenance(provenances[first], provenance):
+            lines.append(f"{path} and {first} were produced by different versions: {summarise_changes(changes)}")
     return lines

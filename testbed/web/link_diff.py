@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from testbed.analysis.text.headline import NOTHING
+from testbed.analysis.text.headline import MISSING
 from testbed.network.model import Channel, Network
-from testbed.network.scaling import scaled_network
-from testbed.record.spec_diff import with_site_names_of
-from testbed.spec.parsing.units import DURATION, RATE, SHARE, SIZE, format_quantity
+from testbed.network.scaling import scale_network
+from testbed.record.spec_diff import align_site_names
+from testbed.spec.parsing.units import DURATION, PERCENTAGE, RATE, SIZE, format_quantity
 from testbed.spec.run import RunSpec
 
 MAX_ROWS = 50
 """Maximum number of rows; further links are only counted."""
-_QUANTITIES = {"rate": RATE, "delay": DURATION, "queue": SIZE, "loss": SHARE, "jitter": DURATION}
+_QUANTITIES = {"rate": RATE, "delay": DURATION, "queue": SIZE, "loss": PERCENTAGE, "jitter": DURATION}
 _FIELDS = (*_QUANTITIES, "discipline")
 
 
@@ -23,7 +23,7 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
     A property that is uniform within each network gets one row. Links that differ in any other way, or that some
     networks lack, get a row each.
     """
-    networks = [scaled_network(with_site_names_of(spec, specs[0]).network, 1 / spec.workload.scale) for spec in specs]
+    networks = [scale_network(align_site_names(spec, specs[0]).network, 1 / spec.workload.scale) for spec in specs]
     links = [_index_links(network) for network in networks]
     rows, varying = {}, []
     for field in _FIELDS:
@@ -31,13 +31,13 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
         if any(len(distinct) > 1 for distinct in values):
             varying.append(field)
         else:
-            rows[f"network.links.{field}"] = [min(distinct, default=NOTHING) for distinct in values]
+            rows[f"network.links.{field}"] = [min(distinct, default=MISSING) for distinct in values]
     for ends in dict.fromkeys(ends for index in links for ends in index):
-        cells = [_describe(index[ends], varying) if ends in index else NOTHING for index in links]
+        cells = [_describe(index[ends], varying) if ends in index else MISSING for index in links]
         rows[f"link {ends[0]} to {ends[1]}"] = cells
     lans = [{site.name: site.lan for site in network.sites if site.lan != Channel()} for network in networks]
     for site in dict.fromkeys(site for index in lans for site in index):
-        rows[f"LAN of {site}"] = [_describe([index[site]], _FIELDS) if site in index else NOTHING for index in lans]
+        rows[f"LAN of {site}"] = [_describe([index[site]], _FIELDS) if site in index else MISSING for index in lans]
     differing = [(name, cells) for name, cells in rows.items() if len(set(cells)) > 1]
     if len(differing) > MAX_ROWS:
         differing[MAX_ROWS:] = [(f"{len(differing) - MAX_ROWS} more links", ["see spec.yaml"] * len(specs))]

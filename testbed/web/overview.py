@@ -11,24 +11,24 @@ from pathlib import Path
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import Swept, Values
-from testbed.analysis.text.caption import network_in_words
-from testbed.analysis.text.link_speed import TABLE
-from testbed.analysis.text.sweep import verdict
-from testbed.network.scaling import scaled_network
+from testbed.analysis.measures.sweep import AxisValues, SweepSummary
+from testbed.analysis.text.caption import describe_network
+from testbed.analysis.text.link_speed import TABLE_FILE
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.network.scaling import scale_network
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import CONTROL, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
-from testbed.web.chart import Chart, Stroke, draw, legend_of, strokes
+from testbed.web.chart import Chart, Stroke, assign_strokes, merge_legends, plot_curves
 from testbed.web.compare import Experiment, describe_workload
-from testbed.web.runs import Found, Run, Runs, commands_under_way
-from testbed.web.summary import Curve, Digest, Digests
+from testbed.web.runs import ExperimentRuns, Run, RunScanner, describe_active_commands
+from testbed.web.summary import Curve, Digest, SummaryLoader
 
-REPORTS = ("report.html", "sweep.png")
-MOST_PANELS = 12
+REPORT_FILES = ("report.html", "sweep.png")
+MAX_PANELS = 12
 """Maximum number of panels in the thumbnail of a sweep."""
-PATIENCE = 0.5
+LOAD_TIMEOUT = 0.5
 """Seconds that a request waits for summaries that are still loading."""
 
 
@@ -59,7 +59,7 @@ class Card:
     @property
     def legend(self) -> list[Stroke]:
         """Line styles used in the card's charts."""
-        return list(legend_of(self.charts).values())
+        return list(merge_legends(self.charts).values())
 
     def matches(self, network: str, algorithm: str, query: str) -> bool:
         """Return whether the card matches all non-empty filters."""
@@ -70,40 +70,42 @@ class Card:
         )
 
 
-class Library:
+class ResultIndex:
     """Cached index of all results under a directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root.resolve()
-        self._runs, self._digests = Runs(), Digests()
+        self._runs, self._digests = RunScanner(), SummaryLoader()
         self._cards: dict[Path, tuple[tuple[tuple[Path, int], ...], Card]] = {}
 
     def close(self) -> None:
         """Stop loading results in the background."""
         self._digests.close()
 
-    def experiments(self, folder: Path) -> dict[Path, Found]:
+    def find_experiments(self, folder: Path) -> dict[Path, ExperimentRuns]:
         """Find the experiment directories under `folder`, inclusive, and their runs."""
-        return self._runs.below(folder)
+        return self._runs.scan(folder)
 
-    def cards(self, folder: Path) -> list[Card]:
+    def build_cards(self, folder: Path) -> list[Card]:
         """Build a card for each experiment under `folder`, newest first. The combinations of a sweep share a card."""
-        groups: dict[Path, dict[Path, Found]] = {}
-        for experiment, part in self.experiments(folder).items():
+        groups: dict[Path, dict[Path, ExperimentRuns]] = {}
+        for experiment, part in self.find_experiments(folder).items():
             if experiment != folder:  # `folder` itself can only contain tuning trials here
                 entry = folder / experiment.relative_to(folder).parts[0]
                 groups.setdefault(entry, {})[experiment] = part
         entries = sorted(groups, key=lambda entry: -_get_latest_mtime(groups[entry]))
         digests = {entry: self._start_loading(groups[entry]) for entry in entries}
-        self._digests.wait([future for futures in digests.values() for future in futures.values()], PATIENCE)
+        self._digests.wait([future for futures in digests.values() for future in futures.values()], LOAD_TIMEOUT)
         return [self._get_card(entry, groups[entry], futures) for entry, futures in digests.items()]
 
-    def _start_loading(self, parts: Mapping[Path, Found]) -> dict[Path, Future[Digest]]:
+    def _start_loading(self, parts: Mapping[Path, ExperimentRuns]) -> dict[Path, Future[Digest]]:
         """Start loading the finished experiments. Active experiments are shown from their progress files."""
         ended = {folder: part.runs for folder, part in parts.items() if part.runs and not _any_active(part.runs)}
-        return {folder: self._digests.of(folder, runs) for folder, runs in ended.items()}
+        return {folder: self._digests.submit(folder, runs) for folder, runs in ended.items()}
 
-    def _get_card(self, entry: Path, parts: Mapping[Path, Found], futures: Mapping[Path, Future[Digest]]) -> Card:
+    def _get_card(
+        self, entry: Path, parts: Mapping[Path, ExperimentRuns], futures: Mapping[Path, Future[Digest]]
+    ) -> Card:
         """Return the cached card, rebuilding it if any run has changed. The report link is always refreshed."""
         digests = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
         complete = len(digests) == sum(bool(part.runs) for part in parts.values())
@@ -117,35 +119,37 @@ class Library:
 
     def read(self, folder: Path) -> Iterator[Experiment]:
         """Yield the experiment in `folder`, if any, or each combination of a sweep."""
-        for experiment, part in self.experiments(folder).items():
+        for experiment, part in self.find_experiments(folder).items():
             if part.runs:
                 active, name = _any_active(part.runs), experiment.relative_to(self.root).as_posix()
-                digest = None if active else self._digests.at_once(experiment, part.runs)
+                digest = None if active else self._digests.load_now(experiment, part.runs)
                 yield Experiment(
                     "" if experiment == self.root else name,
                     experiment.name if experiment == self.root else name,
                     tuple(part.runs),
                     digest or Digest(""),
-                    (digest.curves if digest else ()) or live_curves(part.runs),
-                    next(iter(digest.specs.values()), None) if digest else spec_of(part.runs),
-                    tuple(commands_under_way([*part.runs, *part.trials])) if active else (),
+                    (digest.curves if digest else ()) or build_live_curves(part.runs),
+                    next(iter(digest.specs.values()), None) if digest else read_first_spec(part.runs),
+                    tuple(describe_active_commands([*part.runs, *part.trials])) if active else (),
                     _find_report(experiment),
                 )
 
 
 def _find_report(folder: Path) -> str:
-    return next((name for name in REPORTS if (folder / name).exists()), "")
+    return next((name for name in REPORT_FILES if (folder / name).exists()), "")
 
 
-def _build_card(entry: Path, parts: Mapping[Path, Found], digests: Mapping[Path, Digest], loaded: bool) -> Card:
+def _build_card(
+    entry: Path, parts: Mapping[Path, ExperimentRuns], digests: Mapping[Path, Digest], loaded: bool
+) -> Card:
     runs = [run for part in parts.values() for run in part.runs]
     trials = [run for part in parts.values() for run in part.trials]
-    status_lines = tuple(commands_under_way([*runs, *trials]))
+    status_lines = tuple(describe_active_commands([*runs, *trials]))
     specs = [spec for item in digests.values() for spec in item.specs.values()]
-    specs += filter(None, (spec_of(part.runs) for part in parts.values() if _any_active(part.runs)))
+    specs += filter(None, (read_first_spec(part.runs) for part in parts.values() if _any_active(part.runs)))
     labels = {run.folder.parent.name for run in runs}
     outcomes = [run.outcome for run in runs]
-    panels = [thumbnail(path.name, part.runs, digests.get(path), labels) for path, part in parts.items()]
+    panels = [plot_thumbnail(path.name, part.runs, digests.get(path), labels) for path, part in parts.items()]
     return Card(
         path="",
         name=entry.name,
@@ -154,7 +158,7 @@ def _build_card(entry: Path, parts: Mapping[Path, Found], digests: Mapping[Path,
         status_lines=status_lines,
         runs=tuple(run.describe() for run in [*runs, *(run for run in trials if run.active)]),
         outcomes={outcome: outcomes.count(outcome) for outcome in dict.fromkeys(outcomes)},
-        charts=tuple(filter(None, panels))[:MOST_PANELS],
+        charts=tuple(filter(None, panels))[:MAX_PANELS],
         report="",
         networks=frozenset(spec.network.name for spec in specs),
         algorithms=frozenset(labels),
@@ -162,7 +166,7 @@ def _build_card(entry: Path, parts: Mapping[Path, Found], digests: Mapping[Path,
     )
 
 
-def _get_latest_mtime(parts: Mapping[Path, Found]) -> int:
+def _get_latest_mtime(parts: Mapping[Path, ExperimentRuns]) -> int:
     return max((run.mtime_ns for part in parts.values() for run in [*part.runs, *part.trials]), default=0)
 
 
@@ -173,24 +177,24 @@ def _any_active(runs: Iterable[Run]) -> bool:
 def _format_headline(entry: Path, digests: Mapping[Path, Digest]) -> str:
     if entry in digests and len(digests) == 1:
         return digests[entry].headline
-    parts: list[tuple[Values, Summary]] = [({}, item.summary) for item in digests.values() if item.summary]
+    parts: list[tuple[AxisValues, Summary]] = [({}, item.summary) for item in digests.values() if item.summary]
     if not parts:
         return f"No run of {entry.name} has finished."
-    if (entry / TABLE).is_file():  # bandwidth sweeps stop before reaching a target
-        return f"Required bandwidth: see {TABLE}."
-    return verdict(Swept(entry.name, tuple(parts)))
+    if (entry / TABLE_FILE).is_file():  # bandwidth sweeps stop before reaching a target
+        return f"Required bandwidth: see {TABLE_FILE}."
+    return format_sweep_headline(SweepSummary(entry.name, tuple(parts)))
 
 
 def _format_caption(specs: list[RunSpec]) -> str:
     distinct = dict.fromkeys((spec.network, spec.workload.scale) for spec in specs)
-    networks = list(dict.fromkeys(network_in_words(scaled_network(network, 1 / scale)) for network, scale in distinct))
+    networks = list(dict.fromkeys(describe_network(scale_network(network, 1 / scale)) for network, scale in distinct))
     workloads = list(dict.fromkeys(map(describe_workload, specs)))
     if len(networks) > 1:
         networks = [f"{len(networks)} networks"]
     return "; ".join([*networks, *workloads[:2]])
 
 
-def spec_of(runs: Iterable[Run]) -> RunSpec | None:
+def read_first_spec(runs: Iterable[Run]) -> RunSpec | None:
     """Return the first readable spec. All runs of an experiment share the network and workload."""
     for run in runs:
         with suppress(OSError, ValueError, SpecError):
@@ -203,28 +207,28 @@ def _read_spec(path: Path) -> RunSpec:
     return read_spec_yaml(path.read_text(), str(path))
 
 
-def live_curves(runs: Iterable[Run]) -> tuple[Curve, ...]:
+def build_live_curves(runs: Iterable[Run]) -> tuple[Curve, ...]:
     """Return the partial curve of each run from its progress file."""
     curves = []
     for run in runs:
         if run.report is not None and run.report.curve:
-            label, spec = run.folder.parent.name, spec_of([run])
+            label, spec = run.folder.parent.name, read_first_spec([run])
             builtin = spec and spec.algorithm.name == label and not (spec.algorithm.file or spec.algorithm.programs)
             times, scores = zip(*run.report.curve, strict=True)
             curves.append(Curve(label, times, scores, name=PUBLISHED_NAMES.get(label, "") if builtin else ""))
     return tuple(curves)
 
 
-def thumbnail(title: str, runs: list[Run], digest: Digest | None, labels: Iterable[str]) -> Chart | None:
+def plot_thumbnail(title: str, runs: list[Run], digest: Digest | None, labels: Iterable[str]) -> Chart | None:
     """Plot the recorded or partial curves of an experiment, or return None if there are none yet."""
-    curves = (digest.curves if digest is not None else ()) or live_curves(runs)
+    curves = (digest.curves if digest is not None else ()) or build_live_curves(runs)
     if not curves:
         return None
-    style = strokes([*labels, *(curve.label for curve in curves)], digest.controls if digest else [CONTROL])
+    style = assign_strokes([*labels, *(curve.label for curve in curves)], digest.controls if digest else [CONTROL])
     lines = [(replace(style[curve.label], name=curve.name or curve.label), curve) for curve in curves]
     if digest is not None and digest.summary is not None:
         summary = digest.summary
-        return draw(title, lines, summary.metric, [summary.target], max(curve.times[-1] for curve in curves))
+        return plot_curves(title, lines, summary.metric, [summary.target], max(curve.times[-1] for curve in curves))
     report = next(run.report for run in runs if run.report is not None)
-    targets = [spec.horizon.target] if _any_active(runs) and (spec := spec_of(runs)) is not None else []
-    return draw(title, lines, METRICS[report.metric], targets, report.horizon)
+    targets = [spec.horizon.target] if _any_active(runs) and (spec := read_first_spec(runs)) is not None else []
+    return plot_curves(title, lines, METRICS[report.metric], targets, report.horizon)

@@ -8,19 +8,19 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from testbed.analysis.durations import in_words
-from testbed.analysis.measures.run_status import outcome
+from testbed.analysis.durations import format_duration
+from testbed.analysis.measures.run_status import get_display_status
 from testbed.record.progress_file import FILE, Command, Report, read_report
-from testbed.record.run_dir import RunFolder, run_folders
+from testbed.record.run_dir import RunFolder, find_run_folders
 from testbed.record.superseded import get_rerun_path
-from testbed.runner.tuning_trials import TRIALS
+from testbed.runner.tuning_trials import TRIALS_DIR
 from testbed.spec.metric import METRICS
-from testbed.terminal.progress import FINAL_STATES, plain_line
-from testbed.terminal.watch import Watched
+from testbed.terminal.progress import FINAL_STATES, format_progress
+from testbed.terminal.watch import CommandStatus
 
-SILENT = 10.0
+STALE_AFTER = 10.0
 """Seconds without a progress report after which the time of the last update is shown."""
-GONE = 180.0
+DEAD_AFTER = 180.0
 """Seconds without a progress report after which a run is presumed dead, as its engine would have stopped it."""
 
 
@@ -47,16 +47,16 @@ class Run:
 
     @property
     def active(self) -> bool:
-        return not self.ended and self.report is not None and self.report_age < GONE
+        return not self.ended and self.report is not None and self.report_age < DEAD_AFTER
 
     def describe(self) -> str:
         """Format the status of the run on one line."""
         if self.report is None:
             return f"{self.folder.parent.name} {self.folder.name.replace('=', ' ')}: {'ended' if self.ended else '-'}"
-        line = plain_line(self.report.progress, self.report.horizon, METRICS[self.report.metric])
-        if self.report_age >= GONE:
+        line = format_progress(self.report.progress, self.report.horizon, METRICS[self.report.metric])
+        if self.report_age >= DEAD_AFTER:
             return f"{line} - not responding"
-        return line if self.report_age < SILENT else f"{line} - last update {in_words(self.report_age)} ago"
+        return line if self.report_age < STALE_AFTER else f"{line} - last update {format_duration(self.report_age)} ago"
 
     @property
     def outcome(self) -> str:
@@ -67,11 +67,11 @@ class Run:
             return "failed"
         if self.report is None or self.report.progress.state not in FINAL_STATES:
             return "done" if RunFolder(self.folder).done else "failed"
-        return outcome(self.report.progress.state, self.report.progress.detail)[0]
+        return get_display_status(self.report.progress.state, self.report.progress.detail)[0]
 
 
 @dataclass(frozen=True)
-class Found:
+class ExperimentRuns:
     """Runs in an experiment directory."""
 
     runs: list[Run] = field(default_factory=list)
@@ -79,7 +79,7 @@ class Found:
     """Learning rate trials."""
 
 
-def has_address(path: Path) -> bool:
+def is_addressable(path: Path) -> bool:
     """Return whether `path` can be addressed by a URL. File names may contain newlines or invalid UTF-8."""
     try:
         str(path).encode()
@@ -88,24 +88,24 @@ def has_address(path: Path) -> bool:
     return "\n" not in str(path)
 
 
-class Runs:
+class RunScanner:
     """Run scanner that caches each progress report until its directory changes."""
 
     def __init__(self) -> None:
         self._cache: dict[Path, Run] = {}
 
-    def below(self, folder: Path) -> dict[Path, Found]:
+    def scan(self, folder: Path) -> dict[Path, ExperimentRuns]:
         """Find the runs and trials under `folder`, grouped by experiment directory."""
-        experiments: dict[Path, Found] = defaultdict(Found)
-        for path in run_folders(folder):
+        experiments: dict[Path, ExperimentRuns] = defaultdict(ExperimentRuns)
+        for path in find_run_folders(folder):
             experiment = path.parents[1]
-            if not experiment.is_relative_to(folder) or not has_address(experiment.relative_to(folder)):
+            if not experiment.is_relative_to(folder) or not is_addressable(experiment.relative_to(folder)):
                 continue
             if (run := self._read_run(path)) is None:
                 continue
             if (rerun := self._read_run(get_rerun_path(path))) is not None and rerun.active:
                 run = rerun
-            if experiment.parent.name == TRIALS and experiment.parents[1].is_relative_to(folder):
+            if experiment.parent.name == TRIALS_DIR and experiment.parents[1].is_relative_to(folder):
                 experiments[experiment.parents[1]].trials.append(run)
             else:
                 experiments[experiment].runs.append(run)
@@ -128,7 +128,7 @@ class Runs:
         return run
 
 
-def commands_under_way(runs: Collection[Run]) -> Iterator[str]:
+def describe_active_commands(runs: Collection[Run]) -> Iterator[str]:
     """Yield a status line per active command, such as "3 of 6 runs ended after 41 s, about 40 s left"."""
     reports: dict[Command, list[Report]] = defaultdict(list)
     for run in runs:
@@ -136,7 +136,7 @@ def commands_under_way(runs: Collection[Run]) -> Iterator[str]:
             reports[run.report.command].append(run.report)
     for command, group in reports.items():
         report_age = time.time() - max(report.written for report in group)
-        alive = command.is_alive or report_age < GONE
-        status = Watched("", command, tuple(group), alive, time.time() - command.began)
-        if status.going:
-            yield status.in_words()
+        alive = command.is_alive or report_age < DEAD_AFTER
+        status = CommandStatus("", command, tuple(group), alive, time.time() - command.began)
+        if status.active:
+            yield status.describe()

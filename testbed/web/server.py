@@ -20,21 +20,28 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from testbed.web.chart import legend_of
-from testbed.web.compare import charts, describe_intervals, headings, other_code, settings, table
+from testbed.web.chart import merge_legends
+from testbed.web.compare import (
+    build_charts,
+    build_table,
+    describe_intervals,
+    diff_settings,
+    format_headings,
+    list_version_warnings,
+)
 from testbed.web.host_check import HostCheck
-from testbed.web.overview import Library
-from testbed.web.runs import has_address
+from testbed.web.overview import ResultIndex
+from testbed.web.runs import is_addressable
 
 LOOPBACK = ("localhost", "*.localhost", "127.0.0.1", "[::1]", "::1")
 """Host names of the loopback interface. Any other name in a local request indicates DNS rebinding."""
-READABLE = ("", ".yaml", ".yml", ".json", ".csv", ".md", ".py", ".tex", ".txt", ".log")
+TEXT_SUFFIXES = ("", ".yaml", ".yml", ".json", ".csv", ".md", ".py", ".tex", ".txt", ".log")
 """File extensions served as plain text."""
 
 
-def application(root: Path, hosts: Sequence[str]) -> Starlette:
+def create_app(root: Path, hosts: Sequence[str]) -> Starlette:
     """Create an application that serves the results under `root` to requests addressed to `hosts`."""
-    index = Library(root)
+    index = ResultIndex(root)
     pages = _Pages(index)
 
     @asynccontextmanager
@@ -50,7 +57,7 @@ def application(root: Path, hosts: Sequence[str]) -> Starlette:
 
 
 class _Pages:
-    def __init__(self, index: Library) -> None:
+    def __init__(self, index: ResultIndex) -> None:
         self._index = index
         folder = files(__package__) / "pages"
         assets = {kind: (folder / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")}
@@ -68,19 +75,19 @@ class _Pages:
         """Serve an overview page, an experiment page or a file, depending on the path."""
         path = self._resolve(request.path_params["path"])
         if path.is_file():
-            media_type = "text/plain" if path.suffix in READABLE else None
+            media_type = "text/plain" if path.suffix in TEXT_SUFFIXES else None
             return FileResponse(path, media_type=media_type, headers={"X-Content-Type-Options": "nosniff"})
         if not path.is_dir():
             raise HTTPException(404)
         if request.url.path[-1] != "/":  # links on the page are relative to the directory
             return RedirectResponse(f"./{quote(request.url.path.rpartition('/')[2])}/")
-        experiments = self._index.experiments(path)
+        experiments = self._index.find_experiments(path)
         if path in experiments and experiments[path].runs:
             return self._render_experiments(request, [path])
         return self._render_overview(request, path)
 
     def _render_overview(self, request: Request, folder: Path) -> Response:
-        cards = self._index.cards(folder)
+        cards = self._index.build_cards(folder)
         params = request.query_params
         network, algorithm, query = (params.get(name, "") for name in ("network", "algorithm", "name"))
         shown = [card for card in cards if card.matches(network, algorithm, query)]
@@ -108,20 +115,20 @@ class _Pages:
     def _render_experiments(self, request: Request, paths: Sequence[Path]) -> Response:
         experiments = [entry for path in paths for entry in self._index.read(path)]
         only = request.query_params.get("algorithm", "")
-        plots = charts(experiments, only)
+        plots = build_charts(experiments, only)
         return self._render(
             request, "experiments.html.j2",
             title=experiments[0].name if len(experiments) == 1 else f"Comparing {len(experiments)} experiments",
             experiments=experiments,
             charts=plots,
-            legend_strokes=list(legend_of(plots).values()),
+            legend_strokes=list(merge_legends(plots).values()),
             algorithms=list(dict.fromkeys(label for entry in experiments for label in entry.algorithms)),
             only=only,
-            headings=[headings(entry) for entry in experiments],
-            table=table(experiments),
+            headings=[format_headings(entry) for entry in experiments],
+            table=build_table(experiments),
             intervals=describe_intervals(experiments),
-            settings=settings(experiments) if len(experiments) > 1 else [],
-            version_warnings=other_code(experiments),
+            settings=diff_settings(experiments) if len(experiments) > 1 else [],
+            version_warnings=list_version_warnings(experiments),
             files=_list_directory(paths[0]) if len(paths) == 1 else [],
             live=any(entry.status_lines for entry in experiments),
         )  # fmt: skip
@@ -162,7 +169,7 @@ def _list_directory(folder: Path, exclude: Sequence[str] | set[str] = ()) -> lis
     """Return the name and size of each visible entry. Directories have no size."""
     entries: list[tuple[str, int | None]] = []
     for path in sorted(folder.iterdir()):
-        if not path.name.startswith(".") and path.name not in exclude and has_address(Path(path.name)):
+        if not path.name.startswith(".") and path.name not in exclude and is_addressable(Path(path.name)):
             try:
                 entries.append((f"{path.name}/", None) if path.is_dir() else (path.name, path.stat().st_size))
             except OSError:  # removed concurrently

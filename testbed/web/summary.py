@@ -12,14 +12,14 @@ from typing import TypeAlias
 import numpy as np
 from joblib import Memory
 
-from testbed.analysis.measures.curves import deciding_steps, mean_curve
-from testbed.analysis.measures.run_status import lost_in_words
+from testbed.analysis.measures.curves import compute_mean_curve, compute_target_scores
+from testbed.analysis.measures.run_status import describe_excluded_runs
 from testbed.analysis.measures.summary import Summary, summarise
-from testbed.analysis.text.caption import subtitle, warnings
-from testbed.analysis.text.explanation import without_messages
-from testbed.analysis.text.headline import answer
+from testbed.analysis.text.caption import format_subtitle, list_warnings
+from testbed.analysis.text.explanation import drop_messages
+from testbed.analysis.text.headline import format_headline
 from testbed.errors import UserError
-from testbed.paths import cache_folder
+from testbed.paths import get_cache_dir
 from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.results import Results, load_results
 from testbed.spec.run import RunSpec
@@ -27,11 +27,11 @@ from testbed.version import version
 from testbed.web.runs import Run
 
 log = logging.getLogger(__name__)
-State: TypeAlias = tuple[tuple[str, int], ...]
+CacheKey: TypeAlias = tuple[tuple[str, int], ...]
 """Cache key: the path and modification time of each run directory and of the calibration file."""
-MOST_BYTES = 200_000_000
+MAX_CACHE_BYTES = 200_000_000
 """Size to which the disk cache is trimmed at startup."""
-MOST_POINTS = 120
+MAX_POINTS = 120
 """Maximum number of points per curve."""
 
 
@@ -71,7 +71,7 @@ class Digest:
         return [label for label, spec in self.specs.items() if spec.algorithm.is_control]
 
 
-def digest(folder: Path, state: State, version: str) -> Digest:
+def load_summary(folder: Path, state: CacheKey, version: str) -> Digest:
     """Summarise the finished runs in `folder`. `state` and `version` serve only as cache keys.
 
     Raises:
@@ -79,28 +79,30 @@ def digest(folder: Path, state: State, version: str) -> Digest:
     """
     # The other tables are slow to load and only needed for traffic, energy and time breakdowns.
     tables = ("metrics", "classes", "links", "notes")
-    results = without_messages(load_results(folder.parent, folder.name, tables=tables))
+    results = drop_messages(load_results(folder.parent, folder.name, tables=tables))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():
         specs.setdefault(label, spec)
     if results.done.empty:
-        return Digest(f"No run of {folder.name} has finished.", warnings=tuple(lost_in_words(results)), specs=specs)
+        return Digest(
+            f"No run of {folder.name} has finished.", warnings=tuple(describe_excluded_runs(results)), specs=specs
+        )
     summary = summarise(results)
-    caveats, curves = tuple(warnings(results)), _compute_curves(results, summary)
-    return Digest(answer(summary), tuple(subtitle(results)), caveats, summary, curves, specs)
+    caveats, curves = tuple(list_warnings(results)), _compute_curves(results, summary)
+    return Digest(format_headline(summary), tuple(format_subtitle(results)), caveats, summary, curves, specs)
 
 
 def _compute_curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
     """Compute each algorithm's curve up to the horizon or, if runs stop early, the last evaluation."""
-    steps = deciding_steps(results)
+    steps = compute_target_scores(results)
     ends_early = any(spec.ends_early for spec in results.specs.values())
     curves = []
     for label, runs in steps.groupby("algorithm", sort=False):
         last = float(runs["time"].max()) if ends_early else summary.horizon
         points = np.unique(np.append(runs["time"].to_numpy(float), last))
-        if len(points) > MOST_POINTS:
-            points = points[np.linspace(0, len(points) - 1, MOST_POINTS).round().astype(int)]
-        curve = mean_curve(runs, points)
+        if len(points) > MAX_POINTS:
+            points = points[np.linspace(0, len(points) - 1, MAX_POINTS).round().astype(int)]
+        curve = compute_mean_curve(runs, points)
         times, scores, low, high = (curve[name].round(5).to_list() for name in ("time", "mean", "low", "high"))
         if times:
             band = (low, high) if curve["seeds"].iloc[0] > 1 else None
@@ -113,26 +115,26 @@ def _stat(file: Path) -> tuple[str, int]:
     return str(file), file.stat().st_mtime_ns if file.exists() else 0
 
 
-def _create_cached_loader() -> Callable[[Path, State, str], Digest]:
+def _create_cached_loader() -> Callable[[Path, CacheKey, str], Digest]:
     """Wrap `load_summary` in a disk cache that persists across restarts."""
     try:
-        memory = Memory(cache_folder() / "digests", verbose=0)
-        memory.reduce_size(bytes_limit=MOST_BYTES)
+        memory = Memory(get_cache_dir() / "digests", verbose=0)
+        memory.reduce_size(bytes_limit=MAX_CACHE_BYTES)
     except OSError:  # the cache is optional
-        return digest
-    cached: Callable[[Path, State, str], Digest] = memory.cache(digest)
+        return load_summary
+    cached: Callable[[Path, CacheKey, str], Digest] = memory.cache(load_summary)
     return cached
 
 
-class Digests:
+class SummaryLoader:
     """Loader that summarises experiments in a background thread and caches them until their runs change."""
 
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(1, "digests")
         self._loader = _create_cached_loader()
-        self._futures: dict[Path, tuple[State, Future[Digest]]] = {}
+        self._futures: dict[Path, tuple[CacheKey, Future[Digest]]] = {}
 
-    def of(self, folder: Path, runs: Sequence[Run]) -> Future[Digest]:
+    def submit(self, folder: Path, runs: Sequence[Run]) -> Future[Digest]:
         """Return a future for the summary of an experiment, scheduling it if necessary."""
         state = (*((str(run.folder), run.mtime_ns) for run in runs), _stat(folder / CALIBRATION))
         entry = self._futures.get(folder)
@@ -140,9 +142,9 @@ class Digests:
             entry = self._futures[folder] = state, self._pool.submit(self._load, folder, state)
         return entry[1]
 
-    def at_once(self, folder: Path, runs: Sequence[Run]) -> Digest:
+    def load_now(self, folder: Path, runs: Sequence[Run]) -> Digest:
         """Return the summary of an experiment, bypassing the queue."""
-        future = self.of(folder, runs)
+        future = self.submit(folder, runs)
         if future.cancel():
             state, _ = self._futures[folder]
             future = Future()
@@ -150,7 +152,7 @@ class Digests:
             future.set_result(self._load(folder, state))
         return future.result()
 
-    def _load(self, folder: Path, state: State) -> Digest:
+    def _load(self, folder: Path, state: CacheKey) -> Digest:
         """Load a summary, reporting any error in its headline. Errors are not cached on disk."""
         try:
             return self._loader(folder, state, version())

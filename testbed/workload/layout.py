@@ -14,66 +14,66 @@ import sys
 from pathlib import Path
 
 from testbed.api import Tensor
-from testbed.atomic_write import write_whole
-from testbed.paths import cache_folder
-from testbed.spec.user_code import CannotUse, code_files, is_user_code, text_of
-from testbed.workload.backends.numpy_mlp import HIDDEN, dense_tensors
-from testbed.workload.datasets.base import DataMissing
-from testbed.workload.datasets.cache import writable_folder
-from testbed.workload.datasets.registry import source
-from testbed.workload.models.registry import MODELS, build
+from testbed.atomic_write import write_atomically
+from testbed.paths import get_cache_dir
+from testbed.spec.user_code import UserCodeError, find_source_files, is_user_code, read_sources
+from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, get_mlp_layout
+from testbed.workload.datasets.base import DatasetError
+from testbed.workload.datasets.cache import ensure_writable
+from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.models.registry import MODELS, build_model
 
-LIMIT = 120.0
+BUILD_TIMEOUT = 120.0
 """Timeout for importing PyTorch and building a model, in seconds."""
-REFUSED = 3
+EXIT_USER_ERROR = 3
 """Subprocess exit code indicating that the last line of stderr is a user-facing error message."""
 
 
-def model_fault(model: str, data: str, batch: int = 2) -> str:
+def check_model(model: str, data: str, batch: int = 2) -> str:
     """Return an error message if a model does not support the dataset or batch size, otherwise an empty string.
 
     A custom model is built and validated unless its layout is already cached.
     """
     if is_user_code(model):
         try:
-            tensors(model, data)
-        except CannotUse as error:
+            get_layout(model, data)
+        except UserCodeError as error:
             return str(error)
         return ""
-    info = source(data)
+    info = get_dataset_info(data)
     if batch < 2 and MODELS[model].batch_norm:
         return f"{model} uses batch normalisation; use a batch size of at least 2."
-    if not (reason := MODELS[model].misfit(data, info)):
+    if not (reason := MODELS[model].check_dataset(data, info)):
         return ""
-    compatible = [name for name, entry in MODELS.items() if not entry.misfit(data, info)]
+    compatible = [name for name, entry in MODELS.items() if not entry.check_dataset(data, info)]
     return f"{model} {reason}; use {', '.join(compatible) or 'a custom model'}."
 
 
-def dimension(model: str, data: str) -> int:
+def count_parameters(model: str, data: str) -> int:
     """Return the number of parameters of a model on a dataset. See `get_layout` for exceptions."""
-    return tensors(model, data)[-1].stop
+    return get_layout(model, data)[-1].stop
 
 
-def model_bytes(model: str, data: str = "") -> int:
+def get_model_bytes(model: str, data: str = "") -> int:
     """Return the size of a model's parameters in bytes, on `data` or else its default dataset."""
-    return 4 * dimension(model, data or MODELS[model].usual)
+    return 4 * count_parameters(model, data or MODELS[model].default_dataset)
 
 
 def list_shapes(model: str) -> tuple[tuple[int, ...], ...]:
     """Return the tensor shapes of a built-in model on its default dataset."""
-    return tuple(tensor.shape for tensor in tensors(model, MODELS[model].usual))
+    return tuple(tensor.shape for tensor in get_layout(model, MODELS[model].default_dataset))
 
 
-def tensors(model: str, data: str) -> tuple[Tensor, ...]:
+def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
     """Return the model's tensors in flat-vector order.
 
     Raises:
         KeyError: If the model or dataset is unknown.
         UserCodeError: If the model cannot be built.
     """
-    if model in HIDDEN:
-        return dense_tensors(model, source(data))
-    path = layout_path(model, data)
+    if model in HIDDEN_SIZES:
+        return get_mlp_layout(model, get_dataset_info(data))
+    path = get_layout_path(model, data)
     if not path.exists():
         if "torch" in sys.modules:
             _compute_layout(model, data, path)
@@ -82,45 +82,45 @@ def tensors(model: str, data: str) -> tuple[Tensor, ...]:
     return tuple(Tensor(name, tuple(shape), *bounds) for name, shape, *bounds in json.loads(path.read_text()))
 
 
-def layout_path(model: str, data: str) -> Path:
+def get_layout_path(model: str, data: str) -> Path:
     """Return the layout's cache path, keyed by the model's source and the dataset's metadata."""
-    info = source(data)
+    info = get_dataset_info(data)
     key = repr((model, info.kind, info.shape, info.classes, info.samples, info.groups)).encode()
     name = model.rpartition(":")[2]
-    digest = hashlib.sha256(key + text_of(_list_sources(model))).hexdigest()[:16]
-    return cache_folder() / "layouts" / f"{name}-{digest}.json"
+    digest = hashlib.sha256(key + read_sources(_list_sources(model))).hexdigest()[:16]
+    return get_cache_dir() / "layouts" / f"{name}-{digest}.json"
 
 
 def _list_sources(model: str) -> list[Path]:
     """Return the source files that define a model."""
     if is_user_code(model):
-        return code_files(model)
-    return [Path(__file__).parent / "models" / f"{MODELS[model].function.partition(':')[0]}.py"]
+        return find_source_files(model)
+    return [Path(__file__).parent / "models" / f"{MODELS[model].factory.partition(':')[0]}.py"]
 
 
 def _compute_in_subprocess(model: str, data: str, path: Path) -> None:
     command = [sys.executable, "-m", "testbed.workload.layout", model, data, str(path)]
     try:
         result = subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT, check=False
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=BUILD_TIMEOUT, check=False
         )
     except subprocess.TimeoutExpired:
-        raise CannotUse(f"{model}: building the model timed out after {LIMIT:g} s") from None
-    if result.returncode == REFUSED:
-        raise CannotUse(result.stderr.splitlines()[-1])
+        raise UserCodeError(f"{model}: building the model timed out after {BUILD_TIMEOUT:g} s") from None
+    if result.returncode == EXIT_USER_ERROR:
+        raise UserCodeError(result.stderr.splitlines()[-1])
     if result.returncode:
         reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
-        raise CannotUse(f"{model} cannot be built for {data}: {reason}")
+        raise UserCodeError(f"{model} cannot be built for {data}: {reason}")
 
 
 def _compute_layout(model: str, data: str, path: Path) -> None:
     import torch
 
-    info = source(data)
+    info = get_dataset_info(data)
     layout: list[tuple[str, tuple[int, ...], int, int]] = []
     start = 0
     with torch.random.fork_rng(devices=()):  # weight initialisation advances the global RNG
-        net = build(model, info)
+        net = build_model(model, info)
         if is_user_code(model):
             from testbed.workload.models.custom import check_trainable
 
@@ -128,8 +128,8 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
     for name, parameter in net.named_parameters():
         layout.append((name, tuple(parameter.shape), start, start + parameter.numel()))
         start += parameter.numel()
-    with writable_folder(path.parent):
-        write_whole(path, json.dumps(layout))
+    with ensure_writable(path.parent):
+        write_atomically(path, json.dumps(layout))
 
 
 if __name__ == "__main__":
@@ -137,6 +137,6 @@ if __name__ == "__main__":
 
     try:
         _compute_layout(sys.argv[1], sys.argv[2], Path(sys.argv[3]))
-    except (CannotUse, DataMissing) as error:
+    except (UserCodeError, DatasetError) as error:
         print(error, file=sys.stderr)
-        sys.exit(REFUSED)
+        sys.exit(EXIT_USER_ERROR)

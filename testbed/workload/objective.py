@@ -11,28 +11,28 @@ import numpy.typing as npt
 
 from testbed.api import Vector
 from testbed.spec.run import RunSpec, Workload
-from testbed.workload.backends.base import make_net
-from testbed.workload.datasets.base import Array, Data, Kind
-from testbed.workload.datasets.registry import load, source
-from testbed.workload.layout import layout_path, tensors
+from testbed.workload.backends.base import make_model_backend
+from testbed.workload.datasets.base import Array, Dataset, Modality
+from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.layout import get_layout, get_layout_path
 from testbed.workload.optimiser import Optimiser
-from testbed.workload.partition.iid import Batches
-from testbed.workload.partition.shards import worker_parts
+from testbed.workload.partition.iid import BatchSampler
+from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.per_worker_eval import ScoreSums, Strata
-from testbed.workload.validation import held_out, with_fewer_texts, with_test_samples
+from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set
 
-RECALIBRATION = 1000
+BN_SAMPLES = 1000
 """Number of evenly spaced training samples used to recompute BatchNorm statistics."""
-RECALIBRATION_BATCH = 100
-MOST_KEPT = 100_000_000
+BN_BATCH_SIZE = 100
+MAX_CACHE_BYTES = 100_000_000
 """Maximum size of the preprocessed test inputs that are cached between evaluations."""
 
 
-class NotFinite(Exception):
+class NonFiniteError(Exception):
     """Raised when the loss or a model contains NaN or infinity."""
 
 
-DIVERGED = re.compile(r"the loss is (nan|inf)|(numbers|values) that are not finite")
+DIVERGENCE_PATTERN = re.compile(r"the loss is (nan|inf)|(numbers|values) that are not finite")
 """Pattern that identifies divergence in the stored failure reason of a run, in all released wordings."""
 
 
@@ -52,20 +52,20 @@ class Objective:
             device: PyTorch device.
         """
         self.workload = workload
-        dataset = load(workload.data)
-        self.data: Data = with_fewer_texts(with_test_samples(dataset, held_out(workload, dataset, seed)))
+        dataset = load_dataset(workload.data)
+        self.data: Dataset = subsample_test_set(replace_test_set(dataset, select_validation(workload, dataset, seed)))
         """Dataset. In a tuning trial, the validation split replaces the test set."""
-        self._info = source(workload.data)
-        self._net = make_net(workload.model, self._info, seed, device)
+        self._info = get_dataset_info(workload.data)
+        self._net = make_model_backend(workload.model, self._info, seed, device)
         self.initial: Vector = self._net.initial
         self.dimension = len(self.initial)
-        self.tensors = tensors(workload.model, workload.data)
+        self.tensors = get_layout(workload.model, workload.data)
         if self.dimension != self.tensors[-1].stop:  # code that the model imports has changed
-            layout_path(workload.model, workload.data).unlink(missing_ok=True)
+            get_layout_path(workload.model, workload.data).unlink(missing_ok=True)
             message = f"{workload.model} now has {self.dimension} parameters instead of {self.tensors[-1].stop}"
             raise ValueError(f"{message}; the stale layout was deleted, so rerun the command")
-        self.parts = worker_parts(workload, self.data, sites or range(workers), seed)
-        self._batches = [Batches(part, workload.batch, seed, rank) for rank, part in enumerate(self.parts)]
+        self.parts = partition_dataset(workload, self.data, sites or range(workers), seed)
+        self._batches = [BatchSampler(part, workload.batch, seed, rank) for rank, part in enumerate(self.parts)]
         self.strata = Strata(workload.partition, self._info, self.data, self.parts)
         self._mean, self._std = (
             np.array(values, np.float32).reshape(-1, 1, 1) for values in (self.data.mean, self.data.deviation)
@@ -81,10 +81,10 @@ class Objective:
 
     def _preprocess(self, raw: Array) -> Array:
         """Convert raw samples to model inputs, normalising images."""
-        if self._info.kind is Kind.TEXT:
+        if self._info.kind is Modality.TEXT:
             return raw.astype(np.int64)
         inputs = raw.astype(np.float32).reshape(-1, *self._info.shape)
-        if self._info.kind is Kind.IMAGE:
+        if self._info.kind is Modality.IMAGE:
             inputs /= np.float32(self.data.scale)
             inputs -= self._mean
             inputs /= self._std
@@ -92,7 +92,7 @@ class Objective:
 
     def _get_test_inputs(self, start: int, stop: int) -> Array:
         raw = self.data.test_inputs
-        if 4 * raw.size > MOST_KEPT:
+        if 4 * raw.size > MAX_CACHE_BYTES:
             return self._preprocess(raw[start:stop])
         if self._test_cache is None:
             self._test_cache = self._preprocess(raw)
@@ -116,9 +116,9 @@ class Objective:
         """
         workload = self.workload
         inputs, labels = self._preprocess(self.data.train_inputs[chosen]), self.data.train_labels[chosen]
-        gradient, loss = self._net.gradient(model, inputs, labels)
+        gradient, loss = self._net.compute_gradient(model, inputs, labels)
         if not np.isfinite(loss):
-            raise NotFinite(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
+            raise NonFiniteError(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
         if raw:
             return gradient, loss
         optimiser = Optimiser(workload)
@@ -182,9 +182,9 @@ class Objective:
     def _iter_calibration_batches(self) -> Iterator[Array]:
         """Yield batches of training inputs from all workers."""
         samples = np.sort(np.concatenate(self.parts))
-        indices = samples[np.linspace(0, len(samples) - 1, min(RECALIBRATION, len(samples))).astype(np.int64)]
+        indices = samples[np.linspace(0, len(samples) - 1, min(BN_SAMPLES, len(samples))).astype(np.int64)]
         shuffled = np.random.default_rng(0).permutation(indices)  # datasets are often sorted by label
-        for batch in np.array_split(shuffled, max(1, len(shuffled) // RECALIBRATION_BATCH)):
+        for batch in np.array_split(shuffled, max(1, len(shuffled) // BN_BATCH_SIZE)):
             yield self._preprocess(self.data.train_inputs[batch])
 
     def evaluate(self, model: Vector, first: int, last: int, statistics: Sequence[Any] = ()) -> ScoreSums:
@@ -193,5 +193,5 @@ class Objective:
         `statistics` is the result of `recalibrate` for this model.
         """
         labels = self.data.test_labels[first:last]
-        losses, correct = self._net.scores(model, self._get_test_inputs(first, last), labels, statistics)
+        losses, correct = self._net.evaluate(model, self._get_test_inputs(first, last), labels, statistics)
         return self.strata.sums(losses.astype(np.float64), correct.astype(np.float64), first)

@@ -13,18 +13,18 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.spec.run import Partition
-from testbed.workload.datasets.base import Data, Kind, Source
+from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality
 from testbed.workload.partition.iid import Indices
 
-Numbers = npt.NDArray[np.float64]
+FloatArray = npt.NDArray[np.float64]
 
 
 @dataclass(frozen=True)
 class ScoreSums:
     """Per-stratum sums that can be accumulated over chunks of the test set."""
 
-    losses: Numbers
-    hits: Numbers
+    losses: FloatArray
+    hits: FloatArray
     """Number of correct predictions. A text sample contributes its fraction of correct characters."""
 
     def __add__(self, other: ScoreSums) -> ScoreSums:
@@ -51,28 +51,28 @@ class Scores:
 class Strata:
     """The strata of a run's test set."""
 
-    def __init__(self, partition: Partition, info: Source, data: Data, parts: Sequence[Indices]) -> None:
+    def __init__(self, partition: Partition, info: DatasetInfo, data: Dataset, parts: Sequence[Indices]) -> None:
         if partition == "natural" and data.test_groups is not None:
             train_keys, test_keys = data.train_groups, data.test_groups
-        elif info.kind is Kind.TEXT or not info.classes:
+        elif info.kind is Modality.TEXT or not info.classes:
             train_keys = test_keys = None
         else:
             train_keys, test_keys = data.train_labels, data.test_labels
         self._num_classes = info.classes
-        self.of_sample: npt.NDArray[np.int64] = (
+        self.test_ids: npt.NDArray[np.int64] = (
             np.zeros(len(data.test_labels), np.int64) if test_keys is None else np.asarray(test_keys, np.int64)
         )
         ids = np.zeros(len(data.train_labels), np.int64) if train_keys is None else np.asarray(train_keys, np.int64)
-        count = int(max(self.of_sample.max(), ids.max())) + 1
-        self._sizes = np.bincount(self.of_sample, minlength=count)
+        count = int(max(self.test_ids.max(), ids.max())) + 1
+        self._sizes = np.bincount(self.test_ids, minlength=count)
         counts = np.stack([np.bincount(ids[part], minlength=count) for part in parts]) * (self._sizes > 0)
         # A worker whose strata are not in the test set is scored on the whole test set.
         counts = np.where(counts.sum(axis=1, keepdims=True) > 0, counts, self._sizes)
-        self._weights: Numbers = counts / counts.sum(axis=1, keepdims=True)
+        self._weights: FloatArray = counts / counts.sum(axis=1, keepdims=True)
 
-    def sums(self, losses: Numbers, correct: Numbers, start: int) -> ScoreSums:
+    def sums(self, losses: FloatArray, correct: FloatArray, start: int) -> ScoreSums:
         """Sum per-sample results by stratum, for the test samples beginning at index `start`."""
-        ids, count = self.of_sample[start : start + len(losses)], len(self._sizes)
+        ids, count = self.test_ids[start : start + len(losses)], len(self._sizes)
         return ScoreSums(*(np.bincount(ids, values, count).astype(np.float64) for values in (losses, correct)))
 
     def scores(self, sums: ScoreSums) -> Scores:

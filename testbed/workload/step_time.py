@@ -8,10 +8,9 @@ from itertools import cycle
 
 import numpy as np
 
-from testbed.spec.purpose import Purpose
-from testbed.spec.rng import stream
+from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Compute, Jitter, Stragglers
-from testbed.workload.partition.iid import jitter_stream
+from testbed.workload.partition.iid import make_jitter_rng
 
 
 class StepTimes:
@@ -22,51 +21,51 @@ class StepTimes:
 
     def __init__(self, compute: Compute, batch: int, rank: int, seed: int) -> None:
         self._compute, self._batch = compute, batch
-        self._jitter = jitter_factors(compute.jitter, jitter_stream(seed, rank))
+        self._jitter = sample_jitter(compute.jitter, make_jitter_rng(seed, rank))
         self._slowdown = compute.slowdown[rank] if compute.slowdown else 1.0
         self._changes = [change for change in compute.changes if change.rank == rank]
-        self._phases: Phases | None = None
+        self._phases: StragglerPhases | None = None
         if compute.stragglers:
-            self._phases = Phases(compute.stragglers, stream(seed, Purpose.STRAGGLERS, rank))
+            self._phases = StragglerPhases(compute.stragglers, make_rng(seed, Purpose.STRAGGLERS, rank))
 
-    def following(self, steps: int, size: int, start: float, real: float | None = None) -> float:
+    def sample_duration(self, steps: int, size: int, start: float, measured: float | None = None) -> float:
         """Sample the total duration in seconds of the next `steps` steps of `size` samples, from time `start`.
 
         If `measured` is given, it replaces the nominal duration of these steps.
         """
         compute = self._compute
-        if real is None:
+        if measured is None:
             nominal = compute.step * self._slowdown
             fixed = compute.base / compute.step if compute.base else 0.0
             scale = fixed + (1 - fixed) * (size / self._batch)
         else:
-            nominal, scale = real / steps * self._slowdown, 1.0
+            nominal, scale = measured / steps * self._slowdown, 1.0
         times: list[float] = []
         time = start
         for _ in range(steps):
-            times.append(nominal * next(self._jitter) * self.slow(time))
+            times.append(nominal * next(self._jitter) * self.get_slowdown(time))
             time += times[-1] * scale
         return sum(times) * scale
 
-    def schedule(self, steps: int, until: float) -> tuple[list[float], list[tuple[float, float]]]:
+    def sample_schedule(self, steps: int, until: float) -> tuple[list[float], list[tuple[float, float]]]:
         """Sample step times without dynamic slowdowns, and return them with a list of (time, slowdown) changes."""
-        transitions = {0.0, *(self._phases.turns(until) if self._phases else ())}
+        transitions = {0.0, *(self._phases.get_transitions(until) if self._phases else ())}
         for change in self._changes:
             transitions |= {change.at, *([] if change.lasts is None else [change.at + change.lasts])}
         nominal = self._compute.step * self._slowdown
         durations = [nominal * next(self._jitter) for _ in range(steps)]
-        return durations, [(time, self.slow(time)) for time in sorted(transitions)]
+        return durations, [(time, self.get_slowdown(time)) for time in sorted(transitions)]
 
-    def slow(self, time: float) -> float:
+    def get_slowdown(self, time: float) -> float:
         """Return the combined slowdown from straggling and scheduled changes at `time`."""
-        factor = self._phases.slow(time) if self._phases else 1.0
+        factor = self._phases.get_slowdown(time) if self._phases else 1.0
         for change in self._changes:
             if change.at <= time and (change.lasts is None or time < change.at + change.lasts):
                 factor *= change.slow
         return factor
 
 
-class Phases:
+class StragglerPhases:
     """Alternating slow and normal phases of a straggler, sampled lazily.
 
     The initial phase is drawn from the stationary distribution.
@@ -78,20 +77,20 @@ class Phases:
         self._transitions = [0.0] if starts_slow else [0.0, 0.0]
         """Start times of the phases in seconds, beginning with a slow phase."""
 
-    def slow(self, time: float) -> float:
+    def get_slowdown(self, time: float) -> float:
         """Return the slowdown factor at `time`."""
         while self._transitions[-1] <= time:
             mean = self._stragglers.on if len(self._transitions) % 2 else self._stragglers.off
             self._transitions.append(self._transitions[-1] + float(self._rng.exponential(mean)))
         return self._stragglers.slow if bisect_right(self._transitions, time) % 2 else 1.0
 
-    def turns(self, until: float) -> list[float]:
+    def get_transitions(self, until: float) -> list[float]:
         """Return the phase transition times up to `until`."""
-        self.slow(until)
+        self.get_slowdown(until)
         return [time for time in self._transitions if time <= until]
 
 
-def jitter_factors(jitter: Jitter, rng: np.random.Generator) -> Iterator[float]:
+def sample_jitter(jitter: Jitter, rng: np.random.Generator) -> Iterator[float]:
     """Yield an infinite sequence of step time multipliers with mean 1.
 
     * lognormal: exp(N(-sigma^2 / 2, sigma)).

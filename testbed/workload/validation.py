@@ -11,17 +11,16 @@ from dataclasses import replace
 
 import numpy as np
 
-from testbed.spec.purpose import Purpose
-from testbed.spec.rng import stream
+from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Partition, Workload
-from testbed.workload.datasets.base import Data, Kind, Source, labels_of
+from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality, get_class_labels
 from testbed.workload.partition.iid import Indices
 
-MOST_TEXTS = 1000
+MAX_TEST_SEQUENCES = 1000
 """Maximum number of test sequences for a language model."""
 
 
-def held_out(workload: Workload, data: Data, seed: int) -> Indices:
+def select_validation(workload: Workload, data: Dataset, seed: int) -> Indices:
     """Return the sorted indices of the validation split, which is empty if the workload has none.
 
     The split is independent of the workers. It is stratified to within one sample by class, or by group for natural
@@ -31,8 +30,8 @@ def held_out(workload: Workload, data: Data, seed: int) -> Indices:
     if not workload.validation:
         return np.empty(0, np.int64)
     groups = data.train_groups if workload.partition == "natural" else None
-    strata = labels_of(data) if groups is None else groups
-    rng = stream(seed, Purpose.VALIDATION)
+    strata = get_class_labels(data) if groups is None else groups
+    rng = make_rng(seed, Purpose.VALIDATION)
     count = _get_split_size(len(strata), workload.validation)
     if data.train_labels.ndim == 2 and data.train_groups is None:
         return int(rng.integers(len(strata) - count + 1)) + np.arange(count)
@@ -45,7 +44,7 @@ def held_out(workload: Workload, data: Data, seed: int) -> Indices:
     return np.sort(eligible[positions.astype(np.int64)])
 
 
-def with_test_samples(data: Data, indices: Indices) -> Data:
+def replace_test_set(data: Dataset, indices: Indices) -> Dataset:
     """Replace the test set with the given training samples, unless `indices` is empty."""
     if not len(indices):
         return data
@@ -54,21 +53,21 @@ def with_test_samples(data: Data, indices: Indices) -> Data:
     return replace(data, test_inputs=data.train_inputs[indices], test_labels=labels[indices], test_groups=groups)
 
 
-def with_fewer_texts(data: Data) -> Data:
+def subsample_test_set(data: Dataset) -> Dataset:
     """Subsample the test set of a large text dataset evenly. Other datasets are returned unchanged.
 
     Each sequence has one prediction per character, so the subsample's mean is within about 0.01 of the full mean.
     """
-    if data.test_labels.ndim < 2 or len(data.test_labels) <= MOST_TEXTS:
+    if data.test_labels.ndim < 2 or len(data.test_labels) <= MAX_TEST_SEQUENCES:
         return data
-    rows = np.linspace(0, len(data.test_labels) - 1, MOST_TEXTS).astype(np.int64)
+    rows = np.linspace(0, len(data.test_labels) - 1, MAX_TEST_SEQUENCES).astype(np.int64)
     groups = None if data.test_groups is None else data.test_groups[rows]
     return replace(data, test_inputs=data.test_inputs[rows], test_labels=data.test_labels[rows], test_groups=groups)
 
 
-def after_holding_out(info: Source, partition: Partition, fraction: float) -> Source:
+def subtract_validation(info: DatasetInfo, partition: Partition, fraction: float) -> DatasetInfo:
     """Return the metadata of the remaining training set, with `samples` set to 0 if the split is infeasible."""
-    classes = 1 if info.kind is Kind.TEXT else max(1, info.classes)
+    classes = 1 if info.kind is Modality.TEXT else max(1, info.classes)
     eligible = info.samples - (info.groups if partition == "natural" else classes)
     count = _get_split_size(info.samples, fraction)
     if count > eligible:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from testbed.analysis.report.build import write_page
+from testbed.analysis.report.build import write_report
 from testbed.record import load_results
 from tests.support.result_factory import three_against_three
 
@@ -60,7 +60,7 @@ PHONE_FRAME = """<pre id="state"></pre>
 def state(tmp_path: Path) -> dict[str, Any]:
     """State reported by the probe script. An iframe is used because a window cannot be as narrow as a phone."""
     three_against_three(tmp_path)
-    page = write_page(load_results(tmp_path, "demo"), tmp_path / "report.html")
+    page = write_report(load_results(tmp_path, "demo"), tmp_path / "report.html")
     text = page.read_text("utf-8").replace("<style>", ERROR_HOOKS + "<style>", 1)
     page.write_text(text.replace("</body>", PROBE_SCRIPT + "</body>"), encoding="utf-8")
     (tmp_path / "phone.html").write_text(PHONE_FRAME)

@@ -118,7 +118,7 @@ def test_refresh_updates_runs_and_keeps_selection(browser: Browser, tmp_path: Pa
 def _check_live_updates(page: Page, results: Path) -> None:
     page.get_by_label("Compare demo").check()
     spec = run_spec("ssgd", 1, "active")
-    folder = RunFolder.of(results, spec)
+    folder = RunFolder.for_run(results, spec)
     folder.begin(spec, {})
     reporter = Reporter([(spec, folder)], clock=iter(range(0, 1000, 10)).__next__)
     card = page.locator("article", has_text="active")

@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from testbed.paths import cache_folder
+from testbed.paths import get_cache_dir
 from tests.containers.daemon import Daemon
 
 NAME = "debian:bookworm-slim"
@@ -62,5 +62,5 @@ def _copy_host_files(folder: Path) -> None:
     apt = folder / "etc/apt/apt.conf.d/90this-machine"
     apt.parent.mkdir(parents=True)
     apt.write_text(subprocess.run(["apt-config", "dump", "Acquire"], capture_output=True, text=True, check=True).stdout)
-    for kernel in cache_folder().glob("kernel-*/linux"):
+    for kernel in get_cache_dir().glob("kernel-*/linux"):
         shutil.copytree(kernel.parent, folder / "var/cache/wan-testbed" / kernel.parent.name)

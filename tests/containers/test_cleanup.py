@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.workdirs import PrivateFolder
+from testbed.engines.emulated.workdirs import WorkDir
 from testbed.engines.live.containers import LABEL
 from tests.containers.daemon import Daemon, start_daemon
 from tests.support.orphans import Command, clean, nothing_left, processes_of, wait_until
@@ -86,7 +86,7 @@ def test_removes_orphans_after_daemon_restart(temp_root: Path, monkeypatch: pyte
     """While the daemon is stopped or dead, `clean` must still return promptly."""
     if os.getuid() != 0 or shutil.which("dockerd") is None:
         pytest.skip("starting a daemon requires root and dockerd")
-    active, dead = PrivateFolder(), PrivateFolder()
+    active, dead = WorkDir(), WorkDir()
     dead._owner.close()  # simulate the owner's death
     with tempfile.TemporaryDirectory(prefix="wan-testbed-docker-", dir="/tmp", ignore_cleanup_errors=True) as name:
         root = Path(name)

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.images.docker_export import handed_in
-from testbed.images.errors import ImageFault
-from testbed.images.image import unpacked
+from testbed.images.docker_export import import_image
+from testbed.images.errors import ImageError
+from testbed.images.image import prepare_image
 from tests.containers.daemon import Daemon
 from tests.support.image_archive import layer, write_archive
 
@@ -21,18 +21,20 @@ def test_archive_and_daemon_give_same_image(daemon: Daemon, tmp_path: Path, monk
     layers = [layer({"old": b"", "both": b"lower"}), layer({"old": None, "both": b"upper"})]
     archive = write_archive(tmp_path / "image.tar", layers, ["GREETING=hello"])
     try:
-        image_id = handed_in(str(archive))
+        image_id = import_image(str(archive))
         assert (
-            handed_in(str(archive)) == image_id == daemon.docker("images", "--quiet", "--no-trunc", NAME).stdout.strip()
+            import_image(str(archive))
+            == image_id
+            == daemon.docker("images", "--quiet", "--no-trunc", NAME).stdout.strip()
         )
         contents = []
         for name in (NAME, str(archive)):
             monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / name.replace("/", "-")))
-            image = unpacked(name)
+            image = prepare_image(name)
             contents.append((image.environment["GREETING"], [path.name for path in image.root.iterdir()]))
             assert (image.root / "both").read_text() == "upper"
         assert contents == [("hello", ["both"])] * 2
     finally:
         daemon.docker("image", "rm", NAME)
-    with pytest.raises(ImageFault, match=f"the Docker daemon has no image {NAME}; get it with `docker pull {NAME}`"):
-        unpacked(NAME)
+    with pytest.raises(ImageError, match=f"the Docker daemon has no image {NAME}; get it with `docker pull {NAME}`"):
+        prepare_image(NAME)

@@ -19,10 +19,10 @@ import pytest
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.sim.engine import SimEngine
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder, experiment_lock
+from testbed.record.run_dir import RunFolder, lock_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from tests.virtual.small import small
+from tests.virtual.small import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]
 INTERRUPTED = "interrupted; finished runs are kept, the same command goes on from here\n"
@@ -68,8 +68,8 @@ def project(tmp_path: Path) -> Path:
 
 def stuck(project: Path, seed: int = 1) -> tuple[RunSpec, RunFolder]:
     choice = AlgorithmChoice("stuck", "stuck", {}, str(project / "stuck.py"))
-    run = dataclasses.replace(small(seed=seed, engine="sim"), algorithm=choice)
-    return run, RunFolder.of(project / "results", run)
+    run = dataclasses.replace(make_small_run(seed=seed, engine="sim"), algorithm=choice)
+    return run, RunFolder.for_run(project / "results", run)
 
 
 def wait_for(what: Callable[[], bool]) -> None:
@@ -86,9 +86,9 @@ def gone(pid: int) -> bool:
 
 
 def test_a_run_beyond_the_limit_keeps_its_records(tmp_path: Path) -> None:
-    run = dataclasses.replace(small(engine="sim"), horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
-    folder = RunFolder.of(tmp_path, run)
-    assert SimEngine(lambda progress: None, limit=15.0).run([(run, folder)]) == 1
+    run = dataclasses.replace(make_small_run(engine="sim"), horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
+    folder = RunFolder.for_run(tmp_path, run)
+    assert SimEngine(lambda progress: None, timeout=15.0).run([(run, folder)]) == 1
     assert folder.failure == "stopped after 15 s, the wall-clock limit of a run; --limit allows more\n"
     shown = pd.read_parquet(folder.table("metrics"))["time"]
     assert shown.is_monotonic_increasing and 1 < shown.max() < 100_000
@@ -104,7 +104,7 @@ def test_the_limit_ends_a_run_that_is_stuck(project: Path) -> None:
         pids.extend(process.pid or 0 for process in multiprocessing.active_children())
 
     run, folder = stuck(project)
-    assert SimEngine(show, limit=1.0).run([(run, folder)]) == 1
+    assert SimEngine(show, timeout=1.0).run([(run, folder)]) == 1
     assert folder.failure == "stopped after 1 s, the wall-clock limit of a run; --limit allows more\n"
     assert not folder.done
     assert [(one.state, one.detail) for one in shown] == [
@@ -130,7 +130,7 @@ def test_what_the_showing_raises_ends_every_run(project: Path, how_often: int) -
 
     work = [stuck(project, seed) for seed in (1, 2, 3)]
     with pytest.raises(KeyboardInterrupt, match="enough"):
-        SimEngine(show, at_once=2).run(work)
+        SimEngine(show, jobs=2).run(work)
     assert [folder.failure for _, folder in work] == [*["interrupted: KeyboardInterrupt enough\n"] * 2, None]
     assert not work[2][1].path.exists()  # it had not begun
     wait_for(lambda: all(map(gone, pids)))
@@ -194,7 +194,7 @@ def test_an_interrupted_command_goes_on_where_it_was(
     assert places["ssgd", 1].done
     assert places["stuck", 1].failure == reason and not places["stuck", 1].done
     assert [places[label, 2].path.exists() for label in ("ssgd", "stuck")] == [False, False]
-    with experiment_lock(project / "results" / "x"):
+    with lock_experiment(project / "results" / "x"):
         pass  # nobody holds it
 
     kept = {path: path.stat().st_mtime_ns for path in places["ssgd", 1].path.iterdir()}

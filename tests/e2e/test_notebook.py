@@ -9,9 +9,9 @@ import pytest
 from nbclient import NotebookClient
 
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.text.headline import answer
+from testbed.analysis.text.headline import format_headline
 from testbed.engines.sim.engine import SimEngine
-from testbed.node.algorithm_loader import catalogue
+from testbed.node.algorithm_loader import build_catalogue
 from testbed.record import load
 from testbed.record.run_dir import RunFolder
 from testbed.spec.expand import expand
@@ -35,8 +35,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Results like those that the notebook is made for."""
     place = tmp_path_factory.mktemp("results")
     (place / "x.yaml").write_text(EXPERIMENT)
-    runs = expand(load_experiment(place / "x.yaml", catalogue()))
-    assert SimEngine(lambda progress: None).run([(run, RunFolder.of(place, run)) for run in runs]) == 0
+    runs = expand(load_experiment(place / "x.yaml", build_catalogue()))
+    assert SimEngine(lambda progress: None).run([(run, RunFolder.for_run(place, run)) for run in runs]) == 0
     return place
 
 
@@ -49,7 +49,7 @@ def test_it_runs_and_gives_the_answer(folder: Path) -> None:
         for output in cell.get("outputs", [])
         if output.get("name") == "stdout"
     ]
-    assert said == [answer(summarise(load(folder / "default"))) + "\n"]
+    assert said == [format_headline(summarise(load(folder / "default"))) + "\n"]
     pictures = [o for cell in notebook.cells for o in cell.get("outputs", []) if "image/png" in o.get("data", {})]
     assert len(pictures) == 6
 

@@ -18,7 +18,7 @@ import yaml
 
 import testbed
 from testbed.record import load
-from testbed.record.run_dir import RunFolder, experiment_lock
+from testbed.record.run_dir import RunFolder, lock_experiment
 from tests.support.cli import command
 from tests.support.dask_cluster import dask_cluster
 from tests.support.orphans import ROOT
@@ -250,7 +250,7 @@ def test_clean_deletes_only_superseded_runs_and_failed_reruns(project: Path) -> 
         shutil.copytree(project / RUN, folder / name)
     (folder / "rerun-seed2/DONE").unlink()
     assert command(project, "clean", "--superseded", "--dry-run").stdout.count("would remove") == 2
-    with experiment_lock(project / "results/x"):
+    with lock_experiment(project / "results/x"):
         assert "its experiment is running" in command(project, "clean", "--superseded").stderr
     assert command(project, "clean", "--results", "results").returncode == 2
     assert command(project, "clean", "--superseded", "--results", "nowhere").returncode == 2

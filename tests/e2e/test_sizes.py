@@ -73,7 +73,7 @@ def test_a_thousand_combinations_are_compared(tmp_path: Path) -> None:
     )
     rows = MadeUp("fedavg", 1, [(float(t), t / 100) for t in range(0, 90, 2)], [(1.0, 1000)]).rows()
     for run in read_experiment(tmp_path / "x.yaml").runs:
-        folder = RunFolder.of(tmp_path / "results", run)
+        folder = RunFolder.for_run(tmp_path / "results", run)
         folder.begin(run, {})
         for table, content in rows.items():
             write_rows(folder.table(table), table, content)

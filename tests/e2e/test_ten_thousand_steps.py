@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.uneven import go_on
+from tests.sim.uneven import assert_progress
 
 
 @pytest.mark.parametrize(
@@ -12,4 +12,4 @@ from tests.sim.uneven import go_on
 )
 def test_ten_thousand_steps_of_random_lengths_with_one_slow_worker(name: str, turns: int) -> None:
     """The slowest takes so many of them."""
-    go_on(name, turns)
+    assert_progress(name, turns)

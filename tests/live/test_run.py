@@ -105,8 +105,8 @@ def test_failed_run_does_not_affect_next(tmp_path: Path) -> None:
     horizon = dataclasses.replace(make_run().horizon, evaluate_every=0.02)
     workload = dataclasses.replace(make_run().workload, data="fashion-mnist", model="lenet")
     runs = [dataclasses.replace(make_run(horizon=horizon, workload=workload), algorithm=choice), make_run()]
-    folders = [RunFolder.of(tmp_path, run) for run in runs]
-    engine = LiveEngine(lambda progress: None, limits=Limits(whole=120, silence=110), keep_going=True)
+    folders = [RunFolder.for_run(tmp_path, run) for run in runs]
+    engine = LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True)
     failed = engine.run(list(zip(runs, folders, strict=True)))
     assert failed == 1
     assert "injected failure" in (folders[0].failure or "")

@@ -8,10 +8,10 @@ from typing import Any
 
 from testbed.record.revisions import VERSIONED_ALGORITHMS
 from testbed.runner.loading import read_document
-from testbed.runner.tuning_trials import trial_runs
+from testbed.runner.tuning_trials import build_trial_runs
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
-from testbed.workload.datasets.base import Kind
+from testbed.workload.datasets.base import Modality
 from testbed.workload.datasets.registry import DATASETS
 from testbed.workload.models.registry import MODELS
 
@@ -83,12 +83,14 @@ CASES: dict[str, Case] = {
     **{f"algorithm.{name}": use_algorithm(name) for name in VERSIONED_ALGORITHMS},
     **{f"algorithm.{name}.{key}={value}": use_algorithm(name, **{key: value}) for name, key, value in VARIANTS},
     **{
-        f"model.{name}": use_model(name, "./custom.py:text" if Kind.TEXT in model.takes else "./custom.py:images")
+        f"model.{name}": use_model(
+            name, "./custom.py:text" if Modality.TEXT in model.modalities else "./custom.py:images"
+        )
         for name, model in MODELS.items()
     },
     "model.lenet.numpy": use_model("lenet", "fashion-mnist"),
     **{
-        f"dataset.{name}": use_model("./custom.py:bigram" if data.kind is Kind.TEXT else "softmax", name)
+        f"dataset.{name}": use_model("./custom.py:bigram" if data.kind is Modality.TEXT else "softmax", name)
         for name, data in DATASETS.items()
         if f"dataset.{name}" not in UNGUARDED
     },
@@ -162,4 +164,4 @@ def merge(base: Case, changes: Case) -> Case:
 def build_run(name: str) -> RunSpec:
     """Return the run of a case, or its first tuning trial."""
     sweep = read_document(Document(name, merge(BASE, CASES[name])), Path(__file__).parent / "inputs" / "reference.yaml")
-    return (trial_runs(sweep) or sweep.runs)[0]
+    return (build_trial_runs(sweep) or sweep.runs)[0]

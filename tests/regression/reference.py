@@ -14,7 +14,7 @@ from testbed.errors import UserError
 from testbed.record.revisions import PARSER, get_revision, list_components
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import MEAN, read_rows
-from testbed.runner.executor import ThisMachine
+from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec
 from tests.regression.cases import TRACE_CASES, build_run
 
@@ -48,8 +48,8 @@ def find_missing_requirement(name: str) -> str:
 def run_case(name: str, results: Path) -> Output:
     """Run a case on its engine and summarise the tables that it writes."""
     run = build_run(name)
-    folder = RunFolder.of(results, run)
-    ThisMachine(require_engines([run]), at_once=1, limit=200).run([(run, folder)], lambda _: None, keep_going=False)
+    folder = RunFolder.for_run(results, run)
+    LocalExecutor(require_engines([run]), jobs=1, timeout=200).run([(run, folder)], lambda _: None, keep_going=False)
     assert folder.done, f"{name}: {folder.failure}"
     return summarise(run, folder)
 

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load, revisions
-from testbed.record.calibration import settings_digest
-from testbed.record.provenance.collect import provenance, provenance_differences
+from testbed.record.calibration import hash_settings
+from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.run_dir import RunFolder
-from testbed.runner.planning import missing_runs
+from testbed.runner.planning import find_pending_runs
 from testbed.spec.run import AlgorithmChoice
 from tests.regression.cases import build_run
 from tests.regression.reference import run_case
@@ -42,13 +42,13 @@ def revision_one(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_only_known_legacy_digests_are_pooled_with_revision_one(altered: str | None, tmp_path: Path) -> None:
     run_case("algorithm.fedavg", tmp_path)
     run = build_run("algorithm.fedavg")
-    new, old = RunFolder.of(tmp_path, run), RunFolder.of(tmp_path, replace(run, seed=2))
+    new, old = RunFolder.for_run(tmp_path, run), RunFolder.for_run(tmp_path, replace(run, seed=2))
     shutil.copytree(new.path, old.path)
     code = {key: "0" * 16 if key == altered else digest for key, digest in LEGACY_CODE.items()}
     legacy = {"code": code, "flow_model": "5f9236b486ef15cb", "reading": "a2021cd272c6fe19"}
     (old.path / "env.json").write_text(json.dumps(legacy))
     assert len(load(tmp_path / run.experiment).algorithms) == (2 if altered else 1)
-    assert old.flow_model() == new.flow_model() and old.spec.reading == new.spec.reading
+    assert old.read_flow_model() == new.read_flow_model() and old.spec.parser_revision == new.spec.parser_revision
 
 
 @pytest.mark.usefixtures("revision_one")
@@ -58,9 +58,9 @@ def test_a_component_defined_later_affects_only_its_runs(tmp_path: Path, monkeyp
         run_case(name, tmp_path)
     runs = [build_run(name) for name in names]
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.workload.clip)
-    assert missing_runs(runs, tmp_path, again=True) == []
+    assert find_pending_runs(runs, tmp_path, rerun_stale=True) == []
     revisions.INCREMENTS.append(("workload.new", "a fix"))
-    assert [run for run, _ in missing_runs(runs, tmp_path, again=True)] == runs[:1]
+    assert [run for run, _ in find_pending_runs(runs, tmp_path, rerun_stale=True)] == runs[:1]
 
 
 def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) -> None:
@@ -93,16 +93,16 @@ def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) 
 def test_new_spec_fields_keep_stored_calibrations_valid() -> None:
     run = build_run("network.events")
     written_by_0_2_637 = "05fc2c602d085454293fcf72be346664a8a92531db86e02985416e27cf2d51ac"
-    assert settings_digest(run) == written_by_0_2_637
-    assert settings_digest(replace(run, horizon=replace(run.horizon, sustain=2))) != written_by_0_2_637
+    assert hash_settings(run) == written_by_0_2_637
+    assert hash_settings(replace(run, horizon=replace(run.horizon, sustain=2))) != written_by_0_2_637
 
 
 @pytest.mark.usefixtures("revision_one")
 def test_a_subclass_inherits_the_components_of_its_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine.py").write_text("import algorithms.ssgd")
     run = replace(build_run("algorithm.ssgd"), algorithm=AlgorithmChoice("mine", "mine", {}, str(tmp_path / "mine.py")))
-    folder = RunFolder.of(tmp_path, run)
+    folder = RunFolder.for_run(tmp_path, run)
     folder.begin(run, {})
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.algorithm.name == "ssgd")
     revisions.INCREMENTS.append(("workload.new", "a fix"))
-    assert provenance_differences(folder.provenance(run), provenance(run, {})) == ["workload.new 1 -> 2"]
+    assert diff_provenance(folder.read_provenance(run), compute_provenance(run, {})) == ["workload.new 1 -> 2"]

@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.atomic_write import write_whole
+from testbed.atomic_write import write_atomically
 from testbed.engines.sim.forkserver import start_server
 from tests.regression import reference
 from tests.regression.cases import CASES, build_run
@@ -33,7 +33,7 @@ def update_references(names: Sequence[str], file: Path = reference.FILE) -> list
             updated.append(name)
     if not errors:
         entries = [f' "{name}":\n  {json.dumps(stored[name])}' for name in sorted(stored) if name in CASES]
-        write_whole(file, "{\n" + ",\n".join(entries) + "\n}\n")
+        write_atomically(file, "{\n" + ",\n".join(entries) + "\n}\n")
         print(f"updated: {', '.join(updated) or 'nothing'}")
     return errors
 

@@ -34,7 +34,7 @@ class Traffic:
 Rule: TypeAlias = Callable[[Traffic], None]
 
 
-def refuse_other_payload(name: str, messages: Iterable[Row], notes: Iterable[Row], model: int, workers: int) -> None:
+def assert_expected_traffic(name: str, messages: Iterable[Row], notes: Iterable[Row], model: int, workers: int) -> None:
     """Assert that an algorithm's traffic satisfies its entry in `RULES`; `model` is the model size in bytes."""
     RULES[name](Traffic(list(messages), list(notes), model, workers))
 
@@ -119,7 +119,7 @@ def expect_partial(fraction: float, period: int) -> Rule:
             rounds[row["version"]].append(row)
         assert len(rounds) > period
         for version, rows in rounds.items():
-            assert {payload(row) for row in rows} == {
+            assert {count_payload_bytes(row) for row in rows} == {
                 traffic.model if version % period == 0 else fraction * traffic.model
             }
             assert len({(row["source"], row["target"]) for row in rows}) == len(rows) <= 2 * traffic.workers
@@ -139,7 +139,7 @@ def check_pairs(traffic: Traffic) -> None:
     """Check for 2 B each way per pair, with each worker in one pair per round."""
     rounds: dict[int, set[tuple[str, str]]] = defaultdict(set)
     for row in traffic.messages:
-        assert payload(row) == 2 * traffic.model
+        assert count_payload_bytes(row) == 2 * traffic.model
         rounds[row["version"]].add((row["source"], row["target"]))
     assert len(rounds) >= 4
     for pairs in rounds.values():
@@ -166,9 +166,9 @@ def expect_gossip(neighbours: int = 2) -> Rule:
 
     def rule(traffic: Traffic) -> None:
         steps: dict[str, dict[int, set[tuple[str, str]]]] = defaultdict(lambda: defaultdict(set))
-        vectors = [row for row in traffic.messages if payload(row)]
+        vectors = [row for row in traffic.messages if count_payload_bytes(row)]
         for row in vectors:
-            assert payload(row) == traffic.model
+            assert count_payload_bytes(row) == traffic.model
             steps[row["tag"]][row["version"]].add((row["source"], row["target"]))
         assert len(vectors) == sum(
             len(pairs) for by_round in steps.values() for pairs in by_round.values()
@@ -187,7 +187,7 @@ def check_push_sum(traffic: Traffic) -> None:
     """Check for one push of B plus a weight per step, at rank offsets 1, 2, 4, ..."""
     pushes: dict[int, set[int]] = defaultdict(set)
     for row in traffic.messages:
-        assert payload(row) == traffic.model + 4
+        assert count_payload_bytes(row) == traffic.model + 4
         pushes[row["version"]].add((int(row["target"][1:]) - int(row["source"][1:])) % traffic.workers)
     assert [pushes[index] for index in range(1, 8)] == [{1}, {2}, {4}, {1}, {2}, {4}, {1}]
     assert len(traffic.messages) > (max(pushes) - traffic.workers) * traffic.workers
@@ -201,7 +201,11 @@ def expect_all_reduce(fraction: float = 1.0, *, rounds: int = 1, reductions: int
         for row in traffic.messages:
             by_round[int(row["tag"].partition("\0")[0].split()[-1])].append(row)
         messages = 2 * (traffic.workers - 1) * traffic.workers * reductions  # per complete round
-        sizes = [sum(map(payload, by_round[index])) for index in sorted(by_round) if len(by_round[index]) == messages]
+        sizes = [
+            sum(map(count_payload_bytes, by_round[index]))
+            for index in sorted(by_round)
+            if len(by_round[index]) == messages
+        ]
         assert len(sizes) >= 4
         for first in range(len(sizes) - rounds + 1):
             assert sum(sizes[first : first + rounds]) == round(2 * (traffic.workers - 1) * fraction * traffic.model)
@@ -213,7 +217,7 @@ def expect_scatter(size: int, limit: int) -> Rule:
     """Expect fixed-size messages, at most `limit` per worker and round."""
 
     def rule(traffic: Traffic) -> None:
-        assert {payload(row) for row in traffic.messages} == {size}
+        assert {count_payload_bytes(row) for row in traffic.messages} == {size}
         rounds = Counter((row["source"], row["version"]) for row in traffic.messages)
         assert len(rounds) >= 4 * traffic.workers and max(rounds.values()) <= limit
 
@@ -225,7 +229,7 @@ def expect_all_gather(size: int) -> Rule:
 
     def rule(traffic: Traffic) -> None:
         rounds = Counter(int(row["tag"].partition("\0")[0].split()[-1]) for row in traffic.messages)
-        assert {payload(row) for row in traffic.messages} == {size}
+        assert {count_payload_bytes(row) for row in traffic.messages} == {size}
         assert max(rounds.values()) == traffic.workers * (traffic.workers - 1)
         assert sum(count == traffic.workers * (traffic.workers - 1) for count in rounds.values()) >= 4
 
@@ -238,9 +242,9 @@ def check_chunked_all_reduce(traffic: Traffic) -> None:
     assert {row["source"] for row in traffic.messages} == {row["target"] for row in traffic.messages}
     assert len({row["source"] for row in traffic.messages}) == traffic.workers
     step_bytes = 2 * (traffic.workers - 1) * traffic.model
-    assert sum(map(payload, traffic.messages)) > 3 * step_bytes  # at least three complete steps
+    assert sum(map(count_payload_bytes, traffic.messages)) > 3 * step_bytes  # at least three complete steps
     shard_bytes = traffic.model / traffic.workers / len(chunks)
-    assert all(abs(payload(row) - shard_bytes) < 4 for row in traffic.messages)  # within one float32
+    assert all(abs(count_payload_bytes(row) - shard_bytes) < 4 for row in traffic.messages)  # within one float32
     per_worker = Counter(row["source"] for row in traffic.messages)
     assert max(per_worker.values()) - min(per_worker.values()) <= 2 * (traffic.workers - 1) * 4
 
@@ -256,7 +260,7 @@ def check_partial_reduce(traffic: Traffic) -> None:
         members = {row["source"] for row in group} | {row["target"] for row in group}
         if len(group) == 2 * (len(members) - 1) * len(members):  # the all-reduce has completed
             complete += 1
-            assert sum(map(payload, group)) == 2 * (len(members) - 1) * traffic.model
+            assert sum(map(count_payload_bytes, group)) == 2 * (len(members) - 1) * traffic.model
     assert complete >= 5
 
 
@@ -316,11 +320,11 @@ RULES: dict[str, Rule] = {
 }
 
 
-def payload(row: Row) -> int:
+def count_payload_bytes(row: Row) -> int:
     """Return the size of a message in bytes, excluding its header."""
-    return int(row["bytes"]) - head(row["tag"])
+    return int(row["bytes"]) - count_header_bytes(row["tag"])
 
 
-def head(tag: str) -> int:
+def count_header_bytes(tag: str) -> int:
     """Return the header size without metadata: 40 bytes plus the tag, padded to a multiple of 16."""
     return -(-(40 + len(tag)) // 16) * 16

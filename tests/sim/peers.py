@@ -9,11 +9,11 @@ import numpy as np
 from testbed.api import Algorithm, Gradient, Node, Vector
 from tests.support.quadratic import Quadratic, Reference
 
-SETTLED = 10**6
+FINAL_VERSION = 10**6
 """Version of the final snapshot, taken after all messages in flight have arrived."""
 
 
-class Pushed(Quadratic):
+class ConstantGradient(Quadratic):
     """Objective with a constant gradient per worker, so that applied updates can be counted."""
 
     def __init__(self, workers: int, strength: float = 1.0) -> None:
@@ -24,18 +24,18 @@ class Pushed(Quadratic):
         return self.direction[rank]
 
 
-def apart(cls: type[Algorithm[Any]], steps: int, drain_time: float = 30.0) -> type[Algorithm[Any]]:
+def with_perturbed_init(cls: type[Algorithm[Any]], steps: int, drain_time: float = 30.0) -> type[Algorithm[Any]]:
     """Subclass an algorithm so that workers start from different models and stop computing after `steps` steps."""
 
     class Variant(cls):  # type: ignore[misc, valid-type]
         async def worker(self, node: Node) -> None:
-            num_steps, gradient, initial = 0, node.gradient, start(node.initial_model(), node.rank)
+            num_steps, gradient, initial = 0, node.gradient, perturb(node.initial_model(), node.rank)
 
             async def limited_gradient(model: Vector, **settings: Any) -> Gradient:
                 nonlocal num_steps
                 if num_steps == steps:
                     await node.sleep(drain_time)
-                    node.snapshot(model, SETTLED)
+                    node.snapshot(model, FINAL_VERSION)
                     await node.sleep(1e9)
                 num_steps += 1
                 return await gradient(model, **settings)
@@ -48,6 +48,6 @@ def apart(cls: type[Algorithm[Any]], steps: int, drain_time: float = 30.0) -> ty
     return Variant
 
 
-def start(initial: Vector, rank: int) -> Vector:
+def perturb(initial: Vector, rank: int) -> Vector:
     """Return a worker's randomly perturbed initial model."""
     return initial + np.random.default_rng(100 + rank).normal(size=len(initial)).astype(np.float32)

@@ -11,12 +11,12 @@ from testbed.api import Vector
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel, Network
 from testbed.network.presets import star
-from testbed.node.algorithm_loader import algorithm_names, find_algorithm
+from testbed.node.algorithm_loader import find_algorithm, list_algorithm_names
 from testbed.spec.run import AlgorithmChoice, Jitter
 from testbed.spec.serialisation import from_plain
 from tests.support.quadratic import WORKLOAD, Quadratic, solve
 
-NAMES = algorithm_names()
+NAMES = list_algorithm_names()
 SETTINGS: dict[str, dict[str, Any]] = {
     "async_diloco": {"local_steps": 10},
     "decoupled_diloco": {"local_steps": 10, "quorum": 4},
@@ -47,7 +47,7 @@ VARIANTS: dict[str, tuple[str, dict[str, Any]]] = {
 SPEEDS = (1.0, 1.2, 1.7, 3.0, 10.0)
 
 
-def uneven(workers: int, seed: int = 3) -> Network:
+def build_random_star(workers: int, seed: int = 3) -> Network:
     """Build a star network with a random bandwidth and latency for each link direction."""
     rng = np.random.default_rng(seed)
 
@@ -62,11 +62,11 @@ def run(name: str, seconds: float, speeds: Sequence[float] = SPEEDS, **overrides
     cls = find_algorithm(AlgorithmChoice(name, name))
     return solve(
         cls, from_plain(cls.Hyper, settings), workers=len(speeds), speeds=tuple(speeds),
-        jitter=Jitter("lognormal", 0.5), network=uneven(len(speeds)), horizon=seconds, **overrides,
+        jitter=Jitter("lognormal", 0.5), network=build_random_star(len(speeds)), horizon=seconds, **overrides,
     )[0]  # fmt: skip
 
 
-def steps(result: Trial, min_time: float) -> float:
+def count_steps(result: Trial, min_time: float) -> float:
     """Return the total step count at the last snapshot, asserting that it was taken after `min_time`."""
     snapshot = max(result.snapshots, key=lambda snapshot: snapshot.samples)
     assert snapshot.time > min_time
@@ -89,7 +89,7 @@ class CountingQuadratic(Quadratic):
         return super().train(model, rank, *job)
 
 
-def go_on(name: str, num_jobs: int) -> None:
+def assert_progress(name: str, num_jobs: int) -> None:
     """Assert that every worker completes at least `num_jobs` compute jobs."""
     problem = CountingQuadratic(len(SPEEDS))
     run(name, 5.0 * num_jobs, problem=problem, finished=lambda: min(problem.job_counts) >= num_jobs)

@@ -14,7 +14,7 @@ import pytest
 
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Network, Tcp
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
 from testbed.spec.serialisation import to_plain
@@ -29,13 +29,13 @@ def boot(kernel: Path, folder: Path, script: Path, *arguments: str, timeout: flo
     try:
         config = {"results": str(folder), "script": str(script), "arguments": list(arguments)}
         guest.boot("script", config, seed=1)
-        pidfd = guest.pidfd()
+        pidfd = guest.open_pidfd()
         try:
             exited = bool(select.select([pidfd], [], [], timeout)[0])
         finally:
             os.close(pidfd)
         lines = [line for line in guest.console.read_text().splitlines() if line[:1] in ("{", "[")]
-        if not exited or not lines or any(status["state"] == "failed" for status in guest.lines()):
+        if not exited or not lines or any(status["state"] == "failed" for status in guest.read_status()):
             pytest.fail(f"the guest {'failed' if exited else 'hung'}\n{guest.tail(40)}", pytrace=False)
         return json.loads(lines[-1])
     finally:
@@ -44,7 +44,7 @@ def boot(kernel: Path, folder: Path, script: Path, *arguments: str, timeout: flo
 
 def write_plan(folder: Path, network: Network) -> str:
     file = folder / "plan.json"
-    file.write_text(json.dumps(to_plain(plan(network, Tcp()))))
+    file.write_text(json.dumps(to_plain(plan_network(network, Tcp()))))
     return str(file)
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from testbed.spec.network.topology import Topology, topology
-from testbed.spec.parsing.diagnostics import faults_of
-from testbed.spec.parsing.yaml_loader import parse
+from testbed.spec.network.topology import Topology, parse_topology
+from testbed.spec.parsing.diagnostics import to_diagnostics
+from testbed.spec.parsing.yaml_loader import parse_yaml
 
 TOPOLOGIES = Path(__file__).parents[2] / "topologies"
 SITES = """\
@@ -21,11 +21,11 @@ links:
 
 def parse_network(text: str, *folders: Path) -> Topology:
     """Parse a network section, searching `folders` for named networks."""
-    return topology(parse(text, "net.yaml").value, folders)
+    return parse_topology(parse_yaml(text, "net.yaml").value, folders)
 
 
 def collect_errors(text: str, *folders: Path) -> list[str]:
     """Return the error messages for an invalid network section."""
     with pytest.raises(ValidationError) as excinfo:
         parse_network(text, *folders)
-    return list(map(str, faults_of(excinfo.value, "net.yaml", parse(text, "net.yaml").line)))
+    return list(map(str, to_diagnostics(excinfo.value, "net.yaml", parse_yaml(text, "net.yaml").line)))

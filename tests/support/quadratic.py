@@ -10,7 +10,7 @@ import numpy.typing as npt
 from testbed.api import Algorithm, Vector
 from testbed.engines.sim.trial import Trial, trial
 from testbed.spec.run import Compute, Jitter, Workload
-from testbed.workload.layout import dimension, tensors
+from testbed.workload.layout import count_parameters, get_layout
 from testbed.workload.optimiser import Optimiser
 
 WORKLOAD = Workload("digits", "softmax", batch=16, lr=0.1)
@@ -25,8 +25,8 @@ class Quadratic:
         self, workers: int, workload: Workload = WORKLOAD, curvature: tuple[float, float] = (0.2, 2.0)
     ) -> None:
         rng = np.random.default_rng(workers)
-        self.workload, self.dimension = workload, dimension(workload.model, workload.data)
-        self.tensors = tensors(workload.model, workload.data)
+        self.workload, self.dimension = workload, count_parameters(workload.model, workload.data)
+        self.tensors = get_layout(workload.model, workload.data)
         self.initial: Vector = rng.normal(size=self.dimension).astype(np.float32)
         self.parts = [np.arange(10)] * workers
         self.curvature = rng.uniform(*curvature, size=(workers, self.dimension))

@@ -69,7 +69,7 @@ class MadeUp:
     def write(self, results: Path, network: Network | None = None) -> RunFolder:
         """Leave what a finished run leaves; versions count 1, 2, ..., with 320 samples each."""
         spec = replace(run_spec(self.label, self.seed, self.experiment, network), engine=self.engine)
-        folder = RunFolder.of(results, spec)
+        folder = RunFolder.for_run(results, spec)
         folder.begin(spec, {"flow_model": self.flow_model} if self.flow_model else {})
         for table, rows in self.rows().items():
             write_rows(folder.table(table), table, rows)

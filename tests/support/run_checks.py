@@ -7,16 +7,16 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
-from tests.virtual.small import small
+from tests.virtual.small import make_small_run
 
-ROUNDS = small("diloco", hyper={"local_steps": 5}, horizon=Horizon(3600, 3600, 0.8, rounds=3))
+ROUNDS = make_small_run("diloco", hyper={"local_steps": 5}, horizon=Horizon(3600, 3600, 0.8, rounds=3))
 """A run limited to three rounds. The slowest worker takes about 0.2 s per round."""
 
 
-SAMPLES = small("asgd", horizon=Horizon(3600, 3600, 0.8, samples=1000))
+SAMPLES = make_small_run("asgd", horizon=Horizon(3600, 3600, 0.8, samples=1000))
 
 
-def ends_after_a_thousand_samples(folder: RunFolder) -> None:
+def assert_sample_limit(folder: RunFolder) -> None:
     """Assert that the run ended just after the step that reached 1,000 samples."""
     assert folder.failure is None, folder.failure
     spans = pd.read_parquet(folder.table("spans"))
@@ -26,7 +26,7 @@ def ends_after_a_thousand_samples(folder: RunFolder) -> None:
     assert ends[num_steps - 1] < end < ends[num_steps - 1] + 0.1 < 100
 
 
-def ends_after_three_rounds(folder: RunFolder) -> None:
+def assert_round_limit(folder: RunFolder) -> None:
     """Assert that the run ended within 0.1 s of the start of the fourth round."""
     assert folder.failure is None, folder.failure
     spans = pd.read_parquet(folder.table("spans"))
@@ -36,7 +36,7 @@ def ends_after_three_rounds(folder: RunFolder) -> None:
     assert 0.005 < end - starts.max().min() < 0.1 < end < 10
 
 
-def agrees_with_its_records(run: RunSpec, folder: RunFolder, last: Progress) -> None:
+def assert_progress_matches(run: RunSpec, folder: RunFolder, last: Progress) -> None:
     """Assert that the reported samples and compute time cover exactly the completed steps."""
     assert folder.failure is None, folder.failure
     spans = pd.read_parquet(folder.table("spans"))

@@ -10,7 +10,7 @@ import pytest
 from annotated_types import Ge, Gt, Le
 
 from testbed.cli import main
-from testbed.spec.catalogue import Catalogue, KnownAlgorithm
+from testbed.spec.catalogue import AlgorithmSchema, Catalogue
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 
@@ -37,9 +37,9 @@ class Nothing:
 
 CATALOGUE = Catalogue(
     algorithms={
-        "ssgd": KnownAlgorithm(Nothing, ("server",)),
-        "fedavg": KnownAlgorithm(Averaging, ("server",)),
-        "gossip": KnownAlgorithm(Averaging, ("monitor",)),
+        "ssgd": AlgorithmSchema(Nothing, ("server",)),
+        "fedavg": AlgorithmSchema(Averaging, ("server",)),
+        "gossip": AlgorithmSchema(Averaging, ("monitor",)),
     },
     data=("digits", "fashion-mnist"),
     models=("mlp", "softmax", "lenet"),

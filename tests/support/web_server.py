@@ -11,14 +11,14 @@ from socket import create_server
 
 from uvicorn import Config, Server
 
-from testbed.web.server import LOOPBACK, application
+from testbed.web.server import LOOPBACK, create_app
 
 
 @contextmanager
 def served(results: Path, hosts: Sequence[str] = LOOPBACK) -> Iterator[str]:
     """The address of the results' first page, with the last slash."""
     with create_server(("127.0.0.1", 0)) as listener:
-        server = Server(Config(application(results, hosts), log_level="warning", timeout_graceful_shutdown=1))
+        server = Server(Config(create_app(results, hosts), log_level="warning", timeout_graceful_shutdown=1))
         thread = threading.Thread(target=server.run, args=([listener],), daemon=True)
         thread.start()
         while not server.started:

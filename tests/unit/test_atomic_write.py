@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from matplotlib.figure import Figure
 
-from testbed.analysis.figures.comparison import save
-from testbed.atomic_write import write_whole
-from testbed.errors import UserError, writing
+from testbed.analysis.figures.comparison import save_figure
+from testbed.atomic_write import write_atomically
+from testbed.errors import UserError, convert_write_errors
 from testbed.record.run_dir import RunFolder
 
 
@@ -30,9 +30,9 @@ def full_disk() -> Iterator[None]:
 
 def test_a_file_is_written_whole_or_not_at_all(tmp_path: Path, full_disk: None) -> None:
     page = tmp_path / "new" / "report.html"
-    assert write_whole(page, "first") == page
+    assert write_atomically(page, "first") == page
     with pytest.raises(OSError, match=str(page)) as fault:
-        write_whole(page, "x" * 101)
+        write_atomically(page, "x" * 101)
     assert (fault.value.errno, fault.value.filename) == (errno.EFBIG, str(page))
     assert page.read_text() == "first"
     assert list(page.parent.iterdir()) == [page]
@@ -40,14 +40,14 @@ def test_a_file_is_written_whole_or_not_at_all(tmp_path: Path, full_disk: None) 
 
 def test_a_figure_that_does_not_fit_is_named_with_the_cause(tmp_path: Path, full_disk: None) -> None:
     said = rf"^{tmp_path}/a\.png cannot be written: File too large; copy the results$"
-    with pytest.raises(UserError, match=said), writing("copy the results"):
-        save(Figure(), tmp_path, "a")
+    with pytest.raises(UserError, match=said), convert_write_errors("copy the results"):
+        save_figure(Figure(), tmp_path, "a")
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_link_is_followed(tmp_path: Path) -> None:
     (tmp_path / "link.csv").symlink_to(tmp_path / "there.csv")
-    write_whole(tmp_path / "link.csv", b"a")
+    write_atomically(tmp_path / "link.csv", b"a")
     assert (tmp_path / "link.csv").is_symlink()
     assert (tmp_path / "there.csv").read_bytes() == b"a"
 
@@ -56,6 +56,6 @@ def test_a_failure_that_cannot_be_written_is_still_one(tmp_path: Path, full_disk
     folder = RunFolder(tmp_path / "run")
     folder.fail("a long reason " * 10)
     assert folder.failure is None
-    assert folder.outcome == f"{folder.path} cannot be written; free some space on that disk"
+    assert folder.error_message == f"{folder.path} cannot be written; free some space on that disk"
     folder.fail("short")
-    assert folder.outcome == "short\n"
+    assert folder.error_message == "short\n"

@@ -24,40 +24,42 @@ def star(*channels: Channel) -> Network:
     return Network("star", sites, links, tuple(names), "server")
 
 
-CLEAN = star(Channel(20e6, 0.010), Channel(10e6, 0.020), Channel(5e6, 0.040))
-ROUGH = star(
+LOSSLESS_STAR = star(Channel(20e6, 0.010), Channel(10e6, 0.020), Channel(5e6, 0.040))
+LOSSY_STAR = star(
     Channel(20e6, 0.010, loss=0.02, jitter=0.002),
     Channel(10e6, 0.020, loss=0.01, jitter=0.001),
     Channel(5e6, 0.040),
 )
 
 
-def small(algorithm: str = "ssgd", seed: int = 1, hyper: dict[str, Any] | None = None, **overrides: Any) -> RunSpec:
+def make_small_run(
+    algorithm: str = "ssgd", seed: int = 1, hyper: dict[str, Any] | None = None, **overrides: Any
+) -> RunSpec:
     """Build a short run; `overrides` replace fields of the `RunSpec`."""
     run = RunSpec(
-        "small", AlgorithmChoice(algorithm, algorithm, hyper or {}), seed, CLEAN, Tcp(),
+        "small", AlgorithmChoice(algorithm, algorithm, hyper or {}), seed, LOSSLESS_STAR, Tcp(),
         Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02, (1.0, 1.0, 2.0), Jitter("lognormal", 0.1)),
         Horizon(time=6, evaluate_every=1, target=0.8),
     )  # fmt: skip
     return dataclasses.replace(run, **overrides)
 
 
-def scenes(file: str, seconds: float, hyper: dict[str, Any] | None = None, **overrides: Any) -> RunSpec:
+def make_scenario_run(file: str, seconds: float, hyper: dict[str, Any] | None = None, **overrides: Any) -> RunSpec:
     """Build a run of an algorithm in tests/virtual/scenarios."""
     choice = AlgorithmChoice(
         file, file, hyper or {}, str(Path(__file__).parents[1] / "virtual" / "scenarios" / f"{file}.py")
     )
     overrides.setdefault("compute", Compute(0.02, (1.0, 1.0, 2.0)))
     overrides.setdefault("workload", Workload("digits", "mlp", batch=16, lr=0.1, momentum=0.9))
-    return dataclasses.replace(small(horizon=Horizon(seconds, seconds, 0.8), **overrides), algorithm=choice)
+    return dataclasses.replace(make_small_run(horizon=Horizon(seconds, seconds, 0.8), **overrides), algorithm=choice)
 
 
-def carry_out(
+def run_virtual(
     kernel: Path, results: Path, runs: Sequence[RunSpec], **settings: Any
 ) -> tuple[list[RunFolder], list[Progress]]:
     """Execute runs on the virtual engine and return their directories and all progress updates."""
     updates: list[Progress] = []
-    folders = [RunFolder.of(results, run) for run in runs]
-    settings.setdefault("limits", Limits(whole=240, silence=120))
+    folders = [RunFolder.for_run(results, run) for run in runs]
+    settings.setdefault("limits", Limits(total=240, idle=120))
     VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, folders, strict=True)))
     return folders, updates

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.runner.studies.advice import experiment_in, training_on
+from testbed.runner.studies.advice import build_sections, read_sections
 from tests.support.cli import command
 
 EXPERIMENT = """
@@ -33,7 +33,7 @@ def test_recommends_communication_efficient_algorithm(kernel: Path, tmp_path: Pa
 
 def test_horizon_allows_for_slowest_link() -> None:
     """At 1 Mbit/s, 1 MB takes 8 s in each direction; ten steps take 1 s."""
-    horizon = training_on("homes", "1 MB", "100 ms")["horizon"]
+    horizon = build_sections("homes", "1 MB", "100 ms")["horizon"]
     assert float(horizon["time"].removesuffix(" s")) == pytest.approx(300 * (1 + 16), rel=0.01)
 
 
@@ -68,12 +68,12 @@ def test_rejects_invalid_input(tmp_path: Path, args: list[str], message: str) ->
 
 def test_network_file_is_not_an_experiment(tmp_path: Path) -> None:
     (tmp_path / "network.yaml").write_text("preset: star\nworkers: 4\nlinks: {rate: 1 Mbit/s, rtt: 40 ms}\n")
-    assert experiment_in(tmp_path / "network.yaml") is None
+    assert read_sections(tmp_path / "network.yaml") is None
 
 
 def test_ignores_finalist_limit_and_programs(tmp_path: Path) -> None:
     text = EXPERIMENT.replace("0.3]}", "0.3], finalists: 1}") + "programs: {hello: echo}\n"
     (tmp_path / "mine.yaml").write_text(text)
-    sections = experiment_in(tmp_path / "mine.yaml")
+    sections = read_sections(tmp_path / "mine.yaml")
     assert sections is not None
     assert sections["tune"] == {"lr": [0.1, 0.3]} and "programs" not in sections

@@ -9,16 +9,16 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Channel
-from testbed.node.algorithm_loader import algorithm_names
+from testbed.node.algorithm_loader import list_algorithm_names
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Jitter, Workload
-from testbed.workload.layout import dimension
-from tests.sim.payload import refuse_other_payload
+from testbed.workload.layout import count_parameters
+from tests.sim.payload import assert_expected_traffic
 from tests.sim.uneven import SETTINGS
-from tests.virtual.small import carry_out, small, star
+from tests.virtual.small import make_small_run, run_virtual, star
 
-NAMES = algorithm_names()
+NAMES = list_algorithm_names()
 LINKS = [Channel(20e6, 0.005), Channel(20e6, 0.010), Channel(10e6, 0.010), Channel(5e6, 0.020)] * 2
 
 
@@ -28,7 +28,7 @@ def folders(
 ) -> dict[str, RunFolder]:
     """Result directory of each selected algorithm."""
     names = [item.callspec.params["name"] for item in request.session.items if item.parent is request.node]
-    run = small(
+    run = make_small_run(
         network=star(*LINKS),
         workload=Workload("digits", "softmax", batch=16, lr=0.1),
         compute=Compute(0.02, (1.0, 1.0, 1.0, 1.0, 1.0, 1.0, 2.0, 3.0), Jitter("lognormal", 0.1)),
@@ -38,7 +38,7 @@ def folders(
     for name in names:
         choice = dataclasses.replace(run.algorithm, name=name, label=name, hyper=SETTINGS.get(name, {}))
         runs.append(dataclasses.replace(run, algorithm=choice))
-    run_dirs, _ = carry_out(kernel, tmp_path_factory.mktemp("results"), runs)
+    run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
     return dict(zip(names, run_dirs, strict=True))
 
 
@@ -54,4 +54,4 @@ def test_converges_with_expected_traffic(folders: dict[str, RunFolder], name: st
     # Chance accuracy is 0.1; single-process training reaches 0.9 in a few hundred steps.
     assert last.min() > 0.5
     messages, notes = (pd.read_parquet(folder.table(table)).to_dict("records") for table in ("messages", "notes"))
-    refuse_other_payload(name, messages, notes, 4 * dimension("softmax", "digits"), 8)
+    assert_expected_traffic(name, messages, notes, 4 * count_parameters("softmax", "digits"), 8)

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from testbed.network.model import Channel, Network, Site, Tcp
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.spec.serialisation import to_plain
 from tests.support.guest import SCRIPTS, boot
-from tests.virtual.networks import both
+from tests.virtual.networks import make_symmetric_link
 
 FRAME = 1514
 GSO_SIZE = 10 * FRAME
@@ -79,10 +79,10 @@ def results(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str,
     """Results of all cases, run in a single guest."""
     folder = tmp_path_factory.mktemp("changes")
     sites = (Site("h0", ("h0",)), *(Site(kind, (kind,)) for kind in QDISCS))
-    links = tuple(both("h0", kind, replace(FAST, discipline=kind)) for kind in QDISCS)
+    links = tuple(make_symmetric_link("h0", kind, replace(FAST, discipline=kind)) for kind in QDISCS)
     network = Network("kinds", sites, links, QDISCS, "h0")
     cases = [([(time, asdict(channel)) for time, channel in channels], sends) for channels, sends in CASES.values()]
-    files = {"plan": to_plain(plan(network, Tcp())), "cases": cases}
+    files = {"plan": to_plain(plan_network(network, Tcp())), "cases": cases}
     for name, content in files.items():
         (folder / name).write_text(json.dumps(content))
     script = SCRIPTS / "reconfigure_port.py"

@@ -14,7 +14,7 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.virtual.scenarios.periodic_bulk import SIZE
 from tests.virtual.scenarios.ping_pong import NUM_PINGS
-from tests.virtual.small import carry_out, scenes, star
+from tests.virtual.small import make_scenario_run, run_virtual, star
 
 QUEUE = 400_000
 NORMAL = Channel(8e6, 0.010, QUEUE)
@@ -26,9 +26,9 @@ WIRE_BYTES = 4 * SIZE * 1514 / 1448
 def execute(request: pytest.FixtureRequest, results: Path, run: RunSpec) -> RunFolder:
     """Execute a run on its engine and assert that it succeeds."""
     if run.engine == "virtual":
-        (run_dir,), _ = carry_out(request.getfixturevalue("kernel"), results, [run])
+        (run_dir,), _ = run_virtual(request.getfixturevalue("kernel"), results, [run])
     else:
-        run_dir = RunFolder.of(results, run)
+        run_dir = RunFolder.for_run(results, run)
         SimEngine(lambda progress: None).run([(run, run_dir)])
     assert run_dir.failure is None, run_dir.failure
     return run_dir
@@ -39,7 +39,7 @@ def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     schedule = ({"at": 31.0, "lasts": 9.0, "slow": 2.0}, {"at": 42.0, "delay": 0.110},
                {"at": 50.5, "lasts": 2.0, "loss": 1.0})  # fmt: skip
     events = tuple(Event("moment", LINK, params) for params in schedule)
-    run = scenes(
+    run = make_scenario_run(
         "periodic_bulk", 60, network=star(NORMAL, Channel(100e6, 0.001)), events=events,
         tcp=Tcp(slow_start_after_idle=False), engine=request.param,
     )  # fmt: skip
@@ -63,7 +63,7 @@ def test_halved_bandwidth_doubles_remaining_time(folder: RunFolder) -> None:
 def test_brief_slowdown_has_no_lasting_cost(request: pytest.FixtureRequest, tmp_path: Path, engine: str) -> None:
     """The bandwidth drops to 1% during the second transfer. At that rate, one GSO packet takes 0.3 s."""
     events = (Event("moment", LINK, {"at": 21.0, "lasts": 0.5, "slow": 100.0}),)
-    run = scenes(
+    run = make_scenario_run(
         "periodic_bulk", 35, network=star(NORMAL, Channel(100e6, 0.001)), events=events,
         tcp=Tcp(slow_start_after_idle=False), engine=engine,
     )  # fmt: skip
@@ -84,7 +84,7 @@ def test_latency_increase_applies_to_remaining_round_trips(
     """The RTT is 22 ms until 2 s and 52 ms afterwards. The first of the 200 round trips includes connection setup."""
     events = (Event("moment", LINK, {"at": 2.0, "delay": 0.025}),)
     network = star(Channel(8e6, 0.010), Channel(100e6, 0.001))
-    run = scenes("ping_pong", 20, network=network, events=events, engine=engine)
+    run = make_scenario_run("ping_pong", 20, network=network, events=events, engine=engine)
     messages = pd.read_parquet(execute(request, tmp_path, run).table("messages"))
     replies = messages["arrived"][messages["tag"] == "pong"]
     remaining = NUM_PINGS - 1 - (2.0 - replies.min()) / 0.022

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.workdirs import PrivateFolder
+from testbed.engines.emulated.workdirs import WorkDir
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.orphans import Command, nothing_left
 
@@ -45,7 +45,7 @@ def test_signal_marks_all_runs_as_failed(
 def test_host_resources_are_not_orphans_in_guest(run_in_guest: RunInGuest, monkeypatch: pytest.MonkeyPatch) -> None:
     """A guest can see the host's files, but not its locks or processes."""
     monkeypatch.setenv("TMPDIR", "/tmp")  # the directory that the guest scans
-    workdir = PrivateFolder()
+    workdir = WorkDir()
     try:
         assert run_in_guest(SCRIPTS / "list_orphans.py") == []
     finally:

@@ -14,7 +14,7 @@ from testbed.record.tables import read_rows
 from testbed.spec.run import Container
 from tests.support.cli import command
 from tests.support.image_archive import folders, layer, libraries, programs, write_archive
-from tests.virtual.small import carry_out, small
+from tests.virtual.small import make_small_run, run_virtual
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
@@ -85,7 +85,7 @@ def build_python_image(archive: Path, *modules: str) -> Container:
 def test_image_does_not_change_training(folder: Path, kernel: Path) -> None:
     image = build_python_image(folder / "python.tar", "numpy", "annotated_types")
     plain, contained = (
-        carry_out(kernel, folder / name, [small("fedavg", container=container)])[0][0]
+        run_virtual(kernel, folder / name, [make_small_run("fedavg", container=container)])[0][0]
         for name, container in (("plain", None), ("contained", image))
     )
     assert (plain.failure, contained.failure) == (None, None)
@@ -99,7 +99,7 @@ def test_image_does_not_change_training(folder: Path, kernel: Path) -> None:
 
 def test_reports_missing_library(folder: Path, kernel: Path) -> None:
     image = build_python_image(folder / "python.tar", "numpy")
-    (run,), _ = carry_out(kernel, folder / "results", [small(container=image)])
+    (run,), _ = run_virtual(kernel, folder / "results", [make_small_run(container=image)])
     message = f"RunError: workers cannot run in {image.image}: annotated_types is not installed; "
     assert (run.failure or "").startswith(message)
 

@@ -31,10 +31,10 @@ def test_reports_working_engine_and_throughput(kernel: Path) -> None:
     ],
 )
 def test_reports_boot_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_command: str, message: str) -> None:
-    monkeypatch.setattr(benchmark, "TIMEOUT", 0.5)
+    monkeypatch.setattr(benchmark, "BOOT_TIMEOUT", 0.5)
     program = tmp_path / "linux"
     program.write_text(f"#!/bin/sh\necho no kernel at all\n{last_command}\n")
     program.chmod(0o755)
-    with pytest.raises(benchmark.NoGuest) as error:
-        benchmark.speed(program)
+    with pytest.raises(benchmark.BenchmarkError) as error:
+        benchmark.measure_throughput(program)
     assert str(error.value) == message

@@ -20,31 +20,35 @@ from testbed.workload.optimiser import Optimiser
 from tests.virtual.scenarios.exchanges import CASES
 from tests.virtual.scenarios.link_outage import OUTAGE_END, OUTAGE_START
 from tests.virtual.scenarios.messaging import CASES as MESSAGE_CASES
-from tests.virtual.small import CLEAN, scenes, small, star
+from tests.virtual.small import LOSSLESS_STAR, make_scenario_run, make_small_run, star
 
 
 def build_runs() -> dict[str, RunSpec]:
     slow = Channel(5e6, 0.040)
     network = star(Channel(20e6, 0.010), Channel(10e6, 0.020), slow, slow)
-    colocated = dataclasses.replace(CLEAN, server="w2")
-    monitored = dataclasses.replace(CLEAN, roles=(Placement("monitor", ("w1",)),))
+    colocated = dataclasses.replace(LOSSLESS_STAR, server="w2")
+    monitored = dataclasses.replace(LOSSLESS_STAR, roles=(Placement("monitor", ("w1",)),))
     failures = (Failure("w3", 3), Failure("w4", 6))
     outage = (
         Event("moment", (("hub", "sitew1"),), {"at": OUTAGE_START, "lasts": OUTAGE_END - OUTAGE_START, "loss": 1.0}),
     )
     runs = {
-        "messages": scenes("messaging", 170, network=monitored),
-        "sharing": scenes("exchanges", 330),
-        "messages, 2 streams": scenes("messaging", 170, network=monitored, tcp=Tcp(streams=2)),
-        "sharing, 2 streams": scenes("exchanges", 330, tcp=Tcp(streams=2)),
-        "host failures": scenes("host_failures", 20, network=network, compute=Compute(0.02), failures=failures),
-        "cut": scenes("link_outage", OUTAGE_END + 400, network=network, compute=Compute(0.02), events=outage),
-        "colocated": small("ssgd", network=colocated),
-        "server_dies": small("ssgd", network=colocated, failures=(Failure("w2", 3),)),
-        "freed": scenes("termination", 5, {"case": "break_deadlock"}, failures=(Failure("w3", 2),)),
-        "deadlock": scenes("termination", 5, {"case": "deadlock"}),
+        "messages": make_scenario_run("messaging", 170, network=monitored),
+        "sharing": make_scenario_run("exchanges", 330),
+        "messages, 2 streams": make_scenario_run("messaging", 170, network=monitored, tcp=Tcp(streams=2)),
+        "sharing, 2 streams": make_scenario_run("exchanges", 330, tcp=Tcp(streams=2)),
+        "host failures": make_scenario_run(
+            "host_failures", 20, network=network, compute=Compute(0.02), failures=failures
+        ),
+        "cut": make_scenario_run(
+            "link_outage", OUTAGE_END + 400, network=network, compute=Compute(0.02), events=outage
+        ),
+        "colocated": make_small_run("ssgd", network=colocated),
+        "server_dies": make_small_run("ssgd", network=colocated, failures=(Failure("w2", 3),)),
+        "freed": make_scenario_run("termination", 5, {"case": "break_deadlock"}, failures=(Failure("w3", 2),)),
+        "deadlock": make_scenario_run("termination", 5, {"case": "deadlock"}),
     }
-    return runs | {case: scenes("termination", 5, {"case": case}) for case in UNCAUGHT}
+    return runs | {case: make_scenario_run("termination", 5, {"case": case}) for case in UNCAUGHT}
 
 
 UNCAUGHT = {
@@ -64,12 +68,12 @@ def folders(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     work = []
     for name, run in build_runs().items():
         run = dataclasses.replace(run, engine=engine, algorithm=dataclasses.replace(run.algorithm, label=name))
-        work.append((run, RunFolder.of(results, run)))
+        work.append((run, RunFolder.for_run(results, run)))
     if engine == "sim":
         SimEngine(lambda progress: None).run(work)
     else:
         kernel = request.getfixturevalue("kernel")
-        VirtualEngine(kernel, lambda progress: None, limits=Limits(whole=240, silence=120)).run(work)
+        VirtualEngine(kernel, lambda progress: None, limits=Limits(total=240, idle=120)).run(work)
     return {name: folder for name, (_, folder) in zip(build_runs(), work, strict=True)}
 
 

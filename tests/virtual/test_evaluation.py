@@ -7,18 +7,18 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
-from tests.virtual.small import carry_out, small
+from tests.virtual.small import make_small_run, run_virtual
 
 
 @pytest.fixture(params=["sim", "virtual"])
 def run_metrics(request, kernel, tmp_path):
     def run_metrics(algorithm, horizon):
-        run = small(algorithm, horizon=horizon, compute=Compute(0.1, (1.0,) * 3), engine=request.param)
-        folder = RunFolder.of(tmp_path, run)
+        run = make_small_run(algorithm, horizon=horizon, compute=Compute(0.1, (1.0,) * 3), engine=request.param)
+        folder = RunFolder.for_run(tmp_path, run)
         if request.param == "sim":
             SimEngine(lambda progress: None).run([(run, folder)])
         else:
-            carry_out(kernel, tmp_path, [run])
+            run_virtual(kernel, tmp_path, [run])
         assert folder.failure is None
         return pd.read_parquet(folder.table("metrics"))
 

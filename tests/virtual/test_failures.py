@@ -17,8 +17,8 @@ import pytest
 
 from testbed.engines.emulated import run_process, supervisor
 from testbed.engines.emulated.engine import Limits
-from testbed.engines.emulated.status import say
-from testbed.engines.emulated.workdirs import temporary_root
+from testbed.engines.emulated.status import report_status
+from testbed.engines.emulated.workdirs import find_temp_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
 from testbed.record.progress import Progress
@@ -26,7 +26,7 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, command_line, processes_of, wait_until
-from tests.virtual.small import carry_out, small
+from tests.virtual.small import make_small_run, run_virtual
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -35,7 +35,7 @@ compute: {step: 20 ms}
 algorithms: [ssgd]
 horizon: {time: 10 h, evaluate_every: 1 min, target: 99 %}
 """
-REPORT_BOOT = f"from {say.__module__} import {say.__name__} as report\nreport('booted')\n"
+REPORT_BOOT = f"from {report_status.__module__} import {report_status.__name__} as report\nreport('booted')\n"
 LONG = Horizon(time=100_000, evaluate_every=1000, target=0.8)
 
 
@@ -46,7 +46,7 @@ def leak_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
     yield
-    assert temporary_root() == folder
+    assert find_temp_root() == folder
     assert list(folder.iterdir()) == []
     assert wait_until(lambda: not processes_of(folder))
 
@@ -71,8 +71,8 @@ def guest_script(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Callable[[s
 def run_until_failure(kernel: Path, tmp_path: Path, **settings: Any) -> tuple[str, float]:
     """Return the failure message and wall-clock duration of a run that must fail."""
     start = time.monotonic()
-    run = settings.pop("run", small(horizon=LONG))
-    folders, updates = carry_out(kernel, tmp_path / "results", [run], **settings)
+    run = settings.pop("run", make_small_run(horizon=LONG))
+    folders, updates = run_virtual(kernel, tmp_path / "results", [run], **settings)
     assert not folders[0].done
     assert updates[-1].state == "failed"
     assert folders[0].failure is not None
@@ -89,13 +89,13 @@ def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callab
 @pytest.mark.parametrize("script", ["while True: pass", "import os\nos.read(os.pipe()[0], 1)"])
 def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None], script: str) -> None:
     guest_script(REPORT_BOOT + script)
-    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(whole=60, silence=4))
+    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(total=60, idle=4))
     assert reason.startswith("no output from the guest for 4 s; killed as hung")
     assert seconds < 30
 
 
 def test_enforces_wall_clock_timeout(kernel: Path, tmp_path: Path) -> None:
-    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(whole=8, silence=60))
+    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(total=8, idle=60))
     assert reason.startswith("timed out after 8 s of wall-clock time")
     assert seconds < 30
     (metrics,) = tmp_path.rglob("metrics.parquet")  # partial results are kept
@@ -114,9 +114,9 @@ def test_suspension_does_not_count_towards_timeout(
         if progress.state == "training":
             monkeypatch.setattr(time, "monotonic", lambda: clock() + 100_000)
 
-    run = small()
-    limits = Limits(whole=1000, silence=500)
-    assert VirtualEngine(kernel, show, limits=limits).run([(run, RunFolder.of(tmp_path / "results", run))]) == 0
+    run = make_small_run()
+    limits = Limits(total=1000, idle=500)
+    assert VirtualEngine(kernel, show, limits=limits).run([(run, RunFolder.for_run(tmp_path / "results", run))]) == 0
     assert updates[-1].state == "done"
     assert updates[-1].machine_seconds < 1000
 
@@ -150,8 +150,8 @@ def test_detects_killed_guest(kernel: Path, tmp_path: Path, monkeypatch: pytest.
 
 def test_compute_process_crash_fails_all_runs(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kill_while_training(monkeypatch, lambda: find_children("testbed.compute.process")[0])
-    runs = [small(seed=seed, horizon=LONG) for seed in (1, 2, 3)]
-    folders, _ = carry_out(kernel, tmp_path, runs, at_once=2)
+    runs = [make_small_run(seed=seed, horizon=LONG) for seed in (1, 2, 3)]
+    folders, _ = run_virtual(kernel, tmp_path, runs, at_once=2)
     reasons = [folder.failure or "" for folder in folders]
     assert all("the compute service died: compute process" in reason for reason in reasons)
     assert all("signal 9" in reason for reason in reasons)
@@ -159,7 +159,7 @@ def test_compute_process_crash_fails_all_runs(kernel: Path, tmp_path: Path, monk
 
 
 def test_reports_compute_error(kernel: Path, tmp_path: Path) -> None:
-    run = small()
+    run = make_small_run()
     diverging = dataclasses.replace(run, workload=dataclasses.replace(run.workload, lr=1e30))
     reason, _ = run_until_failure(kernel, tmp_path, run=diverging)
     assert "ComputeFailed" in reason
@@ -169,16 +169,16 @@ def test_reports_compute_error(kernel: Path, tmp_path: Path) -> None:
 def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None:
     experiment = tmp_path / "killed.yaml"
     experiment.write_text(EXPERIMENT)
-    command = Command(experiment, temporary_root())
+    command = Command(experiment, find_temp_root())
     command.until("training")
-    guest = [pid for pid in command.descendants() if f"uml_dir={temporary_root()}" in " ".join(command_line(pid))]
+    guest = [pid for pid in command.descendants() if f"uml_dir={find_temp_root()}" in " ".join(command_line(pid))]
     assert len(guest) > 1  # the kernel and its processes
-    assert clean(temporary_root()) == (0, [])  # active runs are not cleaned up
+    assert clean(find_temp_root()) == (0, [])  # active runs are not cleaned up
     command.kill()
-    (folder,) = temporary_root().iterdir()
-    assert wait_until(lambda: not processes_of(temporary_root()), seconds=5)
-    assert clean(temporary_root()) == (0, [f"removed directory {folder}"])
-    assert clean(temporary_root()) == (0, [])
+    (folder,) = find_temp_root().iterdir()
+    assert wait_until(lambda: not processes_of(find_temp_root()), seconds=5)
+    assert clean(find_temp_root()) == (0, [f"removed directory {folder}"])
+    assert clean(find_temp_root()) == (0, [])
 
 
 def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -186,41 +186,41 @@ def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch
         if progress.state == "training":
             raise KeyboardInterrupt("signal 15")
 
-    run = small(horizon=LONG)
-    folder = RunFolder.of(tmp_path, run)
+    run = make_small_run(horizon=LONG)
+    folder = RunFolder.for_run(tmp_path, run)
     with pytest.raises(KeyboardInterrupt):
         VirtualEngine(kernel, interrupt).run([(run, folder)])
     assert (folder.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
 
 
 def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    from testbed.network.planner import plan
+    from testbed.network.planner import plan_network
 
     def make_wrong_plan(*arguments: Any) -> Any:
-        original = plan(*arguments)
+        original = plan_network(*arguments)
         wrong = tuple(dataclasses.replace(e, round_trip=e.round_trip + 0.001) for e in original.expectations)
         return dataclasses.replace(original, expectations=wrong)
 
-    monkeypatch.setattr(run_process, "plan", make_wrong_plan)
+    monkeypatch.setattr(run_process, "plan_network", make_wrong_plan)
     reason, _ = run_until_failure(kernel, tmp_path)
     assert "the network is out of tolerance (12 deviations)" in reason
-    run = small()
-    folders, _ = carry_out(kernel, tmp_path / "marked", [run], keep_going=True)
+    run = make_small_run()
+    folders, _ = run_virtual(kernel, tmp_path / "marked", [run], keep_going=True)
     assert folders[0].done
     assert len(json.loads((folders[0].path / "fidelity.json").read_text())["degraded"]) == 12
 
 
 def test_failed_run_does_not_affect_next_run(kernel: Path, tmp_path: Path) -> None:
-    good = small(seed=2)
-    diverging = small(workload=dataclasses.replace(good.workload, lr=1e30))
-    folders, _ = carry_out(kernel, tmp_path / "results", [diverging, good], at_once=1)
+    good = make_small_run(seed=2)
+    diverging = make_small_run(workload=dataclasses.replace(good.workload, lr=1e30))
+    folders, _ = run_virtual(kernel, tmp_path / "results", [diverging, good], at_once=1)
     assert "ComputeFailed" in (folders[0].failure or "")
     assert folders[1].done, folders[1].failure
 
 
 def test_reports_crashed_node(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
     guest_script((SCRIPTS / "crash_worker.py").read_text())
-    reason, seconds = run_until_failure(kernel, tmp_path, run=small())
+    reason, seconds = run_until_failure(kernel, tmp_path, run=make_small_run())
     assert reason.startswith("RunError: w2 exited unexpectedly (SIGSEGV)")
     assert seconds < 40
 
@@ -232,7 +232,7 @@ def test_guest_processes_exit_with_kernel(kernel: Path, tmp_path: Path) -> None:
     try:
         guest.boot("script", {"results": str(tmp_path), "script": str(script), "arguments": []}, seed=1)
         deadline = time.monotonic() + 30
-        while not guest.lines() and time.monotonic() < deadline:
+        while not guest.read_status() and time.monotonic() < deadline:
             time.sleep(0.1)
         os.kill(guest.pid, signal.SIGKILL)  # the kernel alone, not its group
         assert guest._process is not None

@@ -8,14 +8,14 @@ import pytest
 from testbed.engines.virtual.installed_containers import select_mounts
 from testbed.spec.run import Container
 from tests.support.cli import command
-from tests.virtual.small import carry_out, scenes, small
+from tests.virtual.small import make_scenario_run, make_small_run, run_virtual
 
 INSTALLED = Container("")
 
 
 def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
     monkeypatch.delattr("os.pidfd_open", raising=False)  # as in conda's Python
-    (folder,), _ = carry_out(kernel, tmp_path, [scenes("inspect_container", 5, container=INSTALLED)])
+    (folder,), _ = run_virtual(kernel, tmp_path, [make_scenario_run("inspect_container", 5, container=INSTALLED)])
     assert folder.failure is None
     notes = pd.read_parquet(folder.table("notes"))
     for kind in ("mnt", "pid", "net", "uts", "ipc"):
@@ -32,7 +32,7 @@ def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
 def test_containers_do_not_change_training_and_runs_repeat(kernel, tmp_path):
     plain, first, second = (
         pd.read_parquet(
-            carry_out(kernel, tmp_path / name, [small("fedavg", container=container)])[0][0].table("metrics")
+            run_virtual(kernel, tmp_path / name, [make_small_run("fedavg", container=container)])[0][0].table("metrics")
         )
         for name, container in (("plain", None), ("first", INSTALLED), ("second", INSTALLED))
     )

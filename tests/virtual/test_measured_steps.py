@@ -8,13 +8,13 @@ import pandas as pd
 
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
-from tests.virtual.small import carry_out, small
+from tests.virtual.small import make_small_run, run_virtual
 
 
 def test_measured_step_time_is_charged(kernel: Path, tmp_path: Path) -> None:
     """This gradient takes between 20 us and 20 ms on any CPU. w3 has a slowdown of 100."""
     compute = Compute(0.0, (1.0, 1.0, 100.0), measured=True)
-    ((folder,), _) = carry_out(kernel, tmp_path, [small(compute=compute, horizon=Horizon(3, 3, 0.8))])
+    ((folder,), _) = run_virtual(kernel, tmp_path, [make_small_run(compute=compute, horizon=Horizon(3, 3, 0.8))])
     assert folder.failure is None, folder.failure
     spans = pd.read_parquet(folder.table("spans"))
     steps = spans[spans["phase"] == "compute"]

@@ -12,13 +12,13 @@ from testbed.network.model import Tcp
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Failure, RunSpec
-from tests.virtual.small import carry_out, small
+from tests.virtual.small import make_small_run, run_virtual
 
 SCENARIOS = Path(__file__).parent / "scenarios"
 
 
 def build_runs(engine: str) -> list[RunSpec]:
-    run = small(engine=engine, horizon=Horizon(20, 5, 0.8))
+    run = make_small_run(engine=engine, horizon=Horizon(20, 5, 0.8))
     runs = run, dataclasses.replace(run, failures=(Failure("w3", 12.0),))
     choices = [
         AlgorithmChoice(name, f"{name}-{engine}", {}, str(SCENARIOS / f"{name}.py"))
@@ -36,11 +36,11 @@ def list_passed_workers(folder: RunFolder) -> list[str]:
 
 
 def test_virtual_engine(kernel: Path, tmp_path: Path) -> None:
-    folders, _ = carry_out(kernel, tmp_path, build_runs("virtual"))
+    folders, _ = run_virtual(kernel, tmp_path, build_runs("virtual"))
     assert [list_passed_workers(folder) for folder in folders] == [["w1", "w2", "w3"]] * 3
 
 
 def test_sim_engine(tmp_path: Path) -> None:
-    runs = [(run, RunFolder.of(tmp_path, run)) for run in build_runs("sim")]
+    runs = [(run, RunFolder.for_run(tmp_path, run)) for run in build_runs("sim")]
     SimEngine(lambda progress: None).run(runs)
     assert [list_passed_workers(folder) for _, folder in runs] == [["w1", "w2", "w3"]] * 3

@@ -9,11 +9,11 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Channel
-from testbed.network.scaling import scaled_network
+from testbed.network.scaling import scale_network
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload
-from tests.virtual.small import carry_out, small, star
+from tests.virtual.small import make_small_run, run_virtual, star
 
 PAYLOAD = 20_000_000
 RATE, DELAY = 40e6, 0.010
@@ -26,10 +26,12 @@ def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[floa
     runs = []
     for scale in SCALES:
         workload = Workload("digits", "softmax", 16, 0.1, payload=PAYLOAD, scale=scale)
-        network = scaled_network(star(*[Channel(RATE, DELAY)] * 3), scale)
-        run = small("fedavg", workload=workload, network=network, compute=Compute(0.02), horizon=Horizon(80, 20, 0.8))
+        network = scale_network(star(*[Channel(RATE, DELAY)] * 3), scale)
+        run = make_small_run(
+            "fedavg", workload=workload, network=network, compute=Compute(0.02), horizon=Horizon(80, 20, 0.8)
+        )
         runs.append(replace(run, algorithm=replace(run.algorithm, label=f"at-{scale:g}")))
-    run_dirs, _ = carry_out(kernel, tmp_path_factory.mktemp("results"), runs)
+    run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
     for folder in run_dirs:
         assert folder.failure is None, folder.failure
     return dict(zip(SCALES, run_dirs, strict=True))

@@ -8,14 +8,14 @@ import pandas as pd
 import pytest
 
 from testbed.spec.run import Failure
-from tests.support.run_checks import agrees_with_its_records
-from tests.virtual.small import carry_out, small
+from tests.support.run_checks import assert_progress_matches
+from tests.virtual.small import make_small_run, run_virtual
 
 
 def test_progress_matches_records(kernel: Path, tmp_path: Path) -> None:
-    run = small("asgd", failures=(Failure("w3", 4.0),))
-    (folder,), updates = carry_out(kernel, tmp_path, [run])
-    agrees_with_its_records(run, folder, updates[-1])
+    run = make_small_run("asgd", failures=(Failure("w3", 4.0),))
+    (folder,), updates = run_virtual(kernel, tmp_path, [run])
+    assert_progress_matches(run, folder, updates[-1])
     dead = {update.time: update.dead for update in updates}
     assert (dead[3.0], dead[4.5]) == ([], ["w3"])
     links = pd.read_parquet(folder.table("links"))

@@ -11,7 +11,7 @@ import pytest
 from testbed.engines.virtual.real_time import run_live
 from testbed.record.run_dir import RunFolder
 from testbed.runner.loading import read_single
-from tests.virtual.small import carry_out
+from tests.virtual.small import run_virtual
 
 MARGIN = 0.05
 """Relative tolerance of the real-time round duration."""
@@ -43,9 +43,9 @@ def measure_round_time(folder: RunFolder) -> float:
 def test_round_time_matches_virtual_engine(kernel: Path, tmp_path: Path) -> None:
     file = tmp_path / "both.yaml"
     file.write_text(EXPERIMENT)
-    (virtual,), _ = carry_out(kernel, tmp_path, read_single(file, "virtual")[1])
+    (virtual,), _ = run_virtual(kernel, tmp_path, read_single(file, "virtual")[1])
     run_live(kernel, file, tmp_path, TIMEOUT)
-    live = RunFolder.of(tmp_path, read_single(file, "live")[1][0])
+    live = RunFolder.for_run(tmp_path, read_single(file, "live")[1][0])
 
     # One step, plus 30 ms and 42 segments at 8 Mbit/s in each direction. The last GSO packets may arrive early.
     assert measure_round_time(virtual) == pytest.approx(0.2 + 2 * (0.030 + 42 * 1514 * 8 / 8e6), rel=0.03)

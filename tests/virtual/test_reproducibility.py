@@ -18,7 +18,7 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
 from tests.support.guest import assert_equal_records
-from tests.virtual.small import ROUGH, carry_out, small
+from tests.virtual.small import LOSSY_STAR, make_small_run, run_virtual
 
 
 def _burn(stop: multiprocessing.synchronize.Event) -> None:
@@ -44,11 +44,11 @@ def load_cores(count: int) -> Iterator[None]:
 
 
 RUNS = {
-    "cubic": small("ssgd"),
-    "bbr, loss and jitter": small("ssgd", network=ROUGH, tcp=Tcp("bbr")),
-    "cubic, loss and jitter": small("fedavg", network=ROUGH, hyper={"fraction": 0.7}),
+    "cubic": make_small_run("ssgd"),
+    "bbr, loss and jitter": make_small_run("ssgd", network=LOSSY_STAR, tcp=Tcp("bbr")),
+    "cubic, loss and jitter": make_small_run("fedavg", network=LOSSY_STAR, hyper={"fraction": 0.7}),
 }
-FULL_LENGTH = {name: small(name, horizon=Horizon(12, 0.5, 0.9)) for name in ("fedavg", "netmax")}
+FULL_LENGTH = {name: make_small_run(name, horizon=Horizon(12, 0.5, 0.9)) for name in ("fedavg", "netmax")}
 EARLY_STOPPED = {
     f"{name}, until its target": dataclasses.replace(run, horizon=dataclasses.replace(run.horizon, until_target=True))
     for name, run in FULL_LENGTH.items()
@@ -61,7 +61,7 @@ def run_all(kernel: Path, folder: Path, runs: dict[str, RunSpec]) -> dict[str, R
         dataclasses.replace(run, algorithm=dataclasses.replace(run.algorithm, label=f"{run.algorithm.name}-{index}"))
         for index, run in enumerate(runs.values())
     ]
-    return dict(zip(runs, carry_out(kernel, folder, named)[0], strict=True))
+    return dict(zip(runs, run_virtual(kernel, folder, named)[0], strict=True))
 
 
 @pytest.fixture(scope="module")

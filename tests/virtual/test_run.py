@@ -10,24 +10,24 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.analysis.measures.energy import energy_frame
+from testbed.analysis.measures.energy import build_energy_frame
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
 from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import read_spec_yaml
-from testbed.workload.layout import dimension
+from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
-from tests.virtual.small import carry_out, small
+from tests.virtual.small import make_small_run, run_virtual
 
-BYTES = 4 * dimension("mlp", "digits")
+BYTES = 4 * count_parameters("mlp", "digits")
 
 
 @pytest.fixture(scope="module")
 def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
     """Result directories of an SSGD run and a FedAvg run."""
-    runs = [small("ssgd"), small("fedavg", hyper={"local_steps": 5})]
-    run_dirs, _ = carry_out(kernel, tmp_path_factory.mktemp("results"), runs)
+    runs = [make_small_run("ssgd"), make_small_run("fedavg", hyper={"local_steps": 5})]
+    run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
     for folder in run_dirs:
         assert folder.failure is None, folder.failure
     return dict(zip(("ssgd", "fedavg"), run_dirs, strict=True))
@@ -44,7 +44,7 @@ def test_writes_all_result_files(folders: dict[str, RunFolder]) -> None:
         "messages.parquet", "links.parquet", "connections.parquet", "changes.parquet", "classes.parquet",
         "by_worker.parquet", "DONE",
     }  # fmt: skip
-    assert read_spec_yaml((folder.path / "spec.yaml").read_text()) == small("ssgd")
+    assert read_spec_yaml((folder.path / "spec.yaml").read_text()) == make_small_run("ssgd")
     assert json.loads((folder.path / "env.json").read_text())["packages"]["torch"]
     assert [stamp["state"] for stamp in json.loads((folder.path / "profile.json").read_text())] == [
         "booted", "built", "probed", "ready", "training", "done", "evaluated",
@@ -64,7 +64,7 @@ def test_probes_all_pairs_and_links(folders: dict[str, RunFolder]) -> None:
 
 
 def test_ssgd_matches_single_process(folders: dict[str, RunFolder]) -> None:
-    run = small("ssgd")
+    run = make_small_run("ssgd")
     objective = Objective(run.workload, workers=3, seed=run.seed)
     model, optimiser = objective.initial.copy(), Optimiser(run.workload)
     losses = {}
@@ -112,7 +112,7 @@ def test_energy_accounting(folders: dict[str, RunFolder]) -> None:
     """A worker is always either computing or waiting, and SSGD steps never overlap."""
     folder = folders["ssgd"]
     power = dict.fromkeys(("w1", "w2", "w3"), Power(computing=10, waiting=3, sent=5e-6, received=4e-6))
-    result = energy_frame(replace(load_results(folder.path.parents[2], "small"), power=power))
+    result = build_energy_frame(replace(load_results(folder.path.parents[2], "small"), power=power))
     result = result[result["algorithm"] == "ssgd"].set_index("node")
     assert (result["computing"] + result["waiting"]).tolist() == pytest.approx([6, 6, 6])
     spans, messages = read_table(folder, "spans"), read_table(folder, "messages")
@@ -149,5 +149,5 @@ def test_ports_are_sampled_every_second(folders: dict[str, RunFolder]) -> None:
 
 
 def test_seed_changes_results(kernel: Path, tmp_path: Path, folders: dict[str, RunFolder]) -> None:
-    run_dirs, _ = carry_out(kernel, tmp_path, [small("ssgd", seed=2)])
+    run_dirs, _ = run_virtual(kernel, tmp_path, [make_small_run("ssgd", seed=2)])
     assert not read_table(run_dirs[0], "metrics").equals(read_table(folders["ssgd"], "metrics"))

@@ -14,12 +14,12 @@ from testbed.network.model import Channel, Tcp
 from testbed.record.results import load_results
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import read_rows
-from testbed.runner.executor import ThisMachine
+from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, OwnProgram, RunSpec, Workload
 from tests.support.guest import SCRIPTS, RunInGuest
-from tests.virtual.small import carry_out, small, star
+from tests.virtual.small import make_small_run, run_virtual, star
 
 WIRE_BITS = 8 * 1514 / 1448
 """Bits on the wire per byte of payload."""
@@ -42,7 +42,9 @@ def make_broadcast(memory: int | None) -> RunSpec:
     """Return a run whose server queues 3 x 300 MB in its sockets, which slow links then hardly drain."""
     load = Workload("digits", "softmax", 8, 0.1, payload=300_000_000)
     limits = Fidelity(flows=0, memory=memory)
-    return small("fedavg", workload=load, tcp=Tcp(buffer=400_000_000), horizon=Horizon(1, 1, 0.9), fidelity=limits)
+    return make_small_run(
+        "fedavg", workload=load, tcp=Tcp(buffer=400_000_000), horizon=Horizon(1, 1, 0.9), fidelity=limits
+    )
 
 
 def test_each_limit_raises_its_counter(run_in_guest: RunInGuest) -> None:
@@ -55,7 +57,7 @@ def test_each_limit_raises_its_counter(run_in_guest: RunInGuest) -> None:
 
 @pytest.mark.parametrize(("algorithm", "models"), [("fedavg", 2), ("allreduce", 2 * 3 / 4)])
 def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: float) -> None:
-    (folder,), _ = carry_out(kernel, tmp_path, [read_run(tmp_path, "star", algorithm)])
+    (folder,), _ = run_virtual(kernel, tmp_path, [read_run(tmp_path, "star", algorithm)])
     assert folder.done, folder.failure
     assert set(read_resources(folder)["counters"].values()) == {0}
     serialisation = models * 44.7e6 * WIRE_BITS / 100e6
@@ -63,13 +65,13 @@ def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: f
 
 
 def test_guest_holds_all_queued_messages(kernel: Path, tmp_path: Path) -> None:
-    (folder,), _ = carry_out(kernel, tmp_path, [make_broadcast(None)])
+    (folder,), _ = run_virtual(kernel, tmp_path, [make_broadcast(None)])
     assert folder.done, folder.failure
     assert read_resources(folder)["peak_tcp_memory"] == pytest.approx(900e6, rel=0.1)
 
 
 def test_exhaustion_fails_the_run(kernel: Path, tmp_path: Path) -> None:
-    (folder,), _ = carry_out(kernel, tmp_path, [make_broadcast(2**30)])
+    (folder,), _ = run_virtual(kernel, tmp_path, [make_broadcast(2**30)])
     reason = str(folder.failure).splitlines()[0]
     assert "TCP memory pressure" in reason
     assert '"fidelity: {memory: 3 GB}"' in reason
@@ -77,16 +79,16 @@ def test_exhaustion_fails_the_run(kernel: Path, tmp_path: Path) -> None:
 
 
 def test_keep_going_marks_the_run(kernel: Path, tmp_path: Path) -> None:
-    carry_out(kernel, tmp_path, [make_broadcast(1200 * 10**6)], keep_going=True)
+    run_virtual(kernel, tmp_path, [make_broadcast(1200 * 10**6)], keep_going=True)
     assert "TCP memory pressure" in load_results(tmp_path, "small").done["degraded"].item()
 
 
 def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) -> None:
     (tmp_path / "hog.sh").write_text(f"{sys.executable} -S -c 'x = [b\"x\" * 2**24 for _ in range(32)]'\nexit 0\n")
     choice = AlgorithmChoice("hog", "hog", programs=(OwnProgram("sh hog.sh", ("w1",)),), folder=str(tmp_path))
-    run = replace(small(fidelity=Fidelity(flows=0, memory=2**28)), algorithm=choice)
-    folder = RunFolder.of(tmp_path, run)
-    assert ThisMachine(kernel, 1, 120).run([(run, folder)], lambda _: None, keep_going=False) == 1
+    run = replace(make_small_run(fidelity=Fidelity(flows=0, memory=2**28)), algorithm=choice)
+    folder = RunFolder.for_run(tmp_path, run)
+    assert LocalExecutor(kernel, 1, 120).run([(run, folder)], lambda _: None, keep_going=False) == 1
     assert "processes killed for lack of memory: 1" in str(folder.failure)
     assert read_resources(folder)["counters"]["oom_kills"] == 1
 
@@ -94,7 +96,9 @@ def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) 
 def test_connecting_may_take_minutes(kernel: Path, tmp_path: Path) -> None:
     """Two handshakes with each of 10 workers at 7.5 s take 150 s, as with 250 workers at 300 ms."""
     network = star(*[Channel(1e6, 3.75)] * 10)
-    (folder,), _ = carry_out(kernel, tmp_path, [small(network=network, compute=Compute(1), fidelity=Fidelity(flows=0))])
+    (folder,), _ = run_virtual(
+        kernel, tmp_path, [make_small_run(network=network, compute=Compute(1), fidelity=Fidelity(flows=0))]
+    )
     assert folder.done, folder.failure
 
 
@@ -103,7 +107,7 @@ def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     network = "{preset: star, workers: 1, links: {rate: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
     # The goodput probe needs a window of 25 MB, and must leave the limits as they were.
     run = replace(read_run(tmp_path, network, "fedavg"), fidelity=Fidelity(flows=2))
-    (folder,), _ = carry_out(kernel, tmp_path, [run])
+    (folder,), _ = run_virtual(kernel, tmp_path, [run])
     assert folder.done, folder.failure
     first = min(row["arrived"] for row in read_rows(folder.table("messages")))
     slow_start = 8  # round trips from 14 kB to 3 MiB

@@ -11,8 +11,8 @@ import pytest
 
 from testbed.network.model import Channel, Tcp
 from testbed.record.run_dir import RunFolder
-from testbed.workload.layout import model_bytes
-from tests.virtual.small import carry_out, scenes, star
+from testbed.workload.layout import get_model_bytes
+from tests.virtual.small import make_scenario_run, run_virtual, star
 
 LOSSY = star(*[Channel(500e6, 0.005, loss=0.001)] * 2)
 """Network with a 20 ms RTT and 0.2% loss between workers: a window of sqrt(1.5 / 0.002) segments, or 16 Mbit/s."""
@@ -21,9 +21,10 @@ LOSSY = star(*[Channel(500e6, 0.005, loss=0.001)] * 2)
 @pytest.fixture(scope="module")
 def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, RunFolder]:
     """Runs with five 10 MB messages at 10 s intervals, by number of streams."""
-    run = scenes("periodic_bulk", 90, network=LOSSY)
+    run = make_scenario_run("periodic_bulk", 90, network=LOSSY)
     run = dataclasses.replace(
-        run, workload=dataclasses.replace(run.workload, payload=5 * model_bytes(run.workload.model, run.workload.data))
+        run,
+        workload=dataclasses.replace(run.workload, payload=5 * get_model_bytes(run.workload.model, run.workload.data)),
     )
     runs = [
         dataclasses.replace(
@@ -31,7 +32,7 @@ def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int,
         )
         for count in (1, 4)
     ]
-    return dict(zip((1, 4), carry_out(kernel, tmp_path_factory.mktemp("results"), runs)[0], strict=True))
+    return dict(zip((1, 4), run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)[0], strict=True))
 
 
 def read_bulk_messages(folder: RunFolder) -> pd.DataFrame:

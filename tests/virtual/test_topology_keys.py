@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.network.events import KINDS, Event, Moment
-from testbed.spec.network.links import ChannelSection, JoiningLink, LanSection, UpDownLink
-from testbed.spec.network.metadata import Described
+from testbed.spec.network.events import KINDS, Event, TimedEvent
+from testbed.spec.network.links import ChannelSection, LanSection, SiteLink, UpDownLink
+from testbed.spec.network.metadata import NetworkMetadata
 from testbed.spec.network.presets import PRESETS
 from testbed.spec.network.sites import Sites, SiteSection
 from testbed.spec.network.tcp import TcpSection
-from testbed.spec.network.topology import FORMS
+from testbed.spec.network.topology import SCHEMAS
 from testbed.spec.network.traffic import TrafficSection
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.yaml_loader import read
+from testbed.spec.parsing.yaml_loader import read_yaml
 from tests.support.cli import command
 
 SITES = """
@@ -105,8 +105,8 @@ matrix:
   network: {{{", ".join(f"{name}: ./{name}.yaml" for name in NETWORKS)}}}
 """
 SECTIONS = (
-    *PRESETS.values(), *FORMS.values(), Sites, SiteSection, LanSection, UpDownLink, JoiningLink, ChannelSection,
-    TcpSection, TrafficSection, Moment, *KINDS.values(),
+    *PRESETS.values(), *SCHEMAS.values(), Sites, SiteSection, LanSection, UpDownLink, SiteLink, ChannelSection,
+    TcpSection, TrafficSection, TimedEvent, *KINDS.values(),
 )  # fmt: skip
 
 
@@ -139,7 +139,7 @@ def iter_set_keys(section: Section) -> Iterator[tuple[str, str]]:
 
 def find_section(cls: type[Section], key: str) -> str:
     """Return the section that defines a key. Keys shared by all networks, links or events map to the base class."""
-    section = next((base for base in (Described, ChannelSection) if issubclass(cls, base)), cls)
+    section = next((base for base in (NetworkMetadata, ChannelSection) if issubclass(cls, base)), cls)
     return (Event if issubclass(cls, Event) and key in Event.model_fields else section).__name__
 
 
@@ -147,8 +147,8 @@ def test_all_keys_are_covered(tmp_path: Path) -> None:
     write_networks(tmp_path)
     covered = set[tuple[str, str]]()
     for name in NETWORKS:
-        value = read(tmp_path / f"{name}.yaml").value
-        form = PRESETS[value["preset"]] if "preset" in value else next(FORMS[key] for key in FORMS if key in value)
+        value = read_yaml(tmp_path / f"{name}.yaml").value
+        form = PRESETS[value["preset"]] if "preset" in value else next(SCHEMAS[key] for key in SCHEMAS if key in value)
         covered |= set(iter_set_keys(form.model_validate(value, context=tmp_path)))
     assert {(find_section(cls, key), key) for cls in SECTIONS for key in cls.model_fields} - covered == set()
 

@@ -12,7 +12,7 @@ from testbed.network.model import Channel
 from testbed.network.traffic import Traffic
 from testbed.record.run_dir import RunFolder
 from tests.virtual.scenarios.periodic_bulk import SIZE
-from tests.virtual.small import carry_out, scenes, star
+from tests.virtual.small import make_scenario_run, run_virtual, star
 
 CHANNEL = Channel(8e6, 0.010)
 
@@ -20,14 +20,14 @@ CHANNEL = Channel(8e6, 0.010)
 @pytest.mark.parametrize("engine", ["sim", "virtual"])
 def test_cross_traffic_reduces_available_bandwidth(request: pytest.FixtureRequest, tmp_path: Path, engine: str) -> None:
     """Cross traffic uses 2 of the 8 Mbit/s, leaving 6 for the bulk transfer. The port counts both."""
-    run = scenes(
+    run = make_scenario_run(
         "periodic_bulk", 16, network=star(CHANNEL, Channel(100e6, 0.001), Channel(100e6, 0.001)), engine=engine,
         traffic=(Traffic("w1", "w3", 2e6 * 1448 / 1514),),
     )  # fmt: skip
     if engine == "virtual":
-        (folder,), _ = carry_out(request.getfixturevalue("kernel"), tmp_path, [run])
+        (folder,), _ = run_virtual(request.getfixturevalue("kernel"), tmp_path, [run])
     else:
-        folder = RunFolder.of(tmp_path, run)
+        folder = RunFolder.for_run(tmp_path, run)
         SimEngine(lambda progress: None).run([(run, folder)])
     assert folder.failure is None, folder.failure
     links = pd.read_parquet(folder.table("links"))

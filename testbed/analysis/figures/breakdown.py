@@ -7,24 +7,24 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, PHASE_COLOURS, Sheet
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PHASE_COLOURS, PaperFigure
 from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.phases import PHASES
-from testbed.analysis.text.explanation import workers_time
+from testbed.analysis.text.explanation import compute_worker_breakdown
 from testbed.record.results import Results
 
 COLUMNS, NARROW_COLUMNS = 4, 2
 """Panels per row at page width and at column width."""
-MOST_HEIGHT = 7.5
+MAX_HEIGHT = 7.5
 """Maximum total height of the panels in inches."""
 
 
-def breakdown(results: Results, width: float = PAGE) -> Sheet | None:
+def plot_breakdown(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot each worker's fraction of time per phase, averaged over seeds. Return None if no spans were recorded."""
     if results.done.empty:
         return None
     spec = next(iter(results.specs.values()))
-    fractions = workers_time(results, spec.horizon.time)
+    fractions = compute_worker_breakdown(results, spec.horizon.time)
     if fractions.empty:
         return None
     groups = dict(iter(fractions.set_index("node").groupby("algorithm")))
@@ -33,22 +33,22 @@ def breakdown(results: Results, width: float = PAGE) -> Sheet | None:
     notes = ["Transfer: idle with an incoming or outgoing message in flight. Wait: all other idle time."]
     if results.done["seed"].nunique() > 1:
         notes[0] += " Means over seeds."
-    columns = COLUMNS if width == PAGE else NARROW_COLUMNS
+    columns = COLUMNS if width == PAGE_WIDTH else NARROW_COLUMNS
     rows = -(-len(means) // columns)
-    row_height = min(0.3 + min(0.13 * len(workers), 2.5), MOST_HEIGHT / rows)
+    row_height = min(0.3 + min(0.13 * len(workers), 2.5), MAX_HEIGHT / rows)
     styles = get_styles(results)
     ranked = [label for label in means if label not in results.controls] or list(means)
     title = _format_title({styles[label].name: means[label] for label in ranked})
-    fig = paper.sheet(results, title, 0.5 + rows * row_height, width, notes)
-    grid = paper.panels(fig, len(means), columns, sharex=True, sharey=True)
+    fig = paper.create_figure(results, title, 0.5 + rows * row_height, width, notes)
+    grid = paper.add_panels(fig, len(means), columns, sharex=True, sharey=True)
     for axes, (label, frame) in zip(grid, means.items(), strict=True):
         _draw_bars(axes, frame.reindex(workers))
         style = styles[label]
-        paper.heading(axes, style.name, style.colour, f"{frame['compute'].mean():.0%}", PHASE_COLOURS["compute"])
+        paper.set_title(axes, style.name, style.colour, f"{frame['compute'].mean():.0%}", PHASE_COLOURS["compute"])
     grid[0].set_ylim(len(workers) - 0.4, -0.6)
     grid[0].set_yticks(range(len(workers)), workers)
-    fig.supxlabel("fraction of run time", fontsize=LABEL)
-    paper.phase_legend(fig)
+    fig.supxlabel("fraction of run time", fontsize=LABEL_SIZE)
+    paper.add_phase_legend(fig)
     return fig
 
 

@@ -11,30 +11,30 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
-from testbed.analysis.figures.comparison import save
+from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.styles import COLOURS, GREY, INK, plain
-from testbed.analysis.measures.label_skew import skew_in_words
-from testbed.analysis.text.workload import partition_in_words, shown_name
+from testbed.analysis.figures.styles import BLACK, COLOURS, GREY, style_axes
+from testbed.analysis.measures.label_skew import describe_skew
+from testbed.analysis.text.workload import describe_partition, strip_directory
 from testbed.record.results import Results
 
-MOST_NAMES = 40
+MAX_LABELS = 40
 """Maximum number of workers labelled by name."""
-SIZE = (10.0, 5.2)
+FIGSIZE = (10.0, 5.2)
 """Figure size in inches."""
 WIDTH, HEIGHT = 0.9, 0.56
 """Panel size as a fraction of the figure size."""
 
 
-def draw_holdings(results: Results, folder: Path) -> list[Path]:
+def save_class_distribution(results: Results, folder: Path) -> list[Path]:
     """Write `partition.png` and `partition.pdf` to `folder` if a partition was recorded, and return their paths."""
-    figure = holdings_figure(results)
-    return save(figure, folder, "partition") if figure else []
+    figure = plot_class_distribution(results)
+    return save_figure(figure, folder, "partition") if figure else []
 
 
 @escape_text
-def holdings_figure(results: Results) -> Figure | None:
+def plot_class_distribution(results: Results) -> Figure | None:
     """Plot per-class sample counts as bubbles and per-worker totals as bars. Unlabelled data has only the bars.
 
     The figure shows the first finished run. All runs with the same seed have the same partition.
@@ -47,16 +47,18 @@ def holdings_figure(results: Results) -> Figure | None:
     if rows.empty:
         return None
     counts = rows.pivot(index="label", columns="node", values="samples")[list(run.network.workers)]
-    figure = InlineFigure(figsize=SIZE, facecolor="white")
+    figure = InlineFigure(figsize=FIGSIZE, facecolor="white")
     FigureCanvasAgg(figure)
     config = run.workload
-    title = f"Data partition: {shown_name(config.data)}, {partition_in_words(config.partition, config.partition_by)}"
-    figure.text(0.015, 0.97, title, fontsize=11.5, fontweight="bold", color=INK, va="top")
+    title = (
+        f"Data partition: {strip_directory(config.data)}, {describe_partition(config.partition, config.partition_by)}"
+    )
+    figure.text(0.015, 0.97, title, fontsize=11.5, fontweight="bold", color=BLACK, va="top")
     suffix = "; the partition varies by seed" if results.done["seed"].nunique() > 1 else ""
     text = f"{results.experiment}, seed {seed}{suffix}."
     if len(counts) > 1:
         text += f" Bubble area is proportional to the sample count (maximum {counts.to_numpy().max():,})."
-        text += f"\n{skew_in_words(counts, config.partition)}"
+        text += f"\n{describe_skew(counts, config.partition)}"
         bubble_axes = figure.add_axes((0.075, 0.12, WIDTH, HEIGHT))
         _draw_bubbles(bubble_axes, counts)
         _draw_totals(figure.add_axes((0.075, 0.71, WIDTH, 0.11), sharex=bubble_axes), counts)
@@ -71,7 +73,7 @@ def holdings_figure(results: Results) -> Figure | None:
 def _draw_bubbles(axes: Axes, counts: pd.DataFrame) -> None:
     """Draw a bubble per worker and class, scaled so that the largest fills its cell."""
     num_classes, num_workers = counts.shape
-    cell = 72 * min(SIZE[0] * WIDTH / num_workers, SIZE[1] * HEIGHT / num_classes)  # points
+    cell = 72 * min(FIGSIZE[0] * WIDTH / num_workers, FIGSIZE[1] * HEIGHT / num_classes)  # points
     values = counts.to_numpy(dtype=float)
     row, column = np.nonzero(values)
     areas = (0.95 * cell) ** 2 * values[row, column] / values.max()
@@ -82,13 +84,13 @@ def _draw_bubbles(axes: Axes, counts: pd.DataFrame) -> None:
     _label_workers(axes, counts)
     axes.set_ylabel("class", fontsize=9.5)
     axes.grid(color="#ececec", linewidth=0.7)
-    plain(axes)
+    style_axes(axes)
 
 
 def _label_workers(axes: Axes, counts: pd.DataFrame) -> None:
     """Label the x-axis with worker names, or with ranks if there are too many workers."""
     num_workers = counts.shape[1]
-    if num_workers <= MOST_NAMES:
+    if num_workers <= MAX_LABELS:
         longest = max(len(str(name)) for name in counts.columns)
         rotation = 90 if num_workers * longest > 90 else 0
         axes.set_xticks(range(num_workers), list(counts.columns), rotation=rotation)
@@ -105,4 +107,4 @@ def _draw_totals(axes: Axes, counts: pd.DataFrame) -> None:
     axes.set_yticks([0, totals.max()], ["0", f"{totals.max():,.0f}"])
     axes.tick_params(axis="x", bottom=False, labelbottom=False)
     axes.set_ylabel("samples", fontsize=9.5)
-    plain(axes)
+    style_axes(axes)

@@ -18,35 +18,35 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter
 
-from testbed.analysis.figures.fonts import make_legible, take_wider_fonts
-from testbed.analysis.figures.line_labels import write_along
-from testbed.analysis.figures.metric_axis import score_axis
-from testbed.analysis.figures.screen_layout import titled_sheet
-from testbed.analysis.figures.styles import GREY, INK, LOG_FROM, Style, get_styles, plain
-from testbed.analysis.measures.curves import EXACT, deciding_steps, mean_curve, with_payload
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.figures.fonts import register_fallback_fonts, sanitise_figure
+from testbed.analysis.figures.line_labels import label_hline
+from testbed.analysis.figures.metric_axis import set_score_axis
+from testbed.analysis.figures.screen_layout import create_screen_figure
+from testbed.analysis.figures.styles import BLACK, GREY, LOG_SCALE_RATIO, Style, get_styles, style_axes
+from testbed.analysis.measures.curves import SCORE_TOLERANCE, add_bytes_sent, compute_mean_curve, compute_target_scores
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
-from testbed.analysis.text.caption import replicas_in_words
-from testbed.analysis.text.headline import answer, seconds, unit_of_bytes
-from testbed.atomic_write import write_whole
+from testbed.analysis.text.caption import describe_replica_scores
+from testbed.analysis.text.headline import choose_byte_unit, format_headline, format_seconds
+from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 
 WIDTH = 10.0
 """Figure width in inches."""
-PANELS = 3.3
+PANEL_HEIGHT = 3.3
 """Minimum panel height in inches. Panels grow to fit the line labels."""
-HEADINGS, NUMBERS = 0.47, 0.6
+TOP_MARGIN, BOTTOM_MARGIN = 0.47, 0.6
 """Margins above and below the panels in inches."""
-LETTERS = 1.12
+FONT_SCALE = 1.12
 """Font size of the title and caption relative to narrower figures."""
-ROOM = 1.0
+LABEL_WIDTH = 1.0
 """Width of a line label in inches. Longer labels are scaled down."""
-NAME_HEIGHT = 0.29
+LABEL_HEIGHT = 0.29
 """Height of a two-line label in inches."""
 
 
-def draw(results: Results, folder: Path, summary: Summary | None = None) -> list[Path]:
+def save_comparison(results: Results, folder: Path, summary: Summary | None = None) -> list[Path]:
     """Write `time_to_accuracy.png` and `time_to_accuracy.pdf` to `folder` and return their paths.
 
     Pass `summary` to avoid recomputing it.
@@ -54,42 +54,47 @@ def draw(results: Results, folder: Path, summary: Summary | None = None) -> list
     Raises:
         ValueError: If no model was evaluated or the runs cannot be summarised.
     """
-    return save(time_to_accuracy(results, summary), folder, "time_to_accuracy")
+    return save_figure(plot_time_to_accuracy(results, summary), folder, "time_to_accuracy")
 
 
-take_wider_fonts()  # must run before any text is created
+register_fallback_fonts()  # must run before any text is created
 
-UNDATED = {"pdf": {"CreationDate": None, "Creator": None, "Producer": None}, "svg": {"Date": None, "Creator": None}}
+REPRODUCIBLE_METADATA = {
+    "pdf": {"CreationDate": None, "Creator": None, "Producer": None},
+    "svg": {"Date": None, "Creator": None},
+}
 """Metadata overrides that make output files reproducible."""
 
 
-def save(figure: Figure, folder: Path, name: str, vector: str = "pdf") -> list[Path]:
+def save_figure(figure: Figure, folder: Path, name: str, vector: str = "pdf") -> list[Path]:
     """Save a figure as PNG and as PDF or SVG, creating `folder` if necessary. Return both paths."""
-    make_legible(figure)
+    sanitise_figure(figure)
     png, vector_data = BytesIO(), BytesIO()
     figure.savefig(png, format="png", dpi=200, metadata={"Software": None})
     # Type 42 fonts keep the text selectable, and most venues require them.
     with matplotlib.rc_context({"pdf.fonttype": 42, "svg.hashsalt": name}):
-        figure.savefig(vector_data, format=vector, metadata=UNDATED[vector])
+        figure.savefig(vector_data, format=vector, metadata=REPRODUCIBLE_METADATA[vector])
     buffers = {"png": png, vector: vector_data}
-    return [write_whole(folder / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]
+    return [write_atomically(folder / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]
 
 
-def time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure:
+def plot_time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure:
     """Plot the target metric against time (left) and against bytes sent (right)."""
     summary = summary or summarise(results)
-    steps = deciding_steps(results)
+    steps = compute_target_scores(results)
     if steps.empty:
         raise ValueError(f"cannot plot {results.experiment}: no evaluated snapshot")
-    steps = with_payload(steps, crossing(results))
-    panel_height = max(PANELS, NAME_HEIGHT * len(summary.algorithms))
-    total_height = HEADINGS + panel_height + NUMBERS
+    steps = add_bytes_sent(steps, get_network_messages(results))
+    panel_height = max(PANEL_HEIGHT, LABEL_HEIGHT * len(summary.algorithms))
+    total_height = TOP_MARGIN + panel_height + BOTTOM_MARGIN
     # The footer already warns about excluded runs and undelivered models.
-    title = answer(replace(summary.with_display_names(), lost=(), undelivered=""))
-    fig = titled_sheet(results, title, total_height, list(filter(None, [replicas_in_words(results)])), WIDTH, LETTERS)
+    title = format_headline(replace(summary.with_display_names(), excluded=(), delivery_warning=""))
+    fig = create_screen_figure(
+        results, title, total_height, list(filter(None, [describe_replica_scores(results)])), WIDTH, FONT_SCALE
+    )
     fig.figure.set_layout_engine("none")  # line labels depend on fixed panel positions
     styles = get_styles(results)
-    bottom, height = NUMBERS / total_height, panel_height / total_height
+    bottom, height = BOTTOM_MARGIN / total_height, panel_height / total_height
     if results.messages.empty:
         _draw_time(fig.add_axes((0.075, bottom, 0.77, height)), steps, summary, styles, results)
     else:
@@ -100,7 +105,7 @@ def time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure
     return fig.figure
 
 
-def clock(results: Results) -> str:
+def get_time_label(results: Results) -> str:
     """Return the label of the time axis."""
     real_time = any(ENGINES[run.engine].real_time for run in results.specs.values())
     return "wall-clock time (s)" if real_time else "virtual time (s)"
@@ -118,35 +123,35 @@ def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
     horizon = summary.horizon
     ends, curves = {}, []
     for label, runs in steps.groupby("algorithm", sort=False):
-        grid = np.unique(np.append(runs["time"].to_numpy(dtype=float), summary.ends.get(str(label), horizon)))
-        curve = mean_curve(runs, grid)
+        grid = np.unique(np.append(runs["time"].to_numpy(dtype=float), summary.end_times.get(str(label), horizon)))
+        curve = compute_mean_curve(runs, grid)
         _draw_curve(axes, curve, "time", styles[str(label)])
         if len(curve):
             ends[str(label)] = float(curve["mean"].iloc[-1])
             curves.append((curve["time"].to_numpy(float), curve["mean"].to_numpy(float)))
     _style_panel(axes, summary)
-    score_axis(axes, steps, summary.metric, summary.target)
-    axes.set_xlim(0, max(summary.ends.get(result.algorithm, horizon) for result in summary.algorithms))
-    axes.set_xlabel(clock(results))
-    times = {result.algorithm: result.time.middle for result in summary.ranked if np.isfinite(result.time.middle)}
+    set_score_axis(axes, steps, summary.metric, summary.target)
+    axes.set_xlim(0, max(summary.end_times.get(result.algorithm, horizon) for result in summary.algorithms))
+    axes.set_xlabel(get_time_label(results))
+    times = {result.algorithm: result.time.value for result in summary.ranked if np.isfinite(result.time.value)}
     if results.horizon.until_target and times:
         # All curves end at the target, so order their labels by rank instead of final score.
         ends |= {label: summary.target * (1 - 1e-6 * rank) for rank, label in enumerate(times)}
-        if max(times.values()) > LOG_FROM * min(times.values()) > 0:
-            axes.set_xlim(left=min(times.values()) / LOG_FROM)
+        if max(times.values()) > LOG_SCALE_RATIO * min(times.values()) > 0:
+            axes.set_xlim(left=min(times.values()) / LOG_SCALE_RATIO)
             axes.set_xscale("log")
             axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
-            axes.set_xlabel(f"{clock(results)}, log scale")
-    axes.set_ylabel(summary.metric.words)
+            axes.set_xlabel(f"{get_time_label(results)}, log scale")
+    axes.set_ylabel(summary.metric.label)
     multi_seed = any(result.seeds > 1 for result in summary.algorithms)
     _set_title(axes, "Convergence" + (" (mean and range over seeds)" if multi_seed else ""))
     for result in summary.ranked:
         _mark_time_to_target(axes, result, summary.target, styles[result.algorithm])
     _mark_link_changes(axes, results.changes)
     background = {"facecolor": "white", "alpha": 0.7, "pad": 0.5, "linewidth": 0}
-    write_along(
-        axes, f"target {summary.goal}", summary.target, curves, [result.time.middle for result in summary.algorithms],
-        above=summary.metric.rises, fontsize=8, color=INK, zorder=5, bbox=background,
+    label_hline(
+        axes, f"target {summary.goal}", summary.target, curves, [result.time.value for result in summary.algorithms],
+        above=summary.metric.higher_is_better, fontsize=8, color=BLACK, zorder=5, bbox=background,
     )  # fmt: skip
     _label_lines(axes, ends, summary, styles)
 
@@ -155,10 +160,10 @@ def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[
     """Draw the right panel: the score against total bytes sent. Each line ends with its shortest run."""
     bottom, top = sorted(axes.get_ylim())
     x_starts, x_ends = [], []
-    size, unit = unit_of_bytes(steps["sent"].max())
+    size, unit = choose_byte_unit(steps["sent"].max())
     for label, runs in steps.assign(sent=steps["sent"] / size).groupby("algorithm", sort=False):
         last = float(runs.groupby("seed")["sent"].max().min())
-        curve = mean_curve(runs, np.unique(runs["sent"].to_numpy(dtype=float)), over="sent")
+        curve = compute_mean_curve(runs, np.unique(runs["sent"].to_numpy(dtype=float)), over="sent")
         curve = curve[(curve["sent"] <= last) & (curve["sent"] > 0)]
         if curve.empty:
             continue
@@ -168,7 +173,7 @@ def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[
         x_ends.append(last)
         x_starts += curve.loc[(curve["high"] >= bottom) & (curve["low"] <= top), "sent"].head(1).tolist()
     _style_panel(axes, summary)
-    if x_ends and max(x_ends) > LOG_FROM * min(x_ends):
+    if x_ends and max(x_ends) > LOG_SCALE_RATIO * min(x_ends):
         axes.set_xscale("log")
         axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
         axes.set_xlim(left=min(x_starts, default=min(x_ends)) / 1.5)
@@ -179,23 +184,23 @@ def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[
 
 
 def _set_title(axes: Axes, title: str) -> None:
-    axes.set_title(title, loc="left", fontsize=9.5, color=INK, pad=8)
+    axes.set_title(title, loc="left", fontsize=9.5, color=BLACK, pad=8)
 
 
 def _style_panel(axes: Axes, summary: Summary) -> None:
     """Style a panel and draw its grid and target line."""
-    axes.axhline(summary.target, color=INK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=1.5)
+    axes.axhline(summary.target, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=1.5)
     axes.grid(axis="y", color="#e6e6e6", linewidth=0.7)
-    plain(axes)
+    style_axes(axes)
     axes.xaxis.label.set_fontsize(9.5)
     axes.yaxis.label.set_fontsize(9.5)
 
 
 def _mark_time_to_target(axes: Axes, result: AlgorithmSummary, target: float, style: Style) -> None:
     """Draw a ring on the target line at the median time, with whiskers for the interval over seeds."""
-    if np.isinf(result.time.middle):
+    if np.isinf(result.time.value):
         return
-    colour, median, limit = style.colour, result.time.middle, axes.get_xlim()[1]
+    colour, median, limit = style.colour, result.time.value, axes.get_xlim()[1]
     whisker = [result.time.low, min(result.time.high, result.limit, limit)]
     axes.plot(whisker, [target, target], color=colour, linewidth=3, solid_capstyle="butt", zorder=3)
     axes.plot(median, target, "o", ms=7, mfc="white", mec=colour, mew=1.8, zorder=4, clip_on=False)
@@ -221,19 +226,19 @@ def _label_lines(axes: Axes, ends: dict[str, float], summary: Summary, styles: d
     to_axes = axes.transScale + axes.transLimits
     scores, low, high = ends, *axes.get_ylim()
     ends = {label: float(to_axes.transform((0, min(max(end, low), high)))[1]) for label, end in ends.items()}
-    times = {result.algorithm: seconds(result.time.middle, result.limit) for result in summary.algorithms}
+    times = {result.algorithm: format_seconds(result.time.value, result.limit) for result in summary.algorithms}
     panel, dpi = axes.get_window_extent(), axes.figure.dpi
-    heights = spaced(ends, max(0.115, NAME_HEIGHT * dpi / panel.height))
+    heights = spread_labels(ends, max(0.115, LABEL_HEIGHT * dpi / panel.height))
     # If colours repeat, show a sample of the line style before each label.
     handle = 0.05 if len({styles[label].dash for label in heights}) > 1 else 0.0
-    max_width = ROOM - handle * panel.width / dpi
+    max_width = LABEL_WIDTH - handle * panel.width / dpi
     texts = []
     for label, height in heights.items():
         detail = f"{summary.short_goal}: {times[label]}"
         if label not in (result.algorithm for result in summary.ranked):
             detail = "control, not ranked"
         if not low <= scores[label] <= high:
-            detail = f"off scale, final {summary.metric.shown(scores[label], 0)}"
+            detail = f"off scale, final {summary.metric.format_value(scores[label], 0)}"
         kwargs: dict[str, Any] = {"transform": axes.transAxes, "color": styles[label].colour, "clip_on": False}
         axes.plot([1.005, 1.03], [ends[label], height], linewidth=0.8, **kwargs)
         if handle:
@@ -246,7 +251,7 @@ def _label_lines(axes: Axes, ends: dict[str, float], summary: Summary, styles: d
         text.set_fontsize(float(text.get_fontsize()) * max_width / max(width, max_width))
 
 
-def spaced(positions: dict[str, float], gap: float) -> dict[str, float]:
+def spread_labels(positions: dict[str, float], gap: float) -> dict[str, float]:
     """Spread label positions within [0, 1] to be at least `gap` apart, preserving their order.
 
     Colliding labels form a block that is centred on the mean of their preferred positions.
@@ -262,7 +267,7 @@ def spaced(positions: dict[str, float], gap: float) -> dict[str, float]:
         blocks.append([label])
         while len(blocks) > 1:
             below, above = blocks[-2:]
-            if centre(above) - centre(below) >= gap * (len(below) + len(above)) / 2 - EXACT:
+            if centre(above) - centre(below) >= gap * (len(below) + len(above)) / 2 - SCORE_TOLERANCE:
                 break
             blocks[-2:] = [below + above]
     return {

@@ -9,19 +9,19 @@ from typing import Any
 from matplotlib.axes import Axes
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
-from testbed.analysis.figures.styles import INK, get_styles
-from testbed.analysis.measures.bootstrap import interval_name
-from testbed.analysis.measures.curves import RUN
-from testbed.analysis.measures.epochs import epoch_sizes
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
+from testbed.analysis.figures.styles import BLACK, get_styles
+from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.curves import RUN_KEY
+from testbed.analysis.measures.epochs import get_epoch_sizes
 from testbed.analysis.measures.milestones import milestones
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary, spread, summarise
-from testbed.analysis.text.explanation import without_messages
-from testbed.analysis.text.headline import three_digits
+from testbed.analysis.measures.summary import AlgorithmSummary, Summary, compute_estimate, summarise
+from testbed.analysis.text.explanation import drop_messages
+from testbed.analysis.text.headline import format_number
 from testbed.record.results import Results
 
 
-def epochs(results: Results, width: float = PAGE) -> Sheet | None:
+def plot_epochs(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot time per epoch and epochs to target, fastest algorithm first. Return None without a dataset size."""
     if results.done.empty:
         return None
@@ -31,18 +31,18 @@ def epochs(results: Results, width: float = PAGE) -> Sheet | None:
         return None
     seeds = max(row.seeds for row in ranked)
     notes = ["At constant throughput, their product is the time to target"]
-    notes += [f"Dots show seeds, bars the median and lines {interval_name(seeds)}"] if seeds > 1 else []
-    columns = 2 if width == PAGE else 1
+    notes += [f"Dots show seeds, bars the median and lines {describe_interval(seeds)}"] if seeds > 1 else []
+    columns = 2 if width == PAGE_WIDTH else 1
     height = (0.5 + 0.18 * len(ranked)) * 2 / columns
-    samples = milestones(without_messages(results)).set_index(RUN)["samples"]
-    by_run = (samples / epoch_sizes(results)).to_dict()
+    samples = milestones(drop_messages(results)).set_index(RUN_KEY)["samples"]
+    by_run = (samples / get_epoch_sizes(results)).to_dict()
     num_epochs = [{seed: float(by_run[row.algorithm, seed]) for seed in row.epochs} for row in ranked]
-    fig = paper.sheet(results, _format_title(summary, ranked, num_epochs), height, width, notes)
-    grid = paper.panels(fig, 2, columns)
+    fig = paper.create_figure(results, _format_title(summary, ranked, num_epochs), height, width, notes)
+    grid = paper.add_panels(fig, 2, columns)
     _draw_rows(grid[0], ranked, [row.epochs for row in ranked], results)
     _draw_rows(grid[1], ranked, num_epochs, results)
-    grid[0].set_xlabel("time per epoch (s)", fontsize=LABEL)
-    grid[1].set_xlabel(f"epochs to {summary.goal}", fontsize=LABEL)
+    grid[0].set_xlabel("time per epoch (s)", fontsize=LABEL_SIZE)
+    grid[1].set_xlabel(f"epochs to {summary.goal}", fontsize=LABEL_SIZE)
     for axes in grid:
         axes.tick_params(labelbottom=True)
     return fig
@@ -50,14 +50,16 @@ def epochs(results: Results, width: float = PAGE) -> Sheet | None:
 
 def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: list[dict[int, float]]) -> str:
     """Name the algorithms with the lowest median time per epoch and the fewest epochs to target."""
-    times = {row.algorithm: spread([*row.epochs.values()]).middle for row in ranked}
-    counts = {row.algorithm: spread([*runs.values()]).middle for row, runs in zip(ranked, num_epochs, strict=True)}
+    times = {row.algorithm: compute_estimate([*row.epochs.values()]).value for row in ranked}
+    counts = {
+        row.algorithm: compute_estimate([*runs.values()]).value for row, runs in zip(ranked, num_epochs, strict=True)
+    }
     fastest, fewest = min(times, key=times.__getitem__), min(counts, key=counts.__getitem__)
-    prefix = f"{summary.display_names[fastest]} has the shortest epochs ({three_digits(times[fastest])} s)"
+    prefix = f"{summary.display_names[fastest]} has the shortest epochs ({format_number(times[fastest])} s)"
     if math.isinf(counts[fewest]):
         return f"{prefix}, and no algorithm reaches {summary.goal}"
     subject = "it" if fewest == fastest else summary.display_names[fewest]
-    return f"{prefix}, and {subject} needs the fewest to reach {summary.goal} ({three_digits(counts[fewest])})"
+    return f"{prefix}, and {subject} needs the fewest to reach {summary.goal} ({format_number(counts[fewest])})"
 
 
 def _draw_rows(axes: Axes, ranked: list[AlgorithmSummary], values: list[Mapping[int, float]], results: Results) -> None:
@@ -66,15 +68,15 @@ def _draw_rows(axes: Axes, ranked: list[AlgorithmSummary], values: list[Mapping[
     for row, (result, by_seed) in enumerate(zip(ranked, values, strict=True)):
         kwargs: dict[str, Any] = {"color": styles[result.algorithm].colour, "clip_on": False}
         finite = [value for value in by_seed.values() if math.isfinite(value)]
-        estimate = spread([*by_seed.values()])
+        estimate = compute_estimate([*by_seed.values()])
         if finite:  # an empty unclipped line would distort the layout
             axes.plot(finite, [row] * len(finite), "o", markersize=3.5, markeredgewidth=0, alpha=0.7, **kwargs)
         x_max = max([x_max, *finite])
-        if math.isfinite(estimate.middle) and len(by_seed) > 1:
+        if math.isfinite(estimate.value) and len(by_seed) > 1:
             axes.plot([estimate.low, min(estimate.high, max(finite))], [row, row], linewidth=1.2, **kwargs)
-            axes.plot([estimate.middle] * 2, [row - 0.3, row + 0.3], color=INK, linewidth=1.4)
-        text = three_digits(estimate.middle) if math.isfinite(estimate.middle) else "-"
-        axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL)
+            axes.plot([estimate.value] * 2, [row - 0.3, row + 0.3], color=BLACK, linewidth=1.4)
+        text = format_number(estimate.value) if math.isfinite(estimate.value) else "-"
+        axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL_SIZE)
     axes.set_xlim(0, 1.06 * x_max or 1)
     axes.set_ylim(len(ranked) - 0.5, -0.5)
     axes.set_yticks(range(len(ranked)), [styles[result.algorithm].name for result in ranked])

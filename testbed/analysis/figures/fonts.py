@@ -17,7 +17,7 @@ from matplotlib.ticker import FixedFormatter, FuncFormatter
 _Args = ParamSpec("_Args")
 _Figure = TypeVar("_Figure", bound=Figure | None)
 
-LONGEST_PLACE = 24
+MAX_SITE_CHARS = 24
 """Maximum length of a site label in characters."""
 _TICK_FORMULA = re.compile(r"\$\\mathdefault\{[-\u2212\d.]+(\\times10)?(\^\{[-\u2212\d.]+\})?\}\$")
 """Pattern for the mathtext tick labels of a logarithmic axis."""
@@ -30,23 +30,23 @@ _FALLBACK_FONTS = (
 """Fallback font families in order of preference."""
 
 
-def take_wider_fonts() -> None:
+def register_fallback_fonts() -> None:
     """Append the installed fallback fonts to Matplotlib's font list. The default font keeps priority."""
     matplotlib.rcParams["font.family"] = [*matplotlib.rcParams["font.family"], *_find_fallback_fonts()]
 
 
-def legible(text: str) -> str:
+def sanitise_text(text: str) -> str:
     """Escape dollar signs, which would start mathtext, and replace characters without a glyph by their code points."""
     text = re.sub(r"(?<!\\)\$", r"\\$", text)
     return "".join(char if char in _get_charset() or char == "\n" else f"<{ord(char):X}>" for char in text)
 
 
-def short_place(site: str) -> str:
+def shorten_site(site: str) -> str:
     """Shorten a long site name by eliding the middle, because names tend to differ at their ends."""
-    return site if len(site) <= LONGEST_PLACE else f"{site[: LONGEST_PLACE - 9]}\N{HORIZONTAL ELLIPSIS}{site[-8:]}"
+    return site if len(site) <= MAX_SITE_CHARS else f"{site[: MAX_SITE_CHARS - 9]}\N{HORIZONTAL ELLIPSIS}{site[-8:]}"
 
 
-def make_legible(figure: Figure) -> None:
+def sanitise_figure(figure: Figure) -> None:
     """Apply `sanitise_text` to all text in a figure except mathtext tick labels."""
     for text in figure.findobj(Text):
         if isinstance(text, Text):
@@ -54,7 +54,7 @@ def make_legible(figure: Figure) -> None:
     for axes in figure.findobj(Axes):
         for axis in (axes.xaxis, axes.yaxis) if isinstance(axes, Axes) else ():
             if isinstance(formatter := axis.get_major_formatter(), FixedFormatter):  # regenerates labels on every draw
-                formatter.seq = [legible(str(name)) for name in formatter.seq]
+                formatter.seq = [sanitise_text(str(name)) for name in formatter.seq]
             elif type(formatter) is FuncFormatter:  # as installed by `set_ticks` with labels
                 axis.set_major_formatter(_EscapingFormatter(formatter.func))
 
@@ -66,7 +66,7 @@ def escape_text(draw: Callable[_Args, _Figure]) -> Callable[_Args, _Figure]:
     def draw_escaped(*args: _Args.args, **kwargs: _Args.kwargs) -> _Figure:
         figure = draw(*args, **kwargs)
         if figure is not None:
-            make_legible(figure)
+            sanitise_figure(figure)
         return figure
 
     return draw_escaped
@@ -80,7 +80,7 @@ class _EscapingFormatter(FuncFormatter):
 
 
 def _escape_label(label: str) -> str:
-    return label if _TICK_FORMULA.fullmatch(label) else legible(label)
+    return label if _TICK_FORMULA.fullmatch(label) else sanitise_text(label)
 
 
 @cache

@@ -9,17 +9,17 @@ from matplotlib.axis import Axis
 from matplotlib.text import Text
 from matplotlib.transforms import Bbox
 
-from testbed.analysis.figures.fonts import make_legible
-from testbed.analysis.figures.paper_layout import MORE, NAME, Sheet
+from testbed.analysis.figures.fonts import sanitise_figure
+from testbed.analysis.figures.paper_layout import NOTE_GID, TITLE_GID, PaperFigure
 
 GAP = 1.5
 """Minimum distance between adjacent labels in points."""
 ELLIPSIS = "\N{HORIZONTAL ELLIPSIS}"
 
 
-def lay_out(figure: Sheet) -> None:
+def finalise_layout(figure: PaperFigure) -> None:
     """Compute a figure's layout once, so that it is identical in all output formats."""
-    make_legible(figure)  # must come first because it changes text widths
+    sanitise_figure(figure)  # must come first because it changes text widths
     figure.draw_without_rendering()
     gap = GAP * figure.dpi / 72
     for axes in figure.axes:
@@ -53,7 +53,7 @@ def _has_overlap(boxes: list[Bbox], gap: float) -> bool:
 def _fit_title(axes: Axes, gap: float) -> None:
     """Remove a panel's note if it overlaps the title, and elide a title that is wider than the panel."""
     texts = {text.get_gid(): text for text in axes.findobj(Text) if isinstance(text, Text) and text.get_text()}
-    title, note = texts.get(NAME), texts.get(MORE)
+    title, note = texts.get(TITLE_GID), texts.get(NOTE_GID)
     if title is None:
         return
     if note is not None and title.get_window_extent().x1 + gap > note.get_window_extent().x0:

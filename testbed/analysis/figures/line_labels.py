@@ -12,21 +12,21 @@ from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.text import Annotation
 
-Numbers: TypeAlias = npt.NDArray[np.float64]
-Curve: TypeAlias = tuple[Numbers, Numbers]
+FloatArray: TypeAlias = npt.NDArray[np.float64]
+Curve: TypeAlias = tuple[FloatArray, FloatArray]
 """Step function, given as sorted x values and the y value that starts at each."""
 
-SIDE, ABOVE, BELOW = 4, 3, -10
+X_OFFSET, OFFSET_ABOVE, OFFSET_BELOW = 4, 3, -10
 """Label offsets in points: from the ends of the line, and from the line to the text baseline."""
-CLEAR = 2
+PADDING = 2
 """Minimum distance between the label and a curve in points."""
-MARK = 5
+MARKER_RADIUS = 5
 """Marker radius in points."""
-BETWEEN = 24
+NUM_CANDIDATES = 24
 """Number of candidate positions between the ends of the line."""
 
 
-def write_along(
+def label_hline(
     axes: Axes, label: str, y: float, curves: Iterable[Curve], markers: Iterable[float], above: bool, **style: Any
 ) -> Annotation:
     """Label the horizontal line at `y` in the first free position. The axis limits must be final.
@@ -37,29 +37,31 @@ def write_along(
     figure = axes.figure.figure  # root figure
     assert isinstance(figure.canvas, FigureCanvasAgg)
     scale, frame = figure.dpi / 72, axes.get_window_extent()
-    sides = (ABOVE, BELOW) if above else (BELOW, ABOVE)
+    sides = (OFFSET_ABOVE, OFFSET_BELOW) if above else (OFFSET_BELOW, OFFSET_ABOVE)
     text = axes.annotate(
-        label, (0, y), (SIDE, sides[0]), xycoords=axes.get_yaxis_transform(), textcoords="offset points", **style
+        label, (0, y), (X_OFFSET, sides[0]), xycoords=axes.get_yaxis_transform(), textcoords="offset points", **style
     )
     box = text.get_window_extent(figure.canvas.get_renderer())  # type: ignore[no-untyped-call]
-    slack = frame.width - box.width - 2 * SIDE * scale
+    slack = frame.width - box.width - 2 * X_OFFSET * scale
     paths = [axes.transData.transform(np.column_stack(curve)) for curve in curves]
     centres = [axes.transData.transform((marker, y))[0] for marker in markers]
-    interior = np.linspace(0, 1, BETWEEN + 2)[1:-1]
+    interior = np.linspace(0, 1, NUM_CANDIDATES + 2)[1:-1]
     candidates = [(0, sides[0]), *product((1, 0), sides), *((pos, side) for side in sides for pos in interior)]
     for pos, side in candidates:
         left, low = box.x0 + pos * slack, box.y0 + (side - sides[0]) * scale
-        if any(left - MARK * scale < x < left + box.width + MARK * scale for x in centres):
+        if any(left - MARKER_RADIUS * scale < x < left + box.width + MARKER_RADIUS * scale for x in centres):
             continue
-        x_range = left - CLEAR * scale, left + box.width + CLEAR * scale
-        if not any(_intersects(path, x_range, low - CLEAR * scale, low + box.height + CLEAR * scale) for path in paths):
+        x_range = left - PADDING * scale, left + box.width + PADDING * scale
+        if not any(
+            _intersects(path, x_range, low - PADDING * scale, low + box.height + PADDING * scale) for path in paths
+        ):
             text.xy = (pos * slack / frame.width, y)
-            text.set_position((SIDE, side))
+            text.set_position((X_OFFSET, side))
             break
     return text
 
 
-def _intersects(curve: Numbers, x_range: tuple[float, float], low: float, high: float) -> bool:
+def _intersects(curve: FloatArray, x_range: tuple[float, float], low: float, high: float) -> bool:
     """Return whether a curve intersects a box, in pixel coordinates."""
     first, end = np.searchsorted(curve[:, 0], x_range, "right")
     values = curve[max(first - 1, 0) : end, 1]

@@ -10,12 +10,12 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.network.model import Network
-from testbed.network.routes import site_paths
+from testbed.network.routes import find_site_paths
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
-Numbers = npt.NDArray[np.float64]
-SLOWED = 1.5
+FloatArray = npt.NDArray[np.float64]
+MIN_SLOWDOWN = 1.5
 """Minimum ratio of configured to actual bandwidth for a link to count as slow."""
 
 
@@ -26,23 +26,23 @@ class PortRate:
     The first entry is the configured bandwidth. A link that is down has a rate of 0.
     """
 
-    times: Numbers
-    rates: Numbers
+    times: FloatArray
+    rates: FloatArray
 
-    def capacity_until(self, times: Numbers) -> Numbers:
+    def integrate(self, times: FloatArray) -> FloatArray:
         """Return the cumulative capacity in bits at each of `times`."""
         cumulative = np.concatenate([[0.0], np.cumsum(self.rates[:-1] * np.diff(self.times))])
         step = np.searchsorted(self.times, times, "right") - 1
-        capacity: Numbers = cumulative[step] + self.rates[step] * (times - self.times[step])
+        capacity: FloatArray = cumulative[step] + self.rates[step] * (times - self.times[step])
         return capacity
 
     def slowdown(self, start: float, end: float) -> float:
         """Return the ratio of configured to mean bandwidth in an interval, or infinity if the link was down."""
-        first, last = self.capacity_until(np.array([start, end]))
+        first, last = self.integrate(np.array([start, end]))
         return float(self.rates[0] * (end - start) / (last - first)) if last > first else np.inf
 
 
-def port_rates(run: Results, spec: RunSpec) -> dict[str, PortRate]:
+def get_port_rates(run: Results, spec: RunSpec) -> dict[str, PortRate]:
     """Return the bandwidth of each rate-limited port, keyed by names such as "site1>hub"."""
     changed = dict(iter(run.changes.groupby("port")))
     by_port = {}
@@ -59,7 +59,7 @@ def port_rates(run: Results, spec: RunSpec) -> dict[str, PortRate]:
     return by_port
 
 
-def steady_periods(run: Results, horizon: float, max_count: int, default_count: int) -> list[tuple[float, float]]:
+def split_periods(run: Results, horizon: float, max_count: int, default_count: int) -> list[tuple[float, float]]:
     """Split a run at its link changes.
 
     Return `default_count` equal periods if no link changes or there would be more than `max_count` periods.
@@ -70,13 +70,13 @@ def steady_periods(run: Results, horizon: float, max_count: int, default_count: 
     return list(itertools.pairwise([0.0, *map(float, inner), horizon]))
 
 
-def slow_ports(rates: dict[str, PortRate], start: float, end: float) -> dict[str, float]:
+def find_slow_ports(rates: dict[str, PortRate], start: float, end: float) -> dict[str, float]:
     """Return the slowdown of each port that was slow in an interval."""
     factors = {port: rate.slowdown(start, end) for port, rate in rates.items()}
-    return {port: factor for port, factor in factors.items() if factor >= SLOWED}
+    return {port: factor for port, factor in factors.items() if factor >= MIN_SLOWDOWN}
 
 
-def altered_ports(run: Results, spec: RunSpec, start: float, end: float) -> dict[str, float]:
+def find_altered_ports(run: Results, spec: RunSpec, start: float, end: float) -> dict[str, float]:
     """Return the ports whose latency or packet loss was modified for at least 10% of an interval.
 
     Each port maps to a slowdown of 1.0, because its bandwidth may be unchanged.
@@ -95,25 +95,25 @@ def altered_ports(run: Results, spec: RunSpec, start: float, end: float) -> dict
     return altered
 
 
-def ports_between(network: Network, source: str, target: str) -> list[str]:
+def get_path_ports(network: Network, source: str, target: str) -> list[str]:
     """Return the ports on the path from host `source` to host `target`, in order."""
-    path = site_paths(network)[network.site_of(source).name][network.site_of(target).name]
+    path = find_site_paths(network)[network.site_of(source).name][network.site_of(target).name]
     return [f"{a}>{b}" for a, b in itertools.pairwise(path)]
 
 
-def leaf_hosts(network: Network) -> dict[str, str]:
+def get_leaf_labels(network: Network) -> dict[str, str]:
     """Map each leaf site with one or two hosts to a label such as "w3" or "w3/w4"."""
     degree = Counter(end for link in network.links for end in (link.a, link.b))
     return {site.name: "/".join(site.hosts) for site in network.sites if degree[site.name] == 1 <= len(site.hosts) <= 2}
 
 
-def link_name(network: Network, port: str) -> str:
+def format_link(network: Network, port: str) -> str:
     """Name an access link after its hosts ("w3's link") and any other link after its two sites."""
     ends = port.split(">")
-    owners = [owner for site, owner in leaf_hosts(network).items() if site in ends]
+    owners = [owner for site, owner in get_leaf_labels(network).items() if site in ends]
     return f"{owners[0]}'s link" if len(owners) == 1 else "\N{EN DASH}".join(sorted(ends))
 
 
-def times_slower(factor: float) -> str:
+def format_slowdown(factor: float) -> str:
     """Format a slowdown as "28x slower", or as "down" if it is infinite."""
     return "down" if np.isinf(factor) else f"{factor:.{0 if factor >= 10 else 1}f}x slower"

@@ -13,75 +13,79 @@ from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text
-from testbed.analysis.figures.metric_vs_time import score_marks
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Room, Sheet
-from testbed.analysis.figures.screen_layout import titled_sheet
-from testbed.analysis.figures.styles import GREY, Style, styles_of
-from testbed.analysis.measures.link_speed import SpeedCurve
-from testbed.analysis.measures.sweep import Swept
-from testbed.analysis.text.link_speed import place, speeds_in_words
+from testbed.analysis.figures.metric_vs_time import make_handles
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, FigureLike, PaperFigure
+from testbed.analysis.figures.screen_layout import create_screen_figure
+from testbed.analysis.figures.styles import GREY, Style, assign_styles
+from testbed.analysis.measures.link_speed import BandwidthCurve
+from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.text.link_speed import format_bandwidth_headline, format_combination
 from testbed.record.results import Results
 
 NOTES = ["Dashed: ideal link (transfer time = size / bandwidth, without latency or packet loss)"]
-FORMULA = (0, (3, 2))
+IDEAL_DASH = (0, (3, 2))
 """Dash pattern of the ideal-link curves."""
 
 
 @escape_text
-def over_speeds(sweep: Swept, example: Results) -> Figure:
+def plot_bandwidth_screen(sweep: SweepSummary, example: Results) -> Figure:
     """Plot the screen figure, with a panel for each combination of the other matrix axes."""
-    columns, rows = _get_grid_shape(sweep.speeds)
-    fig = titled_sheet(*_describe_sweep(sweep, example), 0.4 + 1.9 * rows, NOTES)
+    columns, rows = _get_grid_shape(sweep.bandwidth_curves)
+    fig = create_screen_figure(*_describe_sweep(sweep, example), 0.4 + 1.9 * rows, NOTES)
     _draw_panels(fig, sweep, columns)
     return fig.figure
 
 
 @escape_text
-def link_speed(sweep: Swept, example: Results, width: float = PAGE) -> Sheet:
+def plot_bandwidth(sweep: SweepSummary, example: Results, width: float = PAGE_WIDTH) -> PaperFigure:
     """Plot the publication figure, with a panel for each combination of the other matrix axes."""
-    columns, rows = _get_grid_shape(sweep.speeds) if width == PAGE else (1, len(_list_panels(sweep.speeds)))
-    fig = paper.sheet(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
+    columns, rows = (
+        _get_grid_shape(sweep.bandwidth_curves)
+        if width == PAGE_WIDTH
+        else (1, len(_list_panels(sweep.bandwidth_curves)))
+    )
+    fig = paper.create_figure(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
     _draw_panels(fig, sweep, columns)
     return fig
 
 
-def _describe_sweep(sweep: Swept, example: Results) -> tuple[Results, str]:
+def _describe_sweep(sweep: SweepSummary, example: Results) -> tuple[Results, str]:
     """Return the results that the caption describes, and the title."""
-    title = speeds_in_words(sweep.with_display_names().speeds)
+    title = format_bandwidth_headline(sweep.with_display_names().bandwidth_curves)
     return replace(example, experiment=f"{sweep.name}, first combination"), title
 
 
-def _list_panels(curves: Sequence[SpeedCurve]) -> list[str]:
+def _list_panels(curves: Sequence[BandwidthCurve]) -> list[str]:
     """Return the panel titles."""
-    return list(dict.fromkeys(map(place, curves)))
+    return list(dict.fromkeys(map(format_combination, curves)))
 
 
-def _get_grid_shape(curves: Sequence[SpeedCurve]) -> tuple[int, int]:
+def _get_grid_shape(curves: Sequence[BandwidthCurve]) -> tuple[int, int]:
     """Return the number of panel columns and rows at page width."""
     count = len(_list_panels(curves))
     columns = 2 if count in (2, 4) else min(3, count)
     return columns, -(-count // columns)
 
 
-def _draw_panels(fig: Room, sweep: Swept, columns: int) -> None:
+def _draw_panels(fig: FigureLike, sweep: SweepSummary, columns: int) -> None:
     """Draw the panels and the legend."""
-    curves = sweep.speeds
-    styles = styles_of([curve.algorithm for curve in curves], names=sweep.display_names)
+    curves = sweep.bandwidth_curves
+    styles = assign_styles([curve.algorithm for curve in curves], names=sweep.display_names)
     names = _list_panels(curves)
-    handles = [*score_marks(styles), Line2D([], [], color=GREY, linestyle=FORMULA, linewidth=1, label="ideal link")]
+    handles = [*make_handles(styles), Line2D([], [], color=GREY, linestyle=IDEAL_DASH, linewidth=1, label="ideal link")]
     has_spare = len(names) % columns and columns > 1
-    grid = paper.panels(fig, len(names) + bool(has_spare), columns, sharex=True, sharey=True)
+    grid = paper.add_panels(fig, len(names) + bool(has_spare), columns, sharex=True, sharey=True)
     if has_spare:  # put the legend in the unused grid cell
         grid[len(names) - columns].tick_params(labelbottom=True)
         legend_axes = grid.pop()
         legend_axes.axis("off")
-        legend_axes.legend(handles=handles, loc="center", frameon=False, fontsize=LABEL, labelspacing=0.7)
+        legend_axes.legend(handles=handles, loc="center", frameon=False, fontsize=LABEL_SIZE, labelspacing=0.7)
     else:
-        paper.legend(fig, handles)
+        paper.add_legend(fig, handles)
     for panel, name in zip(grid, names, strict=True):
-        paper.heading(panel, name)
+        paper.set_title(panel, name)
         for curve in curves:
-            if place(curve) == name:
+            if format_combination(curve) == name:
                 _draw_curve(panel, curve, styles[curve.algorithm])
         panel.set_xscale("log")
         panel.xaxis.set_major_locator(LogLocator(10))
@@ -90,19 +94,19 @@ def _draw_panels(fig: Room, sweep: Swept, columns: int) -> None:
         panel.set_ylim(-3, 103)
         panel.set_yticks([0, 50, 90], ["0%", "50%", "90%"])
         panel.grid(color=GREY, alpha=0.25, linewidth=0.5)
-    fig.supxlabel("link bandwidth (bit/s)", fontsize=LABEL)
-    fig.supylabel("compute utilisation", fontsize=LABEL)
+    fig.supxlabel("link bandwidth (bit/s)", fontsize=LABEL_SIZE)
+    fig.supylabel("compute utilisation", fontsize=LABEL_SIZE)
 
 
-def _draw_curve(axes: Axes, curve: SpeedCurve, style: Style) -> None:
+def _draw_curve(axes: Axes, curve: BandwidthCurve, style: Style) -> None:
     rates = [point.rate for point in curve.points]
     x = np.geomspace(rates[0], rates[-1], 200).tolist()
-    ideal = [100 * curve.share_by_formula(rate) for rate in x]
-    axes.plot(x, ideal, color=style.colour, linestyle=FORMULA, linewidth=0.9)
-    axes.plot(x, [100 * curve.share_at(rate) for rate in x], color=style.colour, linewidth=1.3, zorder=3)
-    measured = [100 * point.pace.share for point in curve.points]
+    ideal = [100 * curve.ideal_utilisation(rate) for rate in x]
+    axes.plot(x, ideal, color=style.colour, linestyle=IDEAL_DASH, linewidth=0.9)
+    axes.plot(x, [100 * curve.interpolate(rate) for rate in x], color=style.colour, linewidth=1.3, zorder=3)
+    measured = [100 * point.stats.utilisation for point in curve.points]
     axes.plot(rates, measured, **{**style.line, "linestyle": ""}, zorder=3)
-    low, high = (100 * np.array(ends) for ends in zip(*(point.shares for point in curve.points), strict=True))
+    low, high = (100 * np.array(ends) for ends in zip(*(point.interval for point in curve.points), strict=True))
     axes.vlines(rates, low, high, color=style.colour, linewidth=1.3)
 
 

@@ -9,65 +9,65 @@ from matplotlib.colors import LogNorm, Normalize
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, PALE_TO_DARK, SMALL, Sheet
-from testbed.analysis.figures.run_selection import one_run
-from testbed.analysis.figures.styles import INK, LOG_FROM, get_styles
+from testbed.analysis.figures.paper_layout import CMAP, LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
+from testbed.analysis.figures.run_selection import select_run
+from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, get_styles
 from testbed.record.results import Results
 
-STEPS = "steps"
+STEPS_NOTE = "steps"
 """Name of the per-round note that holds a worker's step count, recorded by the worker or the server."""
-FIXED = "local_steps"
+STEPS_PARAM = "local_steps"
 """Hyperparameter of algorithms with a fixed number of local steps."""
 
-ALIKE = 1.5
+MAX_SIMILAR_RATIO = 1.5
 """Maximum ratio between mean step counts for workers to be reported as similar."""
 
 
-def local_steps(results: Results, width: float = PAGE) -> Sheet | None:
+def plot_local_steps(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot the first finished run of each algorithm that records local steps, or return None if none does.
 
     The caption lists the step counts configured in the experiment file.
     """
-    records = results.notes[results.notes["name"] == STEPS]
+    records = results.notes[results.notes["name"] == STEPS_NOTE]
     tables, styles = {}, get_styles(results)
     for label in dict.fromkeys(results.done["algorithm"]):
         if label in set(records["algorithm"]):
-            run = one_run(results, label)
+            run = select_run(results, label)
             assert run is not None
-            tables[label] = by_round(run)
+            tables[label] = tabulate_steps(run)
     if not tables:
         return None
     seeds = sorted({int(results.done[results.done["algorithm"] == label]["seed"].iloc[0]) for label in tables})
     notes = f"Seed {', '.join(map(str, seeds))}. Per-worker medians are on the right."
     hypers = {styles[label].name: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
-    if fixed := [f"{name} {hyper[FIXED]}" for name, hyper in hypers.items() if FIXED in hyper]:
+    if fixed := [f"{name} {hyper[STEPS_PARAM]}" for name, hyper in hypers.items() if STEPS_PARAM in hyper]:
         notes += f" Configured local steps: {', '.join(fixed)}"
     num_workers = max(len(steps) for steps in tables.values())
     title = _format_title({styles[label].name: steps for label, steps in tables.items()})
-    fig = paper.sheet(results, title, 0.3 + len(tables) * (0.4 + min(0.14 * num_workers, 4)), width, [notes])
+    fig = paper.create_figure(results, title, 0.3 + len(tables) * (0.4 + min(0.14 * num_workers, 4)), width, [notes])
     norm = _build_norm(tables)
-    grid = paper.panels(fig, len(tables), 1)
+    grid = paper.add_panels(fig, len(tables), 1)
     for axes, (label, steps) in zip(grid, tables.items(), strict=True):
         cells = steps.to_numpy(float)
         extent = (0.5, cells.shape[1] + 0.5, len(cells) - 0.5, -0.5)
-        axes.imshow(cells, cmap=PALE_TO_DARK, norm=norm, aspect="auto", interpolation="none", extent=extent)
-        paper.heading(axes, styles[label].name, styles[label].colour)
+        axes.imshow(cells, cmap=CMAP, norm=norm, aspect="auto", interpolation="none", extent=extent)
+        paper.set_title(axes, styles[label].name, styles[label].colour)
         axes.set_yticks(range(len(steps)), list(steps.index))
         axes.xaxis.set_major_locator(MaxNLocator(8, integer=True))
         axes.tick_params(labelbottom=True)
         for row, median in enumerate(np.nanmedian(cells, axis=1)):
             transform = axes.get_yaxis_transform()
-            axes.text(1.01, row, f"{median:g}", transform=transform, fontsize=SMALL, color=INK, va="center")
-    grid[-1].set_xlabel("round", fontsize=LABEL)
-    paper.colour_bar(fig, grid, norm, FuncFormatter(lambda steps, _: f"{steps:g}")).set_label(
-        "local steps", fontsize=LABEL
+            axes.text(1.01, row, f"{median:g}", transform=transform, fontsize=SMALL_SIZE, color=BLACK, va="center")
+    grid[-1].set_xlabel("round", fontsize=LABEL_SIZE)
+    paper.add_colour_bar(fig, grid, norm, FuncFormatter(lambda steps, _: f"{steps:g}")).set_label(
+        "local steps", fontsize=LABEL_SIZE
     )
     return fig
 
 
-def by_round(run: Results) -> pd.DataFrame:
+def tabulate_steps(run: Results) -> pd.DataFrame:
     """Return a run's local steps as a worker-by-round table. Rounds start at 1, and unfinished rounds are NaN."""
-    records = run.notes[run.notes["name"] == STEPS].sort_values("time", kind="stable")
+    records = run.notes[run.notes["name"] == STEPS_NOTE].sort_values("time", kind="stable")
     records = records.assign(worker=records["peer"].where(records["peer"] != "", records["node"]))
     numbered = records.assign(round=records.groupby("worker").cumcount() + 1)
     steps = numbered.pivot(index="worker", columns="round", values="value")
@@ -79,7 +79,7 @@ def _build_norm(tables: dict[str, pd.DataFrame]) -> Normalize:
     """Return a colour scale shared by all panels, logarithmic if the values span a wide range."""
     values: npt.NDArray[np.float64] = np.concatenate([steps.to_numpy(float).ravel() for steps in tables.values()])
     low, high = max(1.0, float(np.nanmin(values))), max(2.0, float(np.nanmax(values)))
-    return LogNorm(low, high, clip=True) if high > LOG_FROM * low else Normalize(min(low, high - 1), high)
+    return LogNorm(low, high, clip=True) if high > LOG_SCALE_RATIO * low else Normalize(min(low, high - 1), high)
 
 
 def _format_title(tables: dict[str, pd.DataFrame]) -> str:
@@ -88,7 +88,7 @@ def _format_title(tables: dict[str, pd.DataFrame]) -> str:
     for label, steps in tables.items():
         means, rounds = {str(worker): float(row.mean()) for worker, row in steps.iterrows()}, steps.median()
         high, low = max(means, key=means.__getitem__), min(means, key=means.__getitem__)
-        if means[high] > ALIKE * means[low]:
+        if means[high] > MAX_SIMILAR_RATIO * means[low]:
             ranges.append(f"{label} {means[low]:.3g} ({low}) to {means[high]:.3g} ({high}) on average")
         else:
             ranges.append(f"{label} {rounds.min():.3g} to {rounds.max():.3g}, similar for all workers")

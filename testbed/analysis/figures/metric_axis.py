@@ -13,19 +13,19 @@ from testbed.spec.metric import Metric
 
 MARGIN = 0.05
 """Margin beyond the best score, as a fraction of the axis length."""
-WHOLE_DESCENT = 100.0
+LOG_LOSS_RATIO = 100.0
 """Ratio of initial to target loss above which the full range is shown on a logarithmic axis."""
 
 
-def score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tuple[float, float]:
+def get_score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tuple[float, float]:
     """Return the axis limits for a frame of score curves. See `compute_limits`."""
     scores = steps["score"]
     controls = _get_final_scores(steps[steps["is_control"]]).to_list() if "is_control" in steps else []
-    best = float(scores.max() if metric.rises else scores.min())
-    return limits(_get_final_scores(steps), best, _get_initial_loss(steps), metric, target, controls)
+    best = float(scores.max() if metric.higher_is_better else scores.min())
+    return compute_limits(_get_final_scores(steps), best, _get_initial_loss(steps), metric, target, controls)
 
 
-def limits(
+def compute_limits(
     finals: Iterable[float], best: float, worst: float, metric: Metric, target: float, controls: Iterable[float] = ()
 ) -> tuple[float, float]:
     """Return the axis limits for algorithms with the final scores `finals`.
@@ -33,7 +33,7 @@ def limits(
     The axis starts at twice the target error (60% for a target of 80%) and extends to include lower final scores.
     Scores below half the target are off scale unless they are in `controls`.
     """
-    if metric.rises:
+    if metric.higher_is_better:
         best = max(best, target)
         near = [final for final in finals if final >= target / 2] + list(controls)
         low = max(2 * target - 1, target / 2) if near else 0.0
@@ -45,28 +45,28 @@ def limits(
     return best - MARGIN * (high - best), high
 
 
-def score_axis(axes: Axes, steps: pd.DataFrame, metric: Metric, target: float) -> None:
+def set_score_axis(axes: Axes, steps: pd.DataFrame, metric: Metric, target: float) -> None:
     """Set the limits and tick format of the y-axis."""
-    if metric.rises:
+    if metric.higher_is_better:
         axes.yaxis.set_major_locator(MaxNLocator(8, steps=[1, 2, 5, 10]))
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{round(100 * value, 2):g}%"))
-    elif _get_initial_loss(steps) > WHOLE_DESCENT * target:
+    elif _get_initial_loss(steps) > LOG_LOSS_RATIO * target:
         axes.set_yscale("log")
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
         axes.yaxis.set_minor_formatter(NullFormatter())
         return
-    axes.set_ylim(score_limits(steps, metric, target))
+    axes.set_ylim(get_score_limits(steps, metric, target))
 
 
-def outside_in_words(
+def describe_off_scale(
     steps: pd.DataFrame, ylim: tuple[float, float], metric: Metric, names: Mapping[str, str] = {}
 ) -> str:
     """List the algorithms whose curves are entirely off scale, with their final scores; "" if there are none."""
     low, high = ylim
-    best = steps.groupby("algorithm", sort=False)["score"].agg("max" if metric.rises else "min")
+    best = steps.groupby("algorithm", sort=False)["score"].agg("max" if metric.higher_is_better else "min")
     finals = _get_final_scores(steps)
-    hidden = best.index[best < low if metric.rises else best > high]
-    text = ", ".join(f"{names.get(label, label)} ({metric.shown(finals[label], 1)})" for label in hidden)
+    hidden = best.index[best < low if metric.higher_is_better else best > high]
+    text = ", ".join(f"{names.get(label, label)} ({metric.format_value(finals[label], 1)})" for label in hidden)
     return f"Off scale (final score): {text}" if text else ""
 
 

@@ -7,60 +7,66 @@ import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.metric_axis import outside_in_words, score_axis
-from testbed.analysis.figures.metric_vs_time import curves, mark_curves, score_lines, score_marks, target_mark
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, Sheet
+from testbed.analysis.figures.metric_axis import describe_off_scale, set_score_axis
+from testbed.analysis.figures.metric_vs_time import (
+    draw_curves,
+    draw_target,
+    make_handles,
+    make_target_handle,
+    place_markers,
+)
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.styles import get_styles
-from testbed.analysis.measures.curves import deciding_steps, with_progress
+from testbed.analysis.measures.curves import add_progress, compute_target_scores
 from testbed.analysis.measures.milestones import milestones
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 
-OVER = {"rounds": "rounds (algorithm-specific)", "samples": "samples processed by all workers"}
+X_LABELS = {"rounds": "rounds (algorithm-specific)", "samples": "samples processed by all workers"}
 
 
-def over_rounds(results: Results, width: float = PAGE) -> Sheet | None:
+def plot_metric_vs_rounds(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot the mean and range of the score against rounds and samples. Return None if no model was evaluated.
 
     Each line ends with its shortest run.
     """
-    if results.metrics.empty or (steps := counted(results)).empty:
+    if results.metrics.empty or (steps := compute_progress_curves(results)).empty:
         return None
     horizon = results.horizon
     metric = METRICS[horizon.metric]
     styles = get_styles(results)
     notes = "A round is one model update, which may apply a single gradient or many local steps of every worker."
     notes += " Means and ranges over seeds." if results.done["seed"].nunique() > 1 else ""
-    title = _format_title(results, metric.goal(horizon.target))
-    fig = paper.sheet(results, title, 2.5 if width == PAGE else 3.8, width, [notes])
-    grid = paper.panels(fig, len(OVER), len(OVER) if width == PAGE else 1, sharey=True)
-    for axes, (column, x_label) in zip(grid, OVER.items(), strict=True):
-        curves(axes, steps, column, styles)
-        score_lines(axes, horizon.target)
+    title = _format_title(results, metric.format_target(horizon.target))
+    fig = paper.create_figure(results, title, 2.5 if width == PAGE_WIDTH else 3.8, width, [notes])
+    grid = paper.add_panels(fig, len(X_LABELS), len(X_LABELS) if width == PAGE_WIDTH else 1, sharey=True)
+    for axes, (column, x_label) in zip(grid, X_LABELS.items(), strict=True):
+        draw_curves(axes, steps, column, styles)
+        draw_target(axes, horizon.target)
         axes.tick_params(labelbottom=True)
-        axes.set_xlabel(x_label, fontsize=LABEL)
-    score_axis(grid[0], steps, metric, horizon.target)
+        axes.set_xlabel(x_label, fontsize=LABEL_SIZE)
+    set_score_axis(grid[0], steps, metric, horizon.target)
     for axes in grid:
-        mark_curves(axes, styles)
-    if off_scale := outside_in_words(steps, grid[0].get_ylim(), metric, get_display_names(results)):
+        place_markers(axes, styles)
+    if off_scale := describe_off_scale(steps, grid[0].get_ylim(), metric, get_display_names(results)):
         fig.caption += f" {off_scale}."
-    fig.supylabel(metric.words, fontsize=LABEL)
+    fig.supylabel(metric.label, fontsize=LABEL_SIZE)
     visible = {label: styles[label] for label in results.algorithms if label in set(steps["algorithm"])}
-    paper.legend(fig, [*score_marks(visible), target_mark(metric.shown(horizon.target))])
+    paper.add_legend(fig, [*make_handles(visible), make_target_handle(metric.format_value(horizon.target))])
     return fig
 
 
-def counted(results: Results) -> pd.DataFrame:
+def compute_progress_curves(results: Results) -> pd.DataFrame:
     """Return the score curves of all finished runs, with columns algorithm, seed, time, score, rounds and samples."""
-    return with_progress(deciding_steps(results), results.metrics)
+    return add_progress(compute_target_scores(results), results.metrics)
 
 
 def _format_title(results: Results, goal: str) -> str:
     """Name the algorithms with the lowest median rounds and samples to target."""
-    medians = milestones(results).groupby("algorithm", sort=False)[list(OVER)].median()
+    medians = milestones(results).groupby("algorithm", sort=False)[list(X_LABELS)].median()
     costs = medians.loc[np.isfinite(medians["rounds"]) & ~medians.index.isin(results.controls)]
     if costs.empty:
         return f"Rounds and samples: no algorithm reaches {goal}"
     costs = costs.rename(index=get_display_names(results))
-    fewest = [f"{costs[column].min():,.0f} {column} ({costs[column].idxmin()})" for column in OVER]
+    fewest = [f"{costs[column].min():,.0f} {column} ({costs[column].idxmin()})" for column in X_LABELS]
     return f"Minimum to reach {goal}: {fewest[0]}, {fewest[1]}"

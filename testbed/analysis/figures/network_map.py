@@ -21,49 +21,49 @@ from matplotlib.collections import LineCollection
 from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 
-from testbed.analysis.figures.comparison import save
+from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.point_labels import Points, place_labels
-from testbed.analysis.figures.styles import GREY, INK
-from testbed.analysis.text.network import headline, hosts_in_words, rate_in_words
+from testbed.analysis.figures.styles import BLACK, GREY
+from testbed.analysis.text.network import describe_topology, format_hosts, format_rate
 from testbed.network.model import Network
 from testbed.spec.network.topology import Topology
 
-Ends: TypeAlias = tuple[float, float]
+RateRange: TypeAlias = tuple[float, float]
 """Minimum and maximum bandwidth in a network."""
 
-SIZE = (10.0, 5.6)
+FIGSIZE = (10.0, 5.6)
 """Figure size in inches."""
-MOST_NAMES = 60
+MAX_SITE_LABELS = 60
 """Maximum number of sites for which names are shown."""
-MOST_RATES = 12
+MAX_LINK_LABELS = 12
 """Maximum number of links for which bandwidth labels are shown."""
-MOST_IN_BALANCE = 100
+MAX_KAMADA_SITES = 100
 """Maximum number of sites for the Kamada-Kawai layout, which takes minutes on larger graphs."""
-UNKNOWN = "#9a9a9a"
+UNKNOWN_COLOUR = "#9a9a9a"
 
 
-def draw_network(topology: Topology, folder: Path) -> list[Path]:
+def save_network_map(topology: Topology, folder: Path) -> list[Path]:
     """Write `<name>.png` and `<name>.svg` to `folder` and return their paths."""
-    return save(network_figure(topology), folder, re.sub(r"[^\w.-]", "-", topology.network.name), vector="svg")
+    return save_figure(plot_network(topology), folder, re.sub(r"[^\w.-]", "-", topology.network.name), vector="svg")
 
 
 @escape_text
-def network_figure(topology: Topology) -> Figure:
+def plot_network(topology: Topology) -> Figure:
     """Draw the network, with its name and source."""
     network = topology.network
-    figure = InlineFigure(figsize=SIZE, facecolor="white")
+    figure = InlineFigure(figsize=FIGSIZE, facecolor="white")
     FigureCanvasAgg(figure)
-    figure.text(0.015, 0.965, headline(topology), fontsize=11.5, fontweight="bold", color=INK, va="top")
-    geographic = all(site.name in topology.places for site in network.sites)
+    figure.text(0.015, 0.965, describe_topology(topology), fontsize=11.5, fontweight="bold", color=BLACK, va="top")
+    geographic = all(site.name in topology.coordinates for site in network.sites)
     notes = [f"Source: {topology.source}"] if topology.source else []
     notes += ["geographic layout" if geographic else "schematic layout"]
     if any(link.forward.rate != link.backward.rate for link in network.links):
         notes += ["each half of a link shows the egress bandwidth of the adjacent site"]
     figure.text(0.015, 0.915, "; ".join(notes), fontsize=8.5, color=GREY, va="top")
     axes = figure.add_axes((0.015, 0.09, 0.97, 0.78))
-    points = _project(topology.places) if geographic else force_layout(network)
+    points = _project(topology.coordinates) if geographic else compute_layout(network)
     _set_limits(axes, points)
     _draw_links(axes, network, points)
     _draw_sites(axes, network, points)
@@ -77,12 +77,12 @@ def _project(coords: Mapping[str, tuple[float, float]]) -> Points:
     return {site: (longitude * math.cos(mean_lat), latitude) for site, (latitude, longitude) in coords.items()}
 
 
-def force_layout(network: Network) -> Points:
+def compute_layout(network: Network) -> Points:
     """Compute a deterministic force-directed layout of the sites."""
     graph: nx.Graph[str] = nx.Graph()
     graph.add_nodes_from(site.name for site in network.sites)
     graph.add_edges_from((link.a, link.b) for link in network.links)
-    positions = nx.spring_layout(graph, seed=1) if len(graph) > MOST_IN_BALANCE else nx.kamada_kawai_layout(graph)
+    positions = nx.spring_layout(graph, seed=1) if len(graph) > MAX_KAMADA_SITES else nx.kamada_kawai_layout(graph)
     return {site: (float(x), float(y)) for site, (x, y) in positions.items()}
 
 
@@ -114,7 +114,7 @@ def _draw_links(axes: Axes, network: Network, points: Points) -> None:
     colours = [_get_colour(rate, bounds) for rate in rates]
     widths = [scale * (1 + 2.5 * _normalise(rate, bounds)) for rate in rates]
     axes.add_collection(LineCollection(segments, colors=colours, linewidths=widths, capstyle="butt", zorder=1))
-    if len(network.links) <= MOST_RATES and len(set(rates)) > 1:
+    if len(network.links) <= MAX_LINK_LABELS and len(set(rates)) > 1:
         _label_links(axes, network, points)
 
 
@@ -127,18 +127,18 @@ def _label_links(axes: Axes, network: Network, points: Points) -> None:
             if rate is not None:
                 x, y = (1 - offset) * np.array(points[link.a]) + offset * np.array(points[link.b])
                 axes.text(
-                    x, y, rate_in_words(rate), fontsize=7.5, color=INK, ha="center", va="center", zorder=2,
+                    x, y, format_rate(rate), fontsize=7.5, color=BLACK, ha="center", va="center", zorder=2,
                     bbox={"facecolor": "white", "pad": 0.4, "linewidth": 0},
                 )  # fmt: skip
 
 
-def _get_rate_range(rates: list[float | None]) -> Ends:
+def _get_rate_range(rates: list[float | None]) -> RateRange:
     """Return the slowest and the fastest known rate."""
     known = [rate for rate in rates if rate is not None]
     return (min(known), max(known)) if known else (1.0, 1.0)
 
 
-def _normalise(rate: float | None, bounds: Ends) -> float:
+def _normalise(rate: float | None, bounds: RateRange) -> float:
     """Map a rate to 0 (slowest) to 1 (fastest) on a logarithmic scale; 0.5 if all are equal."""
     slowest, fastest = bounds
     if rate is None or slowest == fastest:
@@ -146,10 +146,10 @@ def _normalise(rate: float | None, bounds: Ends) -> float:
     return math.log(rate / slowest) / math.log(fastest / slowest)
 
 
-def _get_colour(rate: float | None, bounds: Ends) -> str | tuple[float, float, float, float]:
+def _get_colour(rate: float | None, bounds: RateRange) -> str | tuple[float, float, float, float]:
     """Return a colour from orange for the slowest rate to dark blue for the fastest."""
     if rate is None:
-        return UNKNOWN
+        return UNKNOWN_COLOUR
     return colormaps["plasma_r"](0.25 + 0.7 * _normalise(rate, bounds))
 
 
@@ -160,12 +160,12 @@ def _draw_sites(axes: Axes, network: Network, points: Points) -> None:
         x, y = points[site.name]
         num_workers = len(workers & set(site.hosts))
         size = 4 + 3 * math.sqrt(num_workers) if site.hosts else 3
-        axes.plot(x, y, "o", markersize=size, color=INK if site.hosts else GREY, markeredgecolor="white", zorder=3)
+        axes.plot(x, y, "o", markersize=size, color=BLACK if site.hosts else GREY, markeredgecolor="white", zorder=3)
         if network.server in site.hosts:
-            axes.plot(x, y, "o", markersize=size + 5, markerfacecolor="none", markeredgecolor=INK, zorder=3)
-    if len(network.sites) > MOST_NAMES:
+            axes.plot(x, y, "o", markersize=size + 5, markerfacecolor="none", markeredgecolor=BLACK, zorder=3)
+    if len(network.sites) > MAX_SITE_LABELS:
         return
-    names = {site.name: f"{site.name}\n{hosts_in_words(site)}".strip() for site in network.sites}
+    names = {site.name: f"{site.name}\n{format_hosts(site)}".strip() for site in network.sites}
     place_labels(axes, names, points, [(link.a, link.b) for link in network.links])
 
 
@@ -179,9 +179,9 @@ def _add_legend(figure: Figure, network: Network) -> None:
         bounds = _get_rate_range(rates)
         for rate in samples:
             width = 1 + 2.5 * _normalise(rate, bounds)
-            handles.append(Line2D([], [], color=_get_colour(rate, bounds), linewidth=width, label=rate_in_words(rate)))
+            handles.append(Line2D([], [], color=_get_colour(rate, bounds), linewidth=width, label=format_rate(rate)))
     elif rates:
-        handles.append(Line2D([], [], color=UNKNOWN, linewidth=2, label="unknown bandwidth"))
+        handles.append(Line2D([], [], color=UNKNOWN_COLOUR, linewidth=2, label="unknown bandwidth"))
     if network.server:
-        handles.append(Line2D([], [], marker="o", linestyle="", ms=9, mec=INK, mfc="none", label="server"))
+        handles.append(Line2D([], [], marker="o", linestyle="", ms=9, mec=BLACK, mfc="none", label="server"))
     figure.legend(handles=handles, loc="lower left", ncols=len(handles) or 1, frameon=False, fontsize=8.5)

@@ -20,48 +20,50 @@ from matplotlib.patches import Patch
 from matplotlib.ticker import Formatter
 
 from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.styles import GREY, INK, plain
+from testbed.analysis.figures.styles import BLACK, GREY, style_axes
 from testbed.analysis.measures.phases import PHASES
-from testbed.analysis.text.caption import paper_caption
+from testbed.analysis.text.caption import format_paper_caption
 from testbed.record.results import Results
 
-PAGE, COLUMN = 7.0, 3.3
+PAGE_WIDTH, COLUMN_WIDTH = 7.0, 3.3
 """Figure widths in inches."""
-LABEL, SMALL = 8, 7
+LABEL_SIZE, SMALL_SIZE = 8, 7
 """Font sizes in points."""
-LETTER = 0.6
+CHAR_WIDTH = 0.6
 """Mean character width as a fraction of the font size."""
-NAME, MORE = "name", "more"
+TITLE_GID, NOTE_GID = "name", "more"
 """Artist IDs of the left and right parts of a panel title."""
-Room: TypeAlias = Figure | SubFigure
+FigureLike: TypeAlias = Figure | SubFigure
 """Container of panels."""
 PHASE_COLOURS = dict(zip(PHASES, ("#004488", "#DDAA33", "#E3E3E3"), strict=True))
 """Blue and yellow from Paul Tol's greyscale-safe high-contrast scheme, and light grey for waiting."""
 
-PALE_TO_DARK: Colormap = LinearSegmentedColormap.from_list("amounts", colormaps["Blues"](np.linspace(0.07, 1, 256)))
+CMAP: Colormap = LinearSegmentedColormap.from_list("amounts", colormaps["Blues"](np.linspace(0.07, 1, 256)))
 """Sequential colour map that is colour-blind-safe and greyscale-safe. White is reserved for missing values."""
 
 
-class Sheet(InlineFigure):
+class PaperFigure(InlineFigure):
     """Figure with a caption that is stored separately from the image."""
 
     caption: str = ""
 
 
-def sheet(results: Results, title: str, height: float, width: float = PAGE, notes: Sequence[str] = ()) -> Sheet:
+def create_figure(
+    results: Results, title: str, height: float, width: float = PAGE_WIDTH, notes: Sequence[str] = ()
+) -> PaperFigure:
     """Create a figure with constrained layout. `height` and `width` are in inches.
 
     The caption consists of `title`, `notes`, the experimental setup and any warnings.
     """
-    figure = Sheet(figsize=(width, height), facecolor="white", layout="constrained")
+    figure = PaperFigure(figsize=(width, height), facecolor="white", layout="constrained")
     FigureCanvasAgg(figure)
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.04, h_pad=0.04)
-    figure.caption = paper_caption(results, title, notes)
+    figure.caption = format_paper_caption(results, title, notes)
     return figure
 
 
-def panels(fig: Room, count: int, columns: int, **kwargs: Any) -> list[Axes]:
+def add_panels(fig: FigureLike, count: int, columns: int, **kwargs: Any) -> list[Axes]:
     """Add a grid of `count` axes with outer tick labels only. `kwargs` are passed to `Figure.subplots`."""
     columns = min(count, columns)
     rows = -(-count // columns)
@@ -70,46 +72,46 @@ def panels(fig: Room, count: int, columns: int, **kwargs: Any) -> list[Axes]:
         if index >= count:
             axes.remove()
             continue
-        plain(axes)
-        axes.tick_params(labelsize=SMALL, labelleft=index % columns == 0, labelbottom=index + columns >= count)
+        style_axes(axes)
+        axes.tick_params(labelsize=SMALL_SIZE, labelleft=index % columns == 0, labelbottom=index + columns >= count)
     return grid[:count]
 
 
-def heading(axes: Axes, name: str, colour: str = INK, more: str = "", note_colour: str = GREY) -> None:
+def set_title(axes: Axes, name: str, colour: str = BLACK, note: str = "", note_colour: str = GREY) -> None:
     """Set a panel's title, with an optional smaller `note` on the right."""
-    axes.set_title(name, loc="left", fontsize=LABEL, color=colour, pad=4, gid=NAME)
-    if more:
-        axes.set_title(more, loc="right", fontsize=SMALL, color=note_colour, pad=4, gid=MORE)
+    axes.set_title(name, loc="left", fontsize=LABEL_SIZE, color=colour, pad=4, gid=TITLE_GID)
+    if note:
+        axes.set_title(note, loc="right", fontsize=SMALL_SIZE, color=note_colour, pad=4, gid=NOTE_GID)
 
 
-def short_names(nodes: Sequence[str]) -> list[str]:
+def shorten_node_names(nodes: Sequence[str]) -> list[str]:
     """Strip the host from node names with a unique role, so that "monitor@w1" becomes "monitor"."""
     roles = [node.partition("@")[0] for node in nodes]
     return [role if roles.count(role) == 1 else node for role, node in zip(roles, nodes, strict=True)]
 
 
-def phase_legend(fig: Room, *extra: Any) -> None:
+def add_phase_legend(fig: FigureLike, *extra: Any) -> None:
     """Add a legend of the phase colours above the panels."""
-    legend(fig, [*(Patch(color=colour, label=phase) for phase, colour in PHASE_COLOURS.items()), *extra])
+    add_legend(fig, [*(Patch(color=colour, label=phase) for phase, colour in PHASE_COLOURS.items()), *extra])
 
 
-def legend(fig: Room, handles: Sequence[Any]) -> None:
+def add_legend(fig: FigureLike, handles: Sequence[Any]) -> None:
     """Add a legend above the panels in as few rows as possible. A `PaperFigure` grows to fit additional rows."""
     longest = max(len(str(handle.get_label())) for handle in handles)
-    columns = int(72 * fig.figure.get_figwidth() // (SMALL * (LETTER * longest + 3.6)))
+    columns = int(72 * fig.figure.get_figwidth() // (SMALL_SIZE * (CHAR_WIDTH * longest + 3.6)))
     rows = -(-len(handles) // max(1, columns))
-    if isinstance(fig, Sheet):
-        fig.set_figheight(fig.get_figheight() + (rows - 1) * 1.5 * SMALL / 72)
+    if isinstance(fig, PaperFigure):
+        fig.set_figheight(fig.get_figheight() + (rows - 1) * 1.5 * SMALL_SIZE / 72)
     fig.legend(
-        handles=handles, loc="outside upper center", ncols=-(-len(handles) // rows), frameon=False, fontsize=SMALL,
+        handles=handles, loc="outside upper center", ncols=-(-len(handles) // rows), frameon=False, fontsize=SMALL_SIZE,
         handlelength=2, handletextpad=0.5, columnspacing=1, labelspacing=0.3, borderpad=0,
     )  # fmt: skip
 
 
-def colour_bar(fig: Room, grid: Sequence[Axes], norm: Normalize, formatter: Formatter) -> Colorbar:
+def add_colour_bar(fig: FigureLike, grid: Sequence[Axes], norm: Normalize, formatter: Formatter) -> Colorbar:
     """Add a colour bar for `CMAP` to the right of the given panels."""
-    mappable = ScalarMappable(norm, PALE_TO_DARK)
+    mappable = ScalarMappable(norm, CMAP)
     bar = fig.colorbar(mappable, ax=list(grid), fraction=0.03, pad=0.02, format=formatter)
     bar.outline.set_visible(False)
-    bar.ax.tick_params(labelsize=SMALL, colors=GREY, labelcolor=INK)
+    bar.ax.tick_params(labelsize=SMALL_SIZE, colors=GREY, labelcolor=BLACK)
     return bar

@@ -12,48 +12,48 @@ from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.link_rates import port_rates, ports_between, slow_ports, steady_periods
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, PALE_TO_DARK, Sheet
-from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
-from testbed.analysis.figures.styles import ALARM
-from testbed.analysis.measures.curves import RUN
+from testbed.analysis.figures.link_rates import find_slow_ports, get_path_ports, get_port_rates, split_periods
+from testbed.analysis.figures.paper_layout import CMAP, LABEL_SIZE, PAGE_WIDTH, PaperFigure
+from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
+from testbed.analysis.figures.styles import RED
+from testbed.analysis.measures.curves import RUN_KEY
 from testbed.record.results import Results
 
 Matrix = npt.NDArray[np.float64]
 
-PULLED, PLANNED = "weight", "chance"
+PULL_NOTE, POLICY_NOTE = "weight", "chance"
 """Names of the notes that NetMax records for each pull and policy update. The note's peer is the pull source."""
-COLUMNS, PAIRS, MOST_PANELS = 5, 3, 15
+COLUMNS, PAIRS, MAX_PANELS = 5, 3, 15
 """Page-width layout: periods per row without and with policy panels, and the maximum number of periods."""
 NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS = 3, 1, 6
 """Corresponding limits for the column-width layout."""
 
 
-def policy(
-    results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
-) -> Sheet | None:
+def plot_peer_selection(
+    results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE_WIDTH
+) -> PaperFigure | None:
     """Plot the pull frequency between each pair of workers, with a panel per period between link changes.
 
     The policy's probabilities are shown alongside if they were recorded. The figure uses the first finished run that
     recorded pulls and matches `algorithm` and `seed`. Return None if no run recorded pulls.
     """
-    candidates = results.done.merge(_select_pulls(results.notes)[RUN].drop_duplicates(), on=RUN)
-    run = one_run(replace(results, runs=candidates), algorithm, seed)
+    candidates = results.done.merge(_select_pulls(results.notes)[RUN_KEY].drop_duplicates(), on=RUN_KEY)
+    run = select_run(replace(results, runs=candidates), algorithm, seed)
     if run is None:
         return None
-    spec = spec_of(run)
-    workers, rates = list(spec.network.workers), port_rates(run, spec)
-    has_policy = (run.notes["name"] == PLANNED).any()
-    columns, pairs, max_periods = COLUMNS, PAIRS, MOST_PANELS
-    if width < PAGE:
+    spec = get_run_spec(run)
+    workers, rates = list(spec.network.workers), get_port_rates(run, spec)
+    has_policy = (run.notes["name"] == POLICY_NOTE).any()
+    columns, pairs, max_periods = COLUMNS, PAIRS, MAX_PANELS
+    if width < PAGE_WIDTH:
         columns, pairs, max_periods = NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS
-    spans = steady_periods(run, spec.horizon.time, max_periods, 2 * pairs if has_policy else columns)
-    matrices = [shares(run, workers, *span) for span in spans]
-    slow = [_mask_slow_paths(run, workers, set(slow_ports(rates, *span))) for span in spans]
+    spans = split_periods(run, spec.horizon.time, max_periods, 2 * pairs if has_policy else columns)
+    matrices = [compute_pull_fractions(run, workers, *span) for span in spans]
+    slow = [_mask_slow_paths(run, workers, set(find_slow_ports(rates, *span))) for span in spans]
     cells = []
     for span, matrix, mask in zip(spans, matrices, slow, strict=True):
         period = "{:.0f}\N{EN DASH}{:.0f} s".format(*span)
-        cells += [(period, chances(run, workers, *span), mask)] if has_policy else []
+        cells += [(period, compute_mean_policy(run, workers, *span), mask)] if has_policy else []
         cells += [("observed" if has_policy else period, matrix, mask)]
     notes = "Each row shows the distribution of a worker's pulls over its peers in that period."
     if has_policy:
@@ -61,28 +61,30 @@ def policy(
         notes += "and the second the observed distribution of pulls."
     notes += " Red outline: the path from that peer crosses a slow link." if any(map(np.any, slow)) else ""
     rows = -(-len(spans) // (pairs if has_policy else columns))
-    fig = paper.sheet(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
-    grid = paper.panels(fig, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True)
+    fig = paper.create_figure(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
+    grid = paper.add_panels(
+        fig, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True
+    )
     norm = Normalize(0, max(float(np.nanmax(matrix, initial=0.01)) for _, matrix, _ in cells))
     for axes, (title, matrix, mask) in zip(grid, cells, strict=True):
-        axes.imshow(matrix, cmap=PALE_TO_DARK, norm=norm)
-        axes.add_collection(LineCollection(outline(mask), colors=ALARM, linewidths=1, label="slowed"))
-        paper.heading(axes, title)
+        axes.imshow(matrix, cmap=CMAP, norm=norm)
+        axes.add_collection(LineCollection(trace_outline(mask), colors=RED, linewidths=1, label="slowed"))
+        paper.set_title(axes, title)
         axes.set_xticks(range(len(workers)), workers, rotation=90)
         axes.set_yticks(range(len(workers)), workers)
-    fig.supxlabel("source peer", fontsize=LABEL)
-    fig.supylabel("worker", fontsize=LABEL)
-    paper.colour_bar(fig, grid, norm, PercentFormatter(1.0, 0))
+    fig.supxlabel("source peer", fontsize=LABEL_SIZE)
+    fig.supylabel("worker", fontsize=LABEL_SIZE)
+    paper.add_colour_bar(fig, grid, norm, PercentFormatter(1.0, 0))
     return fig
 
 
 def _select_pulls(notes: pd.DataFrame) -> pd.DataFrame:
     """Select the notes for pulls between workers, excluding server notes of the same name for update weights."""
-    pulls = notes[(notes["name"] == PULLED) & (notes["peer"] != "")]
+    pulls = notes[(notes["name"] == PULL_NOTE) & (notes["peer"] != "")]
     return pulls[pulls["node"].isin(pulls["peer"].unique())]
 
 
-def shares(run: Results, workers: list[str], start: float, end: float) -> Matrix:
+def compute_pull_fractions(run: Results, workers: list[str], start: float, end: float) -> Matrix:
     """Return each worker's distribution of pulls over peers in an interval. Rows without pulls are NaN."""
     pulls = _select_pulls(run.notes)
     window = pulls[(pulls["time"] >= start) & (pulls["time"] < end)]
@@ -92,12 +94,12 @@ def shares(run: Results, workers: list[str], start: float, end: float) -> Matrix
     return fractions
 
 
-def chances(run: Results, workers: list[str], start: float, end: float) -> Matrix:
+def compute_mean_policy(run: Results, workers: list[str], start: float, end: float) -> Matrix:
     """Return the policy's pull probabilities, time-averaged over an interval.
 
     The diagonal is the probability of not pulling. Workers choose uniformly until their first policy update.
     """
-    size, plans = len(workers), run.notes[run.notes["name"] == PLANNED]
+    size, plans = len(workers), run.notes[run.notes["name"] == POLICY_NOTE]
     planned = np.empty((size, size))
     for row, (peers, worker) in enumerate(zip(1 - np.eye(size), workers, strict=True)):
         # Simultaneous policy updates have no defined order, so average them.
@@ -110,12 +112,12 @@ def chances(run: Results, workers: list[str], start: float, end: float) -> Matri
 
 def _mask_slow_paths(run: Results, workers: list[str], slow: set[str]) -> npt.NDArray[np.bool_]:
     """Return a mask of the (worker, peer) pairs whose pull path crosses a port in `slow`."""
-    network = spec_of(run).network
-    mask = [[a != b and not slow.isdisjoint(ports_between(network, b, a)) for b in workers] for a in workers]
+    network = get_run_spec(run).network
+    mask = [[a != b and not slow.isdisjoint(get_path_ports(network, b, a)) for b in workers] for a in workers]
     return np.array(mask)
 
 
-def outline(cells: npt.NDArray[np.bool_]) -> list[Matrix]:
+def trace_outline(cells: npt.NDArray[np.bool_]) -> list[Matrix]:
     """Return the boundary segments of the True regions of a mask, in image coordinates."""
     padded = np.pad(cells, 1)
     horizontal, vertical = np.nonzero(padded[1:] != padded[:-1]), np.nonzero(padded[:, 1:] != padded[:, :-1])
@@ -135,6 +137,6 @@ def _format_title(run: Results, matrices: list[Matrix], slow: list[npt.NDArray[n
         if 0 < mask.sum() < len(row) - 1 and not np.isnan(row).any()
     ]
     if not rows:
-        return f"Peer selection of {run_name(run)}"
+        return f"Peer selection of {format_run(run)}"
     actual, uniform = (float(np.mean(column)) for column in zip(*rows, strict=True))
-    return f"{run_name(run)}: {actual:.0%} of pulls cross an avoidable slow link (uniform selection: {uniform:.0%})"
+    return f"{format_run(run)}: {actual:.0%} of pulls cross an avoidable slow link (uniform selection: {uniform:.0%})"

@@ -14,8 +14,8 @@ from matplotlib.patheffects import AbstractPathEffect, withStroke
 from matplotlib.transforms import Bbox
 from numpy.typing import NDArray
 
-from testbed.analysis.figures.fonts import legible
-from testbed.analysis.figures.styles import GREY, INK
+from testbed.analysis.figures.fonts import sanitise_text
+from testbed.analysis.figures.styles import BLACK, GREY
 
 Points: TypeAlias = Mapping[str, tuple[float, float]]
 Pixels: TypeAlias = NDArray[np.float64]
@@ -24,7 +24,7 @@ DIRECTIONS = [math.radians(degrees) for degrees in (0, 180, 90, 270, 45, 315, 13
 """Candidate directions from a point to its label, in order of preference."""
 DISTANCES = (9, 22, 38, 56)
 """Candidate distances to the nearest edge of the label, in typographic points."""
-DOT = 7
+MARKER_RADIUS = 7
 """Radius kept clear around each marker, in typographic points."""
 
 
@@ -42,7 +42,7 @@ def place_labels(axes: Axes, names: Mapping[str, str], points: Points, lines: It
     assert isinstance(figure.canvas, FigureCanvasAgg)
     scale = figure.dpi / 72
     pixels = {site: axes.transData.transform(points[site]) for site in names}
-    radius = DOT * scale
+    radius = MARKER_RADIUS * scale
     boxes = [Bbox.from_bounds(x - radius, y - radius, 2 * radius, 2 * radius) for x, y in pixels.values()]
     frame = axes.get_window_extent()
     steps = np.linspace(0, 1, 60)[:, None]
@@ -50,8 +50,8 @@ def place_labels(axes: Axes, names: Mapping[str, str], points: Points, lines: It
     density = {site: sum(1 / (1 + np.hypot(*(pixels[site] - other))) for other in pixels.values()) for site in names}
     for site in sorted(names, key=lambda site: -density[site]):
         text = axes.annotate(
-            legible(names[site]), points[site], (0, 0), textcoords="offset points",
-            fontsize=8.5, color=INK, ha="center", va="center", linespacing=1.15, zorder=4, path_effects=HALO,
+            sanitise_text(names[site]), points[site], (0, 0), textcoords="offset points",
+            fontsize=8.5, color=BLACK, ha="center", va="center", linespacing=1.15, zorder=4, path_effects=HALO,
         )  # fmt: skip
         box = text.get_window_extent(figure.canvas.get_renderer())  # type: ignore[no-untyped-call]
         size = np.array([box.width, box.height])

@@ -9,7 +9,7 @@ from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
 
-def one_run(results: Results, algorithm: str | None = None, seed: int | None = None) -> Results | None:
+def select_run(results: Results, algorithm: str | None = None, seed: int | None = None) -> Results | None:
     """Return the first finished run that matches `algorithm` and `seed`, or None if no run has finished.
 
     Raises:
@@ -28,13 +28,13 @@ def one_run(results: Results, algorithm: str | None = None, seed: int | None = N
     return results.of_run(str(first["algorithm"]), int(first["seed"]))
 
 
-def spec_of(run: Results) -> RunSpec:
+def get_run_spec(run: Results) -> RunSpec:
     """Return the spec of a single run, with the horizon set to its actual end time."""
     ((key, spec),) = run.specs.items()
     return replace(spec, horizon=replace(spec.horizon, time=run.ends.get(key, spec.horizon.time)))
 
 
-def run_name(run: Results) -> str:
+def format_run(run: Results) -> str:
     """Return the display name of a single run, such as "FedAvg, seed 1"."""
     first = run.runs.iloc[0]
     return f"{get_display_names(run)[first['algorithm']]}, seed {first['seed']}"

@@ -10,21 +10,21 @@ from typing import Any
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import SubFigure
 
-from testbed.analysis.figures.fonts import legible
+from testbed.analysis.figures.fonts import sanitise_text
 from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.styles import ALARM, GREY, INK
-from testbed.analysis.text.caption import subtitle, warnings
+from testbed.analysis.figures.styles import BLACK, GREY, RED
+from testbed.analysis.text.caption import format_subtitle, list_warnings
 from testbed.record.results import Results
 
 WIDTH = 7.0
 """Default figure width in inches."""
-TITLE, SMALL = 10.5, 7.5
+TITLE_SIZE, SMALL_SIZE = 10.5, 7.5
 """Font sizes in points."""
-BOLD, PLAIN = 120, 138
+BOLD_CPI, REGULAR_CPI = 120, 138
 """Average characters per inch at a font size of 1 pt, for bold and regular text."""
 
 
-def titled_sheet(
+def create_screen_figure(
     results: Results,
     title: str,
     height: float,
@@ -38,10 +38,10 @@ def titled_sheet(
     of the subfigure in inches. `font_scale` applies to the header and the footer.
     """
     without_models = replace(results, metrics=results.metrics.iloc[:0])  # omits the note on replica scoring
-    large, small = font_scale * TITLE, font_scale * SMALL
-    heading = _wrap([title], width, BOLD / large)
-    caption = _wrap([*notes, *subtitle(without_models)], width, PLAIN / small)
-    alerts = _wrap(warnings(results), width, PLAIN / small)
+    large, small = font_scale * TITLE_SIZE, font_scale * SMALL_SIZE
+    heading = _wrap([title], width, BOLD_CPI / large)
+    caption = _wrap([*notes, *format_subtitle(without_models)], width, REGULAR_CPI / small)
+    alerts = _wrap(list_warnings(results), width, REGULAR_CPI / small)
     top_height = 0.14 + _get_height(heading, large) + _get_height(caption, small)
     bottom_height = 0.06 + _get_height(alerts, small)
     figure = InlineFigure(figsize=(width, top_height + height + bottom_height), facecolor="white", layout="constrained")
@@ -53,15 +53,15 @@ def titled_sheet(
     top, body, footer = parts
     kwargs: dict[str, Any] = {"x": 0.1 / width, "linespacing": 1.3}
     y = 1 - 0.07 / top_height
-    top.text(y=y, s="\n".join(heading), fontsize=large, fontweight="bold", color=INK, va="top", **kwargs)
+    top.text(y=y, s="\n".join(heading), fontsize=large, fontweight="bold", color=BLACK, va="top", **kwargs)
     y -= _get_height(heading, large) / top_height
     top.text(y=y, s="\n".join(caption), fontsize=small, color=GREY, va="top", **kwargs)
-    footer.text(y=0.05 / bottom_height, s="\n".join(alerts), fontsize=small, color=ALARM, va="bottom", **kwargs)
+    footer.text(y=0.05 / bottom_height, s="\n".join(alerts), fontsize=small, color=RED, va="bottom", **kwargs)
     return body
 
 
 def _wrap(lines: Sequence[str], width: float, per_inch: float) -> list[str]:
-    return [legible(row) for line in lines for row in textwrap.wrap(line, int((width - 0.2) * per_inch))]
+    return [sanitise_text(row) for line in lines for row in textwrap.wrap(line, int((width - 0.2) * per_inch))]
 
 
 def _get_height(lines: Sequence[str], size: float) -> float:

@@ -12,18 +12,18 @@ from matplotlib.ticker import FuncFormatter, NullLocator
 
 from testbed.analysis.exports import comparison_frame
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.point_labels import HALO
-from testbed.analysis.figures.styles import INK, get_styles
+from testbed.analysis.figures.styles import BLACK, get_styles
 from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME
-from testbed.analysis.measures.speedup import Speedup, compare
-from testbed.analysis.measures.summary import time_limits
-from testbed.analysis.text.headline import short_factor
+from testbed.analysis.measures.speedup import Speedup, compare_times
+from testbed.analysis.measures.summary import get_time_limits
+from testbed.analysis.text.headline import format_short_speedup
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 
 
-def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet | None:
+def plot_speedups(results: Results, baseline: str = "", width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot each algorithm's speedup over `baseline`, fastest first. Return None if there is nothing to compare.
 
     `baseline` defaults to the slowest algorithm that reached the target. If either algorithm missed the target, the
@@ -42,11 +42,12 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
     times = _get_times(results, base).sort_values("median", kind="stable")
     horizon, styles = results.horizon, get_styles(results)
     others = [str(label) for label in times.index if label != base]
-    limits = time_limits(results, horizon.time)
+    limits = get_time_limits(results, horizon.time)
     factors = {
-        label: compare(times["median"][label], times["median"][base], (limits[label], limits[base])) for label in others
+        label: compare_times(times["median"][label], times["median"][base], (limits[label], limits[base]))
+        for label in others
     }
-    goal = METRICS[horizon.metric].goal(horizon.target)
+    goal = METRICS[horizon.metric].format_target(horizon.target)
     seeds = int(times["seeds"].max())
     notes = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "Single seed."
     if any(speedup is not None and speedup.bound for speedup in factors.values()):
@@ -54,8 +55,8 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
     if seeds > 1 and times.loc[others, ["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         notes += " Whiskers without a cap are unbounded."
     title = _format_title(styles[times.index[0]].name, factors.get(times.index[0]), styles[base].name, goal)
-    fig = paper.sheet(results, title, 0.45 + 0.2 * len(others), width, [notes])
-    (axes,) = paper.panels(fig, 1, 1)
+    fig = paper.create_figure(results, title, 0.45 + 0.2 * len(others), width, [notes])
+    (axes,) = paper.add_panels(fig, 1, 1)
     axes.set_xscale("log")
     xlim = _compute_limits(times.loc[others], factors)
     axes.set_xlim(*xlim)
@@ -65,14 +66,21 @@ def speedups(results: Results, baseline: str = "", width: float = PAGE) -> Sheet
             _draw_bar(axes, row, factor, styles[label].colour)
             if times["seeds"][label] > 1 and not factor.bound:
                 _draw_whisker(axes, row, times["factor_low"][label], times["factor_high"][label])
-        axes.text(1.02, row, short_factor(factor), transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL)
-    axes.axvline(1, color=INK, linewidth=1)
+        axes.text(
+            1.02,
+            row,
+            format_short_speedup(factor),
+            transform=axes.get_yaxis_transform(),
+            va="center",
+            fontsize=SMALL_SIZE,
+        )
+    axes.axvline(1, color=BLACK, linewidth=1)
     axes.set_ylim(len(others) - 0.5, -0.5)
     axes.set_yticks(range(len(others)), [styles[label].name for label in others])
     axes.set_xticks(_choose_ticks(*xlim))
     axes.xaxis.set_minor_locator(NullLocator())
     axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}x"))
-    axes.set_xlabel(f"speedup over {styles[base].name}", fontsize=LABEL)
+    axes.set_xlabel(f"speedup over {styles[base].name}", fontsize=LABEL_SIZE)
     return fig
 
 
@@ -119,7 +127,7 @@ def _draw_whisker(axes: Axes, row: int, low: float, high: float) -> None:
     """Draw an interval. An unbounded end extends to the frame and has no cap."""
     left, right = axes.get_xlim()
     ends = max(low, left), min(high, right)
-    style: dict[str, Any] = {"color": INK, "path_effects": HALO, "zorder": 3}
+    style: dict[str, Any] = {"color": BLACK, "path_effects": HALO, "zorder": 3}
     axes.plot(ends, [row, row], linewidth=1.2, **style)
     caps = [end for end, known in zip(ends, (low > left, high < right), strict=True) if known]
     axes.plot(caps, [row] * len(caps), "|", markersize=5, markeredgewidth=1.2, **style)

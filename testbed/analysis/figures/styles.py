@@ -15,9 +15,9 @@ COLOURS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#0
 """Okabe-Ito colour-blind-safe palette, without yellow, which is too pale for lines on white."""
 DASHES = ("-", "--", "-.", ":")
 """Line styles, cycled when the colours are exhausted."""
-INK, GREY, ALARM = "#222222", "#666666", "#B22222"
+BLACK, GREY, RED = "#222222", "#666666", "#B22222"
 CONTROL_GREY = "#8C8C8C"
-LOG_FROM = 8.0
+LOG_SCALE_RATIO = 8.0
 """Ratio of the largest to the smallest value above which an axis is logarithmic."""
 MARKERS = "os^DvPX<>*p"
 """Markers that distinguish lines in greyscale."""
@@ -30,7 +30,7 @@ class Style:
     colour: str
     dash: str
     marker: str
-    place: int
+    index: int
     """Position of the algorithm when sorted by label."""
     name: str = ""
     """Display name for legends, ticks and titles."""
@@ -42,7 +42,7 @@ class Style:
         return {**kwargs, "linewidth": 1.1, "markersize": 3.5}
 
 
-def styles_of(labels: list[str], controls: Collection[str] = (), names: Mapping[str, str] = {}) -> dict[str, Style]:
+def assign_styles(labels: list[str], controls: Collection[str] = (), names: Mapping[str, str] = {}) -> dict[str, Style]:
     """Assign a style to each label, independently of the order of `labels`.
 
     `controls` are grey and do not affect the other styles. `names` maps labels to display names.
@@ -58,12 +58,12 @@ def styles_of(labels: list[str], controls: Collection[str] = (), names: Mapping[
 
 def get_styles(results: Results) -> dict[str, Style]:
     """Return the style of each algorithm in `results`, keyed by label."""
-    return styles_of(results.algorithms, results.controls, get_display_names(results))
+    return assign_styles(results.algorithms, results.controls, get_display_names(results))
 
 
-def plain(axes: Axes) -> None:
+def style_axes(axes: Axes) -> None:
     """Apply the common axes style: grey left and bottom spines, small tick labels and the grid behind the data."""
     axes.set_axisbelow(True)
     axes.spines[["top", "right"]].set_visible(False)
     axes.spines[["left", "bottom"]].set_color(GREY)
-    axes.tick_params(colors=GREY, labelsize=8.5, labelcolor=INK)
+    axes.tick_params(colors=GREY, labelsize=8.5, labelcolor=BLACK)

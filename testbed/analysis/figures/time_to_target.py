@@ -10,18 +10,18 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import LogLocator
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, SMALL, Sheet
-from testbed.analysis.figures.styles import INK, LOG_FROM, get_styles
-from testbed.analysis.measures.bootstrap import interval_name
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
+from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, get_styles
+from testbed.analysis.measures.bootstrap import describe_interval
 from testbed.analysis.measures.summary import AlgorithmSummary, summarise
-from testbed.analysis.text.headline import answer, seconds
+from testbed.analysis.text.headline import format_headline, format_seconds
 from testbed.record.results import Results
 
-SPREAD = 0.22
+JITTER = 0.22
 """Vertical jitter in rows. Times are rounded up to the next evaluation, so seeds often coincide."""
 
 
-def time_to_target(results: Results, width: float = PAGE) -> Sheet | None:
+def plot_time_to_target(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot a row per algorithm, fastest first. Return None if no run reached the target.
 
     Censored runs are drawn as hollow triangles at the horizon.
@@ -32,16 +32,18 @@ def time_to_target(results: Results, width: float = PAGE) -> Sheet | None:
     if not any(result.reached for result in summary.algorithms):
         return None
     seeds = max(result.seeds for result in summary.algorithms)
-    notes = [f"Dots show seeds, bars the median and lines {interval_name(seeds)}" if seeds > 1 else "Single seed"]
+    notes = [f"Dots show seeds, bars the median and lines {describe_interval(seeds)}" if seeds > 1 else "Single seed"]
     limits = {result.limit for result in summary.algorithms if result.reached < result.seeds}
     if limits:
         suffix = f"within {max(limits):g} s" if len(limits) == 1 else "before they ended"
         notes.append(f"Hollow triangles mark runs that did not reach the target {suffix}")
-    fig = paper.sheet(results, answer(summary.with_display_names()), 0.5 + 0.18 * len(summary.algorithms), width, notes)
-    (axes,) = paper.panels(fig, 1, 1)
+    fig = paper.create_figure(
+        results, format_headline(summary.with_display_names()), 0.5 + 0.18 * len(summary.algorithms), width, notes
+    )
+    (axes,) = paper.add_panels(fig, 1, 1)
     times = [time for result in summary.algorithms for time in result.times.values() if math.isfinite(time)]
     end = max(times + list(limits))
-    if min(times) > 0 and end > LOG_FROM * min(times):
+    if min(times) > 0 and end > LOG_SCALE_RATIO * min(times):
         axes.set_xscale("log")
         axes.set_xlim(min(times) / 1.25, 1.25 * end)
         axes.xaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
@@ -52,12 +54,12 @@ def time_to_target(results: Results, width: float = PAGE) -> Sheet | None:
     styles = get_styles(results)
     for row, result in enumerate(summary.algorithms):
         _draw_row(axes, row, result, styles[result.algorithm].colour)
-        text = seconds(result.time.middle, result.limit)
-        axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL)
+        text = format_seconds(result.time.value, result.limit)
+        axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL_SIZE)
     axes.set_ylim(len(summary.algorithms) - 0.5, -0.5)
     axes.set_yticks(range(len(summary.algorithms)), [styles[result.algorithm].name for result in summary.algorithms])
     axes.grid(axis="x", color="#e6e6e6", linewidth=0.6)
-    axes.set_xlabel(f"time to {summary.goal} (s)", fontsize=LABEL)
+    axes.set_xlabel(f"time to {summary.goal} (s)", fontsize=LABEL_SIZE)
     return fig
 
 
@@ -69,9 +71,9 @@ def _draw_row(axes: Axes, row: int, result: AlgorithmSummary, colour: str) -> No
         axes.plot(ends, [row, row], linewidth=1.2, zorder=2, **kwargs)
     reached = [time for time in result.times.values() if math.isfinite(time)]
     if reached:  # an empty unclipped line would distort the layout
-        heights = row + np.linspace(-SPREAD, SPREAD, len(reached)) if len(reached) > 1 else [row]
+        heights = row + np.linspace(-JITTER, JITTER, len(reached)) if len(reached) > 1 else [row]
         axes.plot(reached, heights, "o", markersize=3.5, markeredgewidth=0, alpha=0.7, zorder=3, **kwargs)
     if len(reached) < result.seeds:
         axes.plot(result.limit, row, ">", markersize=5, markerfacecolor="white", zorder=3, **kwargs)
-    if math.isfinite(result.time.middle) and result.seeds > 1:
-        axes.plot([result.time.middle] * 2, [row - 0.3, row + 0.3], color=INK, linewidth=1.4, zorder=4)
+    if math.isfinite(result.time.value) and result.seeds > 1:
+        axes.plot([result.time.value] * 2, [row - 0.3, row + 0.3], color=BLACK, linewidth=1.4, zorder=4)

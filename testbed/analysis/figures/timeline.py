@@ -12,27 +12,32 @@ from matplotlib.collections import LineCollection
 from matplotlib.lines import Line2D
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.link_rates import link_name, port_rates, slow_ports, times_slower
-from testbed.analysis.figures.paper_layout import LABEL, PAGE, PHASE_COLOURS, Sheet
-from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
-from testbed.analysis.figures.styles import ALARM, INK
-from testbed.analysis.measures.activity import WindowActivity, extract_window, large, middle_rounds
-from testbed.analysis.measures.intervals import Times, covered_shares
+from testbed.analysis.figures.link_rates import find_slow_ports, format_link, format_slowdown, get_port_rates
+from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PHASE_COLOURS, PaperFigure
+from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
+from testbed.analysis.figures.styles import BLACK, RED
+from testbed.analysis.measures.activity import (
+    WindowActivity,
+    drop_control_messages,
+    extract_window,
+    find_default_window,
+)
+from testbed.analysis.measures.intervals import Intervals, compute_bin_coverage
 from testbed.record.results import Results
 
-MOST_LINES = 1500
+MAX_MESSAGES = 1500
 """Maximum number of messages drawn."""
-MOST_LINKS = 2
+MAX_LINKS = 2
 """Maximum number of slow links listed in the caption."""
-BINS = 500
+NUM_BINS = 500
 """Number of time bins used when there are too many intervals to draw individually."""
-CROWDED = "Events are binned: bar heights show the fraction of time per phase, and messages are omitted."
+BINNED_NOTE = "Events are binned: bar heights show the fraction of time per phase, and messages are omitted."
 
 
 def timeline(
     results: Results, algorithm: str | None = None, seed: int | None = None,
-    start: float | None = None, end: float | None = None, width: float = PAGE,
-) -> Sheet | None:  # fmt: skip
+    start: float | None = None, end: float | None = None, width: float = PAGE_WIDTH,
+) -> PaperFigure | None:  # fmt: skip
     """Plot the activity of each node in a run and the messages between nodes.
 
     If neither `start` nor `end` is given, the window covers a few rounds in the middle of the run.
@@ -51,38 +56,40 @@ def timeline(
     Raises:
         ValueError: If no finished run matches or the window is empty.
     """
-    run = one_run(results, algorithm, seed)
+    run = select_run(results, algorithm, seed)
     if run is None or run.spans.empty:
         return None
-    horizon = spec_of(run).horizon.time
+    horizon = get_run_spec(run).horizon.time
     if start is None and end is None:
-        start, end = middle_rounds(run.spans, run.messages, horizon)
+        start, end = find_default_window(run.spans, run.messages, horizon)
     start, end = max(0.0, start or 0.0), min(horizon, horizon if end is None else end)
     if start >= end:
         raise ValueError(f"empty timeline window ({start:g} s to {end:g} s); choose a window within 0 to {horizon:g} s")
-    window = extract_window(run, start, end, MOST_LINES)
+    window = extract_window(run, start, end, MAX_MESSAGES)
     nodes = list(window.busy)
-    lines, notes = (window.sampled.iloc[:0], CROWDED) if window.dense else (window.sampled, _describe_lines(window))
+    lines, notes = (window.sampled.iloc[:0], BINNED_NOTE) if window.dense else (window.sampled, _describe_lines(window))
     digits = max(0, 1 - math.floor(math.log10(end - start)))
-    title = f"Timeline of {run_name(run)}, {start:.{digits}f} s to {end:.{digits}f} s"
+    title = f"Timeline of {format_run(run)}, {start:.{digits}f} s to {end:.{digits}f} s"
     changes = _get_change_times(run, start, end)
-    fig = paper.sheet(run, title, 0.55 + 0.2 * len(nodes), width, [notes, *_describe_links(run, start, end, changes)])
-    (axes,) = paper.panels(fig, 1, 1)
+    fig = paper.create_figure(
+        run, title, 0.55 + 0.2 * len(nodes), width, [notes, *_describe_links(run, start, end, changes)]
+    )
+    (axes,) = paper.add_panels(fig, 1, 1)
     axes.set_xlim(start, end)
     axes.set_ylim(len(nodes) - 0.5, -0.5)
     for row, (node, times) in enumerate(window.busy.items()):
         (_draw_binned if window.dense else _draw_bars)(axes, row, node, times)
     _draw_messages(axes, lines, nodes)
     for change in changes:
-        axes.axvline(change, color=ALARM, linewidth=1, linestyle=(0, (4, 2)), zorder=4)
-    axes.set_yticks(range(len(nodes)), paper.short_names(nodes))
+        axes.axvline(change, color=RED, linewidth=1, linestyle=(0, (4, 2)), zorder=4)
+    axes.set_yticks(range(len(nodes)), paper.shorten_node_names(nodes))
     axes.ticklabel_format(axis="x", useOffset=False)
-    axes.set_xlabel("time (s)", fontsize=LABEL)
-    paper.phase_legend(fig, Line2D([], [], color=INK, linewidth=0.8, label="message"))
+    axes.set_xlabel("time (s)", fontsize=LABEL_SIZE)
+    paper.add_phase_legend(fig, Line2D([], [], color=BLACK, linewidth=0.8, label="message"))
     return fig
 
 
-def _draw_bars(axes: Axes, row: int, node: str, busy: dict[str, Times]) -> None:
+def _draw_bars(axes: Axes, row: int, node: str, busy: dict[str, Intervals]) -> None:
     """Draw a node's wait, transfer and compute bars, layered in that order."""
     start, end = axes.get_xlim()
     axes.barh(row, end - start, left=start, height=0.6, color=PHASE_COLOURS["wait"])
@@ -91,10 +98,12 @@ def _draw_bars(axes: Axes, row: int, node: str, busy: dict[str, Times]) -> None:
         axes.broken_barh(bars, (row - 0.3, 0.6), color=PHASE_COLOURS[phase], linewidth=0, label=f"{node} {phase}")
 
 
-def _draw_binned(axes: Axes, row: int, node: str, busy: dict[str, Times]) -> None:
+def _draw_binned(axes: Axes, row: int, node: str, busy: dict[str, Intervals]) -> None:
     """Draw a node's fraction of time per bin, stacked from the bottom as compute, transfer and wait."""
-    edges, floor = np.linspace(*axes.get_xlim(), BINS + 1), row + 0.3
-    coverage = {"wait": np.ones(BINS)} | {phase: covered_shares(times, edges) for phase, times in busy.items()}
+    edges, floor = np.linspace(*axes.get_xlim(), NUM_BINS + 1), row + 0.3
+    coverage = {"wait": np.ones(NUM_BINS)} | {
+        phase: compute_bin_coverage(times, edges) for phase, times in busy.items()
+    }
     for phase, fraction in coverage.items():
         top = floor - 0.6 * fraction
         axes.stairs(top, edges, baseline=floor, fill=True, color=PHASE_COLOURS[phase], label=f"{node} {phase}")
@@ -102,7 +111,7 @@ def _draw_binned(axes: Axes, row: int, node: str, busy: dict[str, Times]) -> Non
 
 def _describe_lines(window: WindowActivity) -> str:
     """Return the caption note on drawn and omitted messages."""
-    num_data = len(large(window.messages))
+    num_data = len(drop_control_messages(window.messages))
     note = "Lines show messages from sender to receiver."
     if num_control := len(window.messages) - num_data:
         note += f" {num_control:,} small messages are omitted."
@@ -119,7 +128,9 @@ def _draw_messages(axes: Axes, messages: pd.DataFrame, nodes: list[str]) -> None
     edge = 0.3 * np.sign(target - source)
     ends = np.stack([known["start"], source + edge, known["end"], target - edge], axis=1).reshape(-1, 2, 2)
     alpha = float(np.clip(200 / max(1, len(known)), 0.2, 0.8))
-    axes.add_collection(LineCollection(list(ends), colors=INK, linewidths=0.8, alpha=alpha, zorder=3, label="messages"))
+    axes.add_collection(
+        LineCollection(list(ends), colors=BLACK, linewidths=0.8, alpha=alpha, zorder=3, label="messages")
+    )
 
 
 def _get_change_times(run: Results, start: float, end: float) -> list[float]:
@@ -131,18 +142,18 @@ def _get_change_times(run: Results, start: float, end: float) -> list[float]:
 def _describe_links(run: Results, start: float, end: float, changes: list[float]) -> list[str]:
     """Return the caption notes on link changes and slow links."""
     slow = _list_slow_links(run, [start, *changes, end])
-    overflow = [f"{len(slow) - MOST_LINKS} more"] if len(slow) > MOST_LINKS else []
+    overflow = [f"{len(slow) - MAX_LINKS} more"] if len(slow) > MAX_LINKS else []
     notes = ["Dashed lines mark link changes"] if len(changes) else []
-    return notes + ([f"Slow links: {', '.join([*slow[:MOST_LINKS], *overflow])}"] if slow else [])
+    return notes + ([f"Slow links: {', '.join([*slow[:MAX_LINKS], *overflow])}"] if slow else [])
 
 
 def _list_slow_links(run: Results, edges: list[float]) -> list[str]:
     """Describe slow links between successive `edges`, for example "w7's link 67x slower until 1200 s"."""
-    spec, slow = spec_of(run), dict[tuple[str, str], float]()
-    rates = port_rates(run, spec)
+    spec, slow = get_run_spec(run), dict[tuple[str, str], float]()
+    rates = get_port_rates(run, spec)
     for start, end in pairwise(edges):
         span = (f" from {start:g} s" if start > edges[0] else "") + (f" until {end:g} s" if end < edges[-1] else "")
-        for port, factor in slow_ports(rates, start, end).items():
-            key = link_name(spec.network, port), span
+        for port, factor in find_slow_ports(rates, start, end).items():
+            key = format_link(spec.network, port), span
             slow[key] = max(factor, slow.get(key, 0.0))
-    return [f"{name} {times_slower(factor)}{span}" for (name, span), factor in slow.items()]
+    return [f"{name} {format_slowdown(factor)}{span}" for (name, span), factor in slow.items()]

@@ -11,68 +11,68 @@ from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.fonts import escape_text, legible, short_place
-from testbed.analysis.figures.link_rates import port_rates
-from testbed.analysis.figures.paper_layout import LABEL, LETTER, PAGE, PALE_TO_DARK, SMALL, Sheet
-from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
-from testbed.analysis.figures.styles import ALARM, INK
-from testbed.analysis.measures.activity import ordered_nodes
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.figures.fonts import escape_text, sanitise_text, shorten_site
+from testbed.analysis.figures.link_rates import get_port_rates
+from testbed.analysis.figures.paper_layout import CHAR_WIDTH, CMAP, LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
+from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
+from testbed.analysis.figures.styles import BLACK, RED
+from testbed.analysis.measures.activity import sort_nodes
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results
 
-MOST_PORTS = 24
+MAX_PORTS = 24
 """Maximum number of ports shown, which keeps their labels legible."""
-NUMBERS = 0.75
+MATRIX_FRACTION = 0.75
 """Fraction of the panel width occupied by the matrix cells."""
-MOST_COLUMNS = 400
+MAX_COLUMNS = 400
 """Maximum number of heat map columns. Long runs have more samples than the figure has pixels."""
 
 
 @escape_text
-def traffic(
-    results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
-) -> Sheet | None:
+def plot_traffic(
+    results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE_WIDTH
+) -> PaperFigure | None:
     """Plot the traffic matrix and port utilisation of the first matching run. Return None without messages.
 
     Raises:
         ValueError: If no finished run matches `algorithm` and `seed`.
     """
-    run = one_run(results, algorithm, seed)
-    if run is None or crossing(run).empty:
+    run = select_run(results, algorithm, seed)
+    if run is None or get_network_messages(run).empty:
         return None
-    sent = megabytes(run)
-    usage = utilisation(run)
-    busiest = usage.mean(axis=1).nlargest(MOST_PORTS).index
+    sent = compute_traffic_matrix(run)
+    usage = compute_utilisation(run)
+    busiest = usage.mean(axis=1).nlargest(MAX_PORTS).index
     visible = usage.loc[[port for port in usage.index if port in busiest]]
     notes = ["Traffic: total data sent between each pair of nodes."]
     if len(visible):
-        suffix = f", the {MOST_PORTS} busiest of {len(usage)}" if len(usage) > len(visible) else ""
+        suffix = f", the {MAX_PORTS} busiest of {len(usage)}" if len(usage) > len(visible) else ""
         notes.append(f"Utilisation: per link direction over time{suffix}.")
     if len(changes := _select_changes(run, visible)) > 0:
         notes.append("Red ticks mark link changes.")
-    rows, columns = max(len(sent), len(visible), 6), 2 if width == PAGE else 1
+    rows, columns = max(len(sent), len(visible), 6), 2 if width == PAGE_WIDTH else 1
     height = 0.75 + 0.16 * rows if columns == 2 or visible.empty else 1.4 + 0.16 * (max(len(sent), 6) + len(visible))
-    fig = paper.sheet(run, _format_title(run, sent, visible), height, width, notes)
+    fig = paper.create_figure(run, _format_title(run, sent, visible), height, width, notes)
     if visible.empty:
-        _draw_matrix(paper.panels(fig, 1, 1)[0], sent, width)
+        _draw_matrix(paper.add_panels(fig, 1, 1)[0], sent, width)
         return fig
     ratios = {"width_ratios": [1, 1.15]} if columns == 2 else {"height_ratios": [max(len(sent), 6), len(visible)]}
-    matrix_axes, usage_axes = paper.panels(fig, 2, columns, **ratios)
+    matrix_axes, usage_axes = paper.add_panels(fig, 2, columns, **ratios)
     _draw_matrix(matrix_axes, sent, width / columns)
     norm = Normalize(0, float(np.nanmax(visible.to_numpy(float))) or 1.0)
     _draw_utilisation(usage_axes, visible, changes, norm)
-    paper.colour_bar(fig, [usage_axes], norm, PercentFormatter(1.0, 0))
+    paper.add_colour_bar(fig, [usage_axes], norm, PercentFormatter(1.0, 0))
     return fig
 
 
-def megabytes(run: Results) -> pd.DataFrame:
+def compute_traffic_matrix(run: Results) -> pd.DataFrame:
     """Return a run's inter-host traffic in MB, with sources as rows and destinations as columns."""
-    totals = crossing(run).groupby(["source", "target"])["bytes"].sum().unstack(fill_value=0) / 1e6
-    nodes = ordered_nodes(run, set(totals.index) | set(totals.columns))
+    totals = get_network_messages(run).groupby(["source", "target"])["bytes"].sum().unstack(fill_value=0) / 1e6
+    nodes = sort_nodes(run, set(totals.index) | set(totals.columns))
     return totals.reindex(index=nodes, columns=nodes, fill_value=0.0)
 
 
-def utilisation(run: Results) -> pd.DataFrame:
+def compute_utilisation(run: Results) -> pd.DataFrame:
     """Return a run's port utilisation, with a column per sampling interval labelled by its end time in seconds.
 
     If the engine did not record utilisation, it is derived from the byte counters and the link bandwidth.
@@ -80,7 +80,7 @@ def utilisation(run: Results) -> pd.DataFrame:
     links = run.links[~run.links["port"].str.endswith(" (openflow)")]  # exclude switch counters
     if links.empty:
         return pd.DataFrame()
-    rates = port_rates(run, spec_of(run))
+    rates = get_port_rates(run, get_run_spec(run))
     if links["utilisation"].notna().any():
         recorded = links.pivot(index="port", columns="time", values="utilisation")
         recorded = recorded.iloc[:, 1:].dropna(how="all")  # there is no interval before the first reading
@@ -90,7 +90,7 @@ def utilisation(run: Results) -> pd.DataFrame:
     by_port = {}
     for port, rate in rates.items():
         if port in total_bits.index:
-            capacity = np.diff(rate.capacity_until(total_bits.columns.to_numpy(float)))
+            capacity = np.diff(rate.integrate(total_bits.columns.to_numpy(float)))
             bits = np.diff(total_bits.loc[port].to_numpy(float))
             by_port[port] = np.divide(bits, capacity, out=np.zeros_like(bits), where=capacity > 0)
     return pd.DataFrame.from_dict(by_port, orient="index", columns=total_bits.columns[1:])
@@ -98,7 +98,7 @@ def utilisation(run: Results) -> pd.DataFrame:
 
 def _format_title(run: Results, sent: pd.DataFrame, usage: pd.DataFrame) -> str:
     """Describe the total traffic and the busiest port."""
-    total = f"{run_name(run)}: {_format_value(float(sent.to_numpy().sum()))} MB sent"
+    total = f"{format_run(run)}: {_format_value(float(sent.to_numpy().sum()))} MB sent"
     if usage.empty:
         return total
     means = usage.mean(axis=1)
@@ -109,23 +109,23 @@ def _draw_matrix(axes: Axes, sent: pd.DataFrame, width: float) -> None:
     """Draw the traffic matrix, annotating the cells if the values fit in a panel of `width` inches."""
     values = sent.to_numpy(float)
     maximum = values.max() or 1.0
-    axes.imshow(np.where(values > 0, values, np.nan), cmap=PALE_TO_DARK, vmin=0, vmax=maximum, aspect="auto")
+    axes.imshow(np.where(values > 0, values, np.nan), cmap=CMAP, vmin=0, vmax=maximum, aspect="auto")
     longest = max(len(_format_value(value)) for value in values.ravel())
-    if 72 * NUMBERS * width / len(sent) > LETTER * SMALL * (longest + 1):
-        paper.heading(axes, "traffic (MB)")
+    if 72 * MATRIX_FRACTION * width / len(sent) > CHAR_WIDTH * SMALL_SIZE * (longest + 1):
+        paper.set_title(axes, "traffic (MB)")
         for (row, column), value in np.ndenumerate(values):
             if value > 0:
-                colour = "white" if value > 0.55 * maximum else INK
+                colour = "white" if value > 0.55 * maximum else BLACK
                 text = _format_value(value) if value > 0.01 * maximum else "~0"
-                axes.text(column, row, text, ha="center", va="center", fontsize=SMALL, color=colour)
+                axes.text(column, row, text, ha="center", va="center", fontsize=SMALL_SIZE, color=colour)
     else:
-        paper.heading(axes, "traffic", more=f"max {_format_value(maximum)} MB")
-    names = paper.short_names(list(map(str, sent.index)))
+        paper.set_title(axes, "traffic", note=f"max {_format_value(maximum)} MB")
+    names = paper.shorten_node_names(list(map(str, sent.index)))
     axes.set_xticks(range(len(sent)), names, rotation=90 if len(sent) > 6 else 0)
     axes.tick_params(labelbottom=True, labelleft=True)
     axes.set_yticks(range(len(sent)), names)
-    axes.set_xlabel("destination", fontsize=LABEL)
-    axes.set_ylabel("source", fontsize=LABEL)
+    axes.set_xlabel("destination", fontsize=LABEL_SIZE)
+    axes.set_ylabel("source", fontsize=LABEL_SIZE)
 
 
 def _format_value(value: float) -> str:
@@ -141,19 +141,19 @@ def _select_changes(run: Results, usage: pd.DataFrame) -> pd.DataFrame:
 
 def _draw_utilisation(axes: Axes, usage: pd.DataFrame, changes: pd.DataFrame, norm: Normalize) -> None:
     """Draw a utilisation row per port, with ticks at link changes."""
-    paper.heading(axes, "utilisation")
+    paper.set_title(axes, "utilisation")
     times = usage.columns.to_numpy(float)
-    group = np.arange(len(times)) * MOST_COLUMNS // max(MOST_COLUMNS, len(times))
+    group = np.arange(len(times)) * MAX_COLUMNS // max(MAX_COLUMNS, len(times))
     coarse = usage.T.groupby(group).mean().T
     edges = np.concatenate([[0.0], times[np.append(np.diff(group) > 0, True)]])
-    style: dict[str, Any] = {"cmap": PALE_TO_DARK, "norm": norm, "rasterized": True}
+    style: dict[str, Any] = {"cmap": CMAP, "norm": norm, "rasterized": True}
     axes.pcolormesh(edges, np.arange(len(usage) + 1) - 0.5, coarse.to_numpy(float), **style)
     rows = {port: row for row, port in enumerate(usage.index)}
     heights = changes["port"].map(rows).to_numpy(float)
     if len(changes):
-        axes.vlines(changes["time"], heights - 0.5, heights + 0.5, color=ALARM, linewidth=1)
+        axes.vlines(changes["time"], heights - 0.5, heights + 0.5, color=RED, linewidth=1)
     axes.set_ylim(len(usage) - 0.5, -0.5)
-    labels = [legible(">".join(map(short_place, str(port).split(">")))) for port in usage.index]
+    labels = [sanitise_text(">".join(map(shorten_site, str(port).split(">")))) for port in usage.index]
     axes.set_yticks(range(len(usage)), labels)
     axes.tick_params(labelleft=True)
-    axes.set_xlabel("time (s)", fontsize=LABEL)
+    axes.set_xlabel("time (s)", fontsize=LABEL_SIZE)

@@ -13,38 +13,38 @@ from matplotlib.colors import Normalize, to_rgba
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.fonts import escape_text, short_place
+from testbed.analysis.figures.fonts import escape_text, shorten_site
 from testbed.analysis.figures.link_rates import (
-    altered_ports,
-    leaf_hosts,
-    port_rates,
-    slow_ports,
-    steady_periods,
-    times_slower,
+    find_altered_ports,
+    find_slow_ports,
+    format_slowdown,
+    get_leaf_labels,
+    get_port_rates,
+    split_periods,
 )
-from testbed.analysis.figures.network_map import force_layout
-from testbed.analysis.figures.paper_layout import PAGE, PALE_TO_DARK, SMALL, Sheet
+from testbed.analysis.figures.network_map import compute_layout
+from testbed.analysis.figures.paper_layout import CMAP, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.point_labels import HALO, Points
-from testbed.analysis.figures.run_selection import one_run, run_name, spec_of
-from testbed.analysis.figures.styles import ALARM, INK
-from testbed.analysis.figures.traffic import utilisation
+from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
+from testbed.analysis.figures.styles import BLACK, RED
+from testbed.analysis.figures.traffic import compute_utilisation
 from testbed.network.model import Network
 from testbed.record.results import Results
 
-Place: TypeAlias = npt.NDArray[np.float64]
+Position: TypeAlias = npt.NDArray[np.float64]
 
-COLUMNS, MOST_PANELS, EQUAL_PANELS = 3, 9, 6
+COLUMNS, MAX_PANELS, DEFAULT_PANELS = 3, 9, 6
 NARROW_COLUMNS = 2
-MOST_NAMES = 16
+MAX_SITE_LABELS = 16
 """Maximum number of sites for which names are shown. More labels would hide the links."""
-MANY = 30
+MAX_THICK_LINKS = 30
 """Number of links above which lines are drawn thinner."""
 
 
 @escape_text
-def load_map(
-    results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE
-) -> Sheet | None:
+def plot_utilisation_map(
+    results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE_WIDTH
+) -> PaperFigure | None:
     """Plot link utilisation in the first matching run, per period between link changes or in six equal periods.
 
     The colour and width of each half of a link encode the mean egress utilisation of the adjacent site. Return None if
@@ -53,24 +53,24 @@ def load_map(
     Raises:
         ValueError: If no finished run matches `algorithm` and `seed`.
     """
-    run = one_run(results, algorithm, seed)
+    run = select_run(results, algorithm, seed)
     if run is None:
         return None
-    spec = spec_of(run)
-    network, rates = spec.network, port_rates(run, spec)
-    usage = utilisation(run)
+    spec = get_run_spec(run)
+    network, rates = spec.network, get_port_rates(run, spec)
+    usage = compute_utilisation(run)
     usage = usage.loc[[port for port in usage.index if port in rates]]
     if usage.empty:
         return None
-    periods = steady_periods(run, spec.horizon.time, MOST_PANELS, EQUAL_PANELS)
-    means = [mean_between(usage, *period) for period in periods]
+    periods = split_periods(run, spec.horizon.time, MAX_PANELS, DEFAULT_PANELS)
+    means = [average_utilisation(usage, *period) for period in periods]
     notes = "Each half of a link shows the egress utilisation of the adjacent site. The layout is schematic."
-    altered = [altered_ports(run, spec, *period) | slow_ports(rates, *period) for period in periods]
+    altered = [find_altered_ports(run, spec, *period) | find_slow_ports(rates, *period) for period in periods]
     notes += " Red outlines: links changed by events." if any(altered) else ""
-    rows = -(-len(periods) // (COLUMNS if width == PAGE else NARROW_COLUMNS))
-    fig = paper.sheet(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])
-    grid = paper.panels(fig, len(periods), -(-len(periods) // rows))
-    points = _normalise(force_layout(network))
+    rows = -(-len(periods) // (COLUMNS if width == PAGE_WIDTH else NARROW_COLUMNS))
+    fig = paper.create_figure(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])
+    grid = paper.add_panels(fig, len(periods), -(-len(periods) // rows))
+    points = _normalise(compute_layout(network))
     maximum = float(np.nanmax(means)) or 1.0
     titles = _format_periods(periods)
     for axes, title, mean, ports in zip(grid, titles, means, altered, strict=True):
@@ -78,14 +78,14 @@ def load_map(
         axes.set_axis_off()
         _draw_links(axes, network, points, dict(mean.dropna() / maximum), set(ports))
         _draw_sites(axes, network, points)
-        paper.heading(axes, title)
+        paper.set_title(axes, title)
         # Place the note below the panel, because it may not fit next to the title.
-        axes.set_title(_describe_changes(ports), loc="right", y=-0.08, fontsize=SMALL, color=ALARM)
-    paper.colour_bar(fig, grid, Normalize(0, maximum), PercentFormatter(1.0, 0))
+        axes.set_title(_describe_changes(ports), loc="right", y=-0.08, fontsize=SMALL_SIZE, color=RED)
+    paper.add_colour_bar(fig, grid, Normalize(0, maximum), PercentFormatter(1.0, 0))
     return fig
 
 
-def mean_between(usage: pd.DataFrame, start: float, end: float) -> pd.Series[float]:
+def average_utilisation(usage: pd.DataFrame, start: float, end: float) -> pd.Series[float]:
     """Return each port's mean utilisation over the sampling intervals that end in (start, end]."""
     ends = usage.columns.to_numpy(float)
     return usage.loc[:, (ends > start) & (ends <= end)].mean(axis=1)
@@ -94,10 +94,10 @@ def mean_between(usage: pd.DataFrame, start: float, end: float) -> pd.Series[flo
 def _format_title(run: Results, periods: list[tuple[float, float]], means: list[pd.Series[float]]) -> str:
     """Describe the mean utilisation, and the location and time of the peak."""
     busiest = max(range(len(periods)), key=lambda period: means[period].fillna(0).max())
-    names = leaf_hosts(spec_of(run).network)
-    a, b = (names.get(site) or short_place(site) for site in str(means[busiest].idxmax()).split(">"))
+    names = get_leaf_labels(get_run_spec(run).network)
+    a, b = (names.get(site) or shorten_site(site) for site in str(means[busiest].idxmax()).split(">"))
     peak = f"{means[busiest].max():.0%} ({a} to {b}, {_format_periods(periods)[busiest]})"
-    return f"{run_name(run)}: mean link utilisation {np.nanmean(means):.0%}, peak {peak}"
+    return f"{format_run(run)}: mean link utilisation {np.nanmean(means):.0%}, peak {peak}"
 
 
 def _format_periods(periods: list[tuple[float, float]]) -> list[str]:
@@ -114,7 +114,7 @@ def _describe_changes(ports: dict[str, float]) -> str:
     if len(links) != 1:
         return f"{len(links)} links changed" if links else ""
     factor = max(ports.values())
-    return times_slower(factor) if factor > 1 else "changed"
+    return format_slowdown(factor) if factor > 1 else "changed"
 
 
 def _normalise(points: Points) -> Points:
@@ -127,40 +127,40 @@ def _normalise(points: Points) -> Points:
 
 def _draw_links(axes: Axes, network: Network, points: Points, loads: dict[str, float], altered: set[str]) -> None:
     """Draw both halves of each link, with busier links on top and changed links topmost with a red outline."""
-    halves: dict[str, tuple[Place, Place]] = {}
+    halves: dict[str, tuple[Position, Position]] = {}
     for link in network.links:
         a, b = np.array(points[link.a]), np.array(points[link.b])
         halves |= {port: (end, (a + b) / 2) for port, end in zip(link.ports, (a, b), strict=True)}
-    scale = 0.6 if len(network.links) > MANY else 1.0
+    scale = 0.6 if len(network.links) > MAX_THICK_LINKS else 1.0
     lines = []
     for port in sorted(halves, key=lambda port: (port in altered, loads.get(port, 0.0))):
         load = loads.get(port, 0.0)
         width = scale * (0.8 + 4 * load)
-        lines += [(halves[port], to_rgba(ALARM), width + 2)] if port in altered else []
-        lines += [(halves[port], PALE_TO_DARK(0.1 + 0.9 * load), width)]
+        lines += [(halves[port], to_rgba(RED), width + 2)] if port in altered else []
+        lines += [(halves[port], CMAP(0.1 + 0.9 * load), width)]
     segments, colours, widths = zip(*lines, strict=True)
     axes.add_collection(LineCollection(segments, colors=colours, linewidths=widths, capstyle="butt", zorder=1))
 
 
 def _draw_sites(axes: Axes, network: Network, points: Points) -> None:
     """Draw each site, with its label in the widest gap between its links."""
-    axes.plot(*zip(*points.values(), strict=True), "o", color=INK, markersize=3.5, markeredgecolor="white", zorder=3)
-    if len(network.sites) > MOST_NAMES:
+    axes.plot(*zip(*points.values(), strict=True), "o", color=BLACK, markersize=3.5, markeredgecolor="white", zorder=3)
+    if len(network.sites) > MAX_SITE_LABELS:
         return
-    names = leaf_hosts(network)
+    names = get_leaf_labels(network)
     for site, position in points.items():
         neighbours = [link.b if link.a == site else link.a for link in network.links if site in (link.a, link.b)]
         x, y = _find_free_direction(np.array([np.subtract(points[other], position) for other in neighbours]))
         text = axes.annotate(
-            names.get(site) or short_place(site), position,
-            (5 * x, 5 * y), textcoords="offset points", fontsize=SMALL, color=INK, zorder=4,
+            names.get(site) or shorten_site(site), position,
+            (5 * x, 5 * y), textcoords="offset points", fontsize=SMALL_SIZE, color=BLACK, zorder=4,
             ha="center" if abs(x) < 0.4 else "left" if x > 0 else "right",
             va="center" if abs(y) < 0.4 else "bottom" if y > 0 else "top",
         )  # fmt: skip
         text.set_path_effects(HALO)
 
 
-def _find_free_direction(directions: Place) -> tuple[float, float]:
+def _find_free_direction(directions: Position) -> tuple[float, float]:
     """Return the unit vector that bisects the widest angle between the rows of `directions`."""
     angles = np.sort(np.arctan2(directions[:, 1], directions[:, 0]))
     gaps = np.diff(angles, append=angles[0] + 2 * np.pi)

@@ -10,83 +10,85 @@ from typing import Any
 from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
 
-from testbed.analysis.figures.paper_layout import LABEL, LETTER, PALE_TO_DARK, SMALL, Room
-from testbed.analysis.figures.styles import GREY, INK
+from testbed.analysis.figures.paper_layout import CHAR_WIDTH, CMAP, LABEL_SIZE, SMALL_SIZE, FigureLike
+from testbed.analysis.figures.styles import BLACK, GREY
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import Swept, leaders
-from testbed.analysis.text.sweep import first_in_words, lead_in_words
+from testbed.analysis.measures.sweep import SweepSummary, find_leaders
+from testbed.analysis.text.sweep import describe_lead, format_fastest
 
-ROW = 0.42
+ROW_HEIGHT = 0.42
 """Row height in inches."""
-NAME = 3.5
+LABEL_CHARS_PER_INCH = 3.5
 """Wrap width of row labels, in characters per inch of figure width."""
-LEAD = SMALL - 0.5
+NOTE_SIZE = SMALL_SIZE - 0.5
 """Font size of the winning margin in points."""
-BOLD = 0.75
+BOLD_CHAR_WIDTH = 0.75
 """Mean width of a bold character as a fraction of the font size."""
-FULL = 4.0
+MAX_SPEEDUP = 4.0
 """Speedup over the runner-up at which the cell colour saturates."""
 
 
-def height(sweep: Swept) -> float:
+def get_grid_height(sweep: SweepSummary) -> float:
     """Return the height of the grid in inches."""
-    return 0.5 + ROW * len(_get_labels(sweep)[0])
+    return 0.5 + ROW_HEIGHT * len(_get_labels(sweep)[0])
 
 
-def winners(fig: Room, sweep: Swept) -> None:
+def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
     """Draw a cell per combination, shaded by the winner's margin if it is significant."""
     rows, columns = _get_labels(sweep)
     inches = fig.figure.get_figwidth()
-    names = [fill(row, int(NAME * inches), break_long_words=False) for row in rows]
+    names = [fill(row, int(LABEL_CHARS_PER_INCH * inches), break_long_words=False) for row in rows]
     longest = max(len(line) for name in names for line in name.splitlines())
-    width = (72 * inches - LETTER * LABEL * (longest + 2)) / len(columns)
+    width = (72 * inches - CHAR_WIDTH * LABEL_SIZE * (longest + 2)) / len(columns)
     axes: Axes = fig.subplots()
     axes.set_xlim(0, len(columns))
     axes.set_ylim(len(rows), 0)
     for values, summary in sweep.parts:
         row, column = _locate_cell(sweep, values)
         _draw_cell(axes, columns.index(column), rows.index(row), summary, width)
-    headers = [fill(column, max(1, int(width / (LETTER * LABEL))), break_long_words=False) for column in columns]
-    axes.set_xticks([index + 0.5 for index in range(len(columns))], headers, fontsize=LABEL, color=INK)
-    axes.set_yticks([index + 0.5 for index in range(len(rows))], names, fontsize=LABEL, color=INK)
+    headers = [
+        fill(column, max(1, int(width / (CHAR_WIDTH * LABEL_SIZE))), break_long_words=False) for column in columns
+    ]
+    axes.set_xticks([index + 0.5 for index in range(len(columns))], headers, fontsize=LABEL_SIZE, color=BLACK)
+    axes.set_yticks([index + 0.5 for index in range(len(rows))], names, fontsize=LABEL_SIZE, color=BLACK)
     axes.xaxis.tick_top()
     axes.xaxis.set_label_position("top")
     row_axes, column_axis = _split_axes(sweep)
-    axes.set_xlabel(column_axis, fontsize=LABEL, color=GREY)
-    axes.set_ylabel(", ".join(row_axes), fontsize=LABEL, color=GREY)
+    axes.set_xlabel(column_axis, fontsize=LABEL_SIZE, color=GREY)
+    axes.set_ylabel(", ".join(row_axes), fontsize=LABEL_SIZE, color=GREY)
     axes.tick_params(length=0)
     axes.spines[:].set_visible(False)
 
 
 def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float) -> None:
     """Draw a cell that is `width` points wide."""
-    best, title = leaders(summary), first_in_words(summary)
+    best, title = find_leaders(summary), format_fastest(summary)
     shade = 0.0
     if len(best) == 1:
-        runner_up = min((result.time.middle for result in summary.ranked[1:]), default=math.inf)
-        shade = min(math.log(max(runner_up / max(best[0].time.middle, 1e-9), 1.0)) / math.log(FULL), 1.0)
-    colour = PALE_TO_DARK(0.1 + 0.35 * shade) if len(best) == 1 else "white"
+        runner_up = min((result.time.value for result in summary.ranked[1:]), default=math.inf)
+        shade = min(math.log(max(runner_up / max(best[0].time.value, 1e-9), 1.0)) / math.log(MAX_SPEEDUP), 1.0)
+    colour = CMAP(0.1 + 0.35 * shade) if len(best) == 1 else "white"
     axes.add_patch(Rectangle((x + 0.02, y + 0.05), 0.96, 0.9, facecolor=colour, edgecolor=GREY, linewidth=0.5))
     align: dict[str, Any] = {"ha": "center", "va": "center"}
-    size = min(LABEL, width / (BOLD * len(title)))
-    axes.text(x + 0.5, y + 0.34, title, fontsize=size, fontweight="bold", color=INK, **align)
-    lead = lead_in_words(summary, width / (LETTER * LEAD))
-    axes.text(x + 0.5, y + 0.7, lead, fontsize=LEAD, color=INK, **align)
+    size = min(LABEL_SIZE, width / (BOLD_CHAR_WIDTH * len(title)))
+    axes.text(x + 0.5, y + 0.34, title, fontsize=size, fontweight="bold", color=BLACK, **align)
+    lead = describe_lead(summary, width / (CHAR_WIDTH * NOTE_SIZE))
+    axes.text(x + 0.5, y + 0.7, lead, fontsize=NOTE_SIZE, color=BLACK, **align)
 
 
-def _get_labels(sweep: Swept) -> tuple[list[str], list[str]]:
+def _get_labels(sweep: SweepSummary) -> tuple[list[str], list[str]]:
     """Return the row and column labels."""
     cells = [_locate_cell(sweep, values) for values, _ in sweep.parts]
     return list(dict.fromkeys(row for row, _ in cells)), list(dict.fromkeys(column for _, column in cells))
 
 
-def _locate_cell(sweep: Swept, values: Mapping[str, str]) -> tuple[str, str]:
+def _locate_cell(sweep: SweepSummary, values: Mapping[str, str]) -> tuple[str, str]:
     """Return the row and the column of a combination."""
     row_axes, column_axis = _split_axes(sweep)
     return ", ".join(values[axis] for axis in row_axes), values.get(column_axis, "")
 
 
-def _split_axes(sweep: Swept) -> tuple[list[str], str]:
+def _split_axes(sweep: SweepSummary) -> tuple[list[str], str]:
     """Split the matrix axes into row axes and a column axis. Columns are wide, so they use the shortest axis."""
     if len(sweep.axes) == 1:
         return list(sweep.axes), ""

@@ -7,20 +7,20 @@ from math import isfinite
 from textwrap import fill
 
 from testbed.analysis.markdown.gallery import WIDTH
-from testbed.analysis.measures.bootstrap import interval_name
+from testbed.analysis.measures.bootstrap import describe_interval
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import Swept, ahead_in, leaders
-from testbed.analysis.text.caption import compute_in_words, network_in_words
-from testbed.analysis.text.events import events_in_words
+from testbed.analysis.measures.sweep import SweepSummary, find_leaders, group_by_leader
+from testbed.analysis.text.caption import describe_compute, describe_network
+from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.formatting import capitalise, format_count, format_markdown_table, join_names
-from testbed.analysis.text.headline import NOTHING, time_in_words
-from testbed.analysis.text.sweep import factor_between, first_in_words
-from testbed.analysis.text.workload import task_in_words
+from testbed.analysis.text.headline import MISSING, format_time_to_target
+from testbed.analysis.text.sweep import format_fastest, format_time_ratio
+from testbed.analysis.text.workload import describe_task
 from testbed.spec.experiment import Experiment
 from testbed.spec.metric import METRICS
 from testbed.spec.sweep import Sweep
 
-HEAD = "# Algorithm rankings by network\n"
+TITLE = "# Algorithm rankings by network\n"
 LIMITS = (
     "The rankings hold for these tasks, targets and hyperparameters only. They do not extend to longer training or "
     "larger models, and a task that the control `local` solves cannot rank communication methods."
@@ -30,11 +30,11 @@ LEGEND = (
     "throughput (samples per second) and on the number of samples needed. The last column gives both, relative to the "
     "fastest, for the first algorithm that is significantly slower."
 )
-OTHERS = 4
+MAX_RUNNERS_UP = 4
 """Maximum number of algorithms listed after the fastest."""
 
 
-def atlas_chapters(sweep: Swept, suite: Sweep, figure: str, command: str, limits: str = "") -> Iterator[str]:
+def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, limits: str = "") -> Iterator[str]:
     """Yield the sections of the page, with one results table per value of the first axis.
 
     Args:
@@ -54,9 +54,9 @@ def atlas_chapters(sweep: Swept, suite: Sweep, figure: str, command: str, limits
         rows = [(value, _describe_common(_describe_links, suite, axis, value)) for value in sweep.axes[axis]]
         yield format_markdown_table((capitalise(axis), "Links"), rows)
         yield from _list_workloads(suite, others)
-    legend = "Darker cells mean a larger lead. White cells have no clear winner.\n" * sweep.crowded
+    legend = "Darker cells mean a larger lead. White cells have no clear winner.\n" * sweep.winners_only
     yield f"![Fastest algorithm by network]({figure})\n\n{legend}"
-    if sweep.crowded:
+    if sweep.winners_only:
         yield _format_leaderboard(sweep, axis, [choice.label for choice in suite.first.algorithms])
     yield f"## Results\n\n{fill(LEGEND, WIDTH)}\n"
     for value in sweep.axes[axis] if others else [""]:
@@ -66,11 +66,11 @@ def atlas_chapters(sweep: Swept, suite: Sweep, figure: str, command: str, limits
         yield _format_results(sweep, others or [axis], {axis: value} if others else {})
 
 
-def _describe_method(sweep: Swept, experiment: Experiment) -> str:
+def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     """Describe the experimental method."""
     count, tune = len(experiment.algorithms), experiment.tune
     seeds = max(result.seeds for _, summary in sweep.parts for result in summary.algorithms)
-    setup = f"{'a simulated' if sweep.truth else 'an emulated'} network with {format_count(seeds, 'seed')}"
+    setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(seeds, 'seed')}"
     text = f"{count} algorithms ran on {setup} in each combination."
     if tune is not None:
         rates = [f"{rate:g}" for rate in sorted(tune.lr)]
@@ -80,16 +80,16 @@ def _describe_method(sweep: Swept, experiment: Experiment) -> str:
         if rates[1:] and (num_wins := _count_wins_at_lr(sweep, max(tune.lr))):
             text += f" In {num_wins} of {len(sweep.parts)}, the fastest used {rates[-1]}; a higher rate may be better."
     if seeds > 1:
-        text += f" Times are medians, with {interval_name(seeds)}."
+        text += f" Times are medians, with {describe_interval(seeds)}."
     if experiment.workload.payload:
         text += " The models are small, but use the payload size of a larger model."
     return text + "".join(f" {line}." for line in sweep.caveats)
 
 
-def _count_wins_at_lr(sweep: Swept, rate: float) -> int:
+def _count_wins_at_lr(sweep: SweepSummary, rate: float) -> int:
     """Count the combinations whose fastest algorithm uses the learning rate `rate`."""
-    parts = zip(sweep.parts, sweep.rates, strict=True)
-    return sum(rates.get(best.algorithm) == rate for (_, summary), rates in parts for best in leaders(summary)[:1])
+    parts = zip(sweep.parts, sweep.learning_rates, strict=True)
+    return sum(rates.get(best.algorithm) == rate for (_, summary), rates in parts for best in find_leaders(summary)[:1])
 
 
 def _list_workloads(suite: Sweep, axes: Sequence[str]) -> Iterator[str]:
@@ -108,29 +108,29 @@ def _describe_common(describe: Callable[[Experiment], str], suite: Sweep, axis: 
 
 
 def _describe_training(experiment: Experiment) -> str:
-    horizon = experiment.horizon.horizon()
-    goal = METRICS[horizon.metric].shown(horizon.target)
-    return f"{task_in_words(experiment.workload.workload())}, to {goal}"
+    horizon = experiment.horizon.to_horizon()
+    goal = METRICS[horizon.metric].format_value(horizon.target)
+    return f"{describe_task(experiment.workload.to_workload())}, to {goal}"
 
 
 def _describe_links(experiment: Experiment) -> str:
-    return network_in_words(experiment.network.network)
+    return describe_network(experiment.network.network)
 
 
 def _describe_setup(experiment: Experiment) -> str:
     """Describe the network, events, compute model and payload size of an experiment."""
-    topology, workload = experiment.network, experiment.workload.workload()
-    parts = [network_in_words(topology.network), events_in_words(topology.events, topology.traffic)]
+    topology, workload = experiment.network, experiment.workload.to_workload()
+    parts = [describe_network(topology.network), describe_events(topology.events, topology.traffic)]
     if experiment.compute:
-        parts.append(compute_in_words(experiment.compute.compute(topology.network.workers, workload.batch)))
+        parts.append(describe_compute(experiment.compute.to_compute(topology.network.workers, workload.batch)))
     if workload.payload:
         parts.append(f"messages of {workload.payload / 1e6:.4g} MB")
     return "; ".join(filter(None, parts))
 
 
-def _format_leaderboard(sweep: Swept, axis: str, labels: Sequence[str]) -> str:
+def _format_leaderboard(sweep: SweepSummary, axis: str, labels: Sequence[str]) -> str:
     """Format the section that lists where each algorithm is fastest or tied."""
-    leading = ahead_in(sweep)
+    leading = group_by_leader(sweep)
     rows = [
         (label, str(len(wins)), "; ".join(dict.fromkeys(values[axis] for values in wins)))
         for label, wins in leading.items()
@@ -141,38 +141,42 @@ def _format_leaderboard(sweep: Swept, axis: str, labels: Sequence[str]) -> str:
     return "\n".join([f"## All {len(labels)} algorithms\n", format_markdown_table(header, rows), note, ""])
 
 
-def _format_results(sweep: Swept, axes: Sequence[str], selection: Mapping[str, str]) -> str:
+def _format_results(sweep: SweepSummary, axes: Sequence[str], selection: Mapping[str, str]) -> str:
     """Format a table of the combinations that match `selection`, labelled by their values on `axes`."""
     rows = []
     for values, summary in sweep.parts:
         if selection.items() <= values.items():
             label = ", ".join(values[name] for name in axes)
-            time = time_in_words(summary.algorithms[0])
-            rows.append((label, first_in_words(summary), time, _format_runners_up(summary), _explain_gap(summary)))
+            time = format_time_to_target(summary.algorithms[0])
+            rows.append((label, format_fastest(summary), time, _format_runners_up(summary), _explain_gap(summary)))
     header = (capitalise(", ".join(axes)), "Fastest", f"Time to {sweep.goal}", "Others", "Cause")
     return format_markdown_table(header, rows)
 
 
 def _format_runners_up(summary: Summary) -> str:
     """Format the runners-up, such as "ssgd 1.1x?, fedavg 1.3x; hop misses the target"."""
-    if not (leading := leaders(summary)):
-        return NOTHING
+    if not (leading := find_leaders(summary)):
+        return MISSING
     first, *others = summary.ranked
-    reached = [result for result in others if isfinite(result.time.middle)]
+    reached = [result for result in others if isfinite(result.time.value)]
     factors = ", ".join(
-        f"{result.algorithm} {factor_between(first, result)}{'?' * (result in leading)}".rstrip()
-        for result in reached[:OTHERS]
+        f"{result.algorithm} {format_time_ratio(first, result)}{'?' * (result in leading)}".rstrip()
+        for result in reached[:MAX_RUNNERS_UP]
     )
     missing = [result.algorithm for result in others if result not in reached]
-    missed = f"{', '.join(missing)} miss{'es' * (len(missing) == 1)} the target" if 0 < len(missing) <= OTHERS else ""
+    missed = (
+        f"{', '.join(missing)} miss{'es' * (len(missing) == 1)} the target"
+        if 0 < len(missing) <= MAX_RUNNERS_UP
+        else ""
+    )
     return "; ".join(filter(None, [factors, missed])) or "others miss the target"
 
 
 def _explain_gap(summary: Summary) -> str:
     """Compare the throughput and sample count of the first significantly slower algorithm with the fastest."""
-    first, leading = summary.algorithms[0], leaders(summary)
-    slower = [result for result in summary.ranked if isfinite(result.time.middle) and result not in leading]
-    if not slower or not first.samples or not slower[0].samples or not first.time.middle:
-        return NOTHING
-    time_ratio, sample_ratio = slower[0].time.middle / first.time.middle, slower[0].samples / first.samples
+    first, leading = summary.algorithms[0], find_leaders(summary)
+    slower = [result for result in summary.ranked if isfinite(result.time.value) and result not in leading]
+    if not slower or not first.samples or not slower[0].samples or not first.time.value:
+        return MISSING
+    time_ratio, sample_ratio = slower[0].time.value / first.time.value, slower[0].samples / first.samples
     return f"{slower[0].algorithm}: {sample_ratio / time_ratio:.2g}x throughput, {sample_ratio:.2g}x samples"

@@ -7,32 +7,32 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.analysis.measures.rank_agreement import agreement
+from testbed.analysis.measures.rank_agreement import compute_agreement
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.measures.summary import Spread, Summary, faster, quicker
-from testbed.analysis.measures.sweep import Swept, clearly_faster, winner
+from testbed.analysis.measures.summary import Estimate, Summary, compute_epoch_speedup, compute_speedup
+from testbed.analysis.measures.sweep import SweepSummary, find_winner, is_significantly_faster
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.headline import (
-    NOTHING,
-    factor_in_words,
-    score_in_words,
-    seconds,
-    short_factor,
-    three_digits,
+    MISSING,
+    format_number,
+    format_score,
+    format_seconds,
+    format_short_speedup,
+    format_speedup,
 )
-from testbed.analysis.text.sweep import verdict
-from testbed.spec.claim import Claim, Ending, Study
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.spec.claim import Claim, QualityClaim, Study
 from testbed.spec.sections.execution import TuneSection
 
-ENOUGH = 0.9
+MIN_SPEEDUP_FRACTION = 0.9
 """Minimum fraction of the smallest claimed speedup that counts as reproduced."""
-CLOSE = 0.02
+SCORE_TOLERANCE = 0.02
 """Maximum relative difference from a published score that counts as reproduced."""
-RULE = f"""**Reproduced**: the measured speedup is at least {ENOUGH:.0%} of the smallest claimed
+VERDICT_RULE = f"""**Reproduced**: the measured speedup is at least {MIN_SPEEDUP_FRACTION:.0%} of the smallest claimed
 speedup, and its 95% confidence interval is above one. **Partly reproduced**: the speedup is significant but smaller.
 **Not reproduced**: there is no significant speedup. A single seed has no interval, so the observed times are compared.
 The rule is applied both to time to target and to time per epoch, which many papers report. A published final score is
-reproduced if the measured score is within {CLOSE:.0%} of it.
+reproduced if the measured score is within {SCORE_TOLERANCE:.0%} of it.
 
 The results compare this project's implementations, on small models and emulated networks, in regimes that we chose.
 A verdict holds only for the stated baseline settings, and is weak evidence if the control `local` also reaches the
@@ -44,19 +44,19 @@ authors' baselines."""
 class Finding:
     """Measured speedup over one baseline of a claim."""
 
-    other: str
+    baseline: str
     claimed: Sequence[float]
     """Lowest and highest claimed speedup."""
-    found: Speedup | None
+    speedup: Speedup | None
     """Speedup in time to target."""
-    apart: bool = True
+    significant: bool = True
     """Whether the speedup is significant. Used when there is no interval: for a bound or a single seed."""
     epoch: Speedup | None = None
     """Speedup in time per epoch, if recorded."""
 
     @property
     def verdict(self) -> str:
-        return self._classify(self.found, self.apart)
+        return self._classify(self.speedup, self.significant)
 
     @property
     def epoch_verdict(self) -> str:
@@ -69,16 +69,16 @@ class Finding:
             or not (measured.interval[0] > 1 if measured.interval else significant)
         ):
             return "not reproduced"
-        return "reproduced" if measured.factor >= ENOUGH * self.claimed[0] else "partly reproduced"
+        return "reproduced" if measured.factor >= MIN_SPEEDUP_FRACTION * self.claimed[0] else "partly reproduced"
 
 
 @dataclass(frozen=True)
-class Studied:
+class StudySummary:
     """Summary of a finished experiment for a generated page."""
 
     file: str
     """Arguments of `testbed run` that reproduce the experiment."""
-    swept: Swept
+    sweep: SweepSummary
     engine: str
     figure: Path
     """Figure written by `testbed run`."""
@@ -91,12 +91,12 @@ class Studied:
     """Hash of all run specs."""
     tune: TuneSection | None
 
-    def beside(self, page: str) -> str:
+    def get_figure_name(self, page: str) -> str:
         """Return the file name under which the figure is copied next to `page`."""
-        return f"{page}-{self.swept.name}.png"
+        return f"{page}-{self.sweep.name}.png"
 
 
-def findings(claim: Claim, summary: Summary) -> list[Finding]:
+def evaluate_claim(claim: Claim, summary: Summary) -> list[Finding]:
     """Evaluate a claim against each of its baselines, all of which must have finished runs."""
     results = {result.algorithm: result for result in summary.algorithms}
     subject = results[claim.algorithm]
@@ -104,24 +104,24 @@ def findings(claim: Claim, summary: Summary) -> list[Finding]:
         Finding(
             label,
             claimed,
-            faster(subject, results[label]),
-            clearly_faster(subject, results[label], summary.resolution),
-            quicker(subject, results[label]),
+            compute_speedup(subject, results[label]),
+            is_significantly_faster(subject, results[label], summary.resolution),
+            compute_epoch_speedup(subject, results[label]),
         )
         for label, claimed in claim.faster_than.items()
     ]
 
 
-def overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Finding]]]) -> Iterator[str]:
+def render_overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Finding]]]) -> Iterator[str]:
     """Yield the summary and one table per group of consecutive claims that share baselines."""
     yield from _render_paragraph(summary)
     tables: list[dict[str, dict[str, Finding]]] = []
     for claim, measured in outcomes:
-        if not tables or not {item.other for item in measured} & {
+        if not tables or not {item.baseline for item in measured} & {
             other for row in tables[-1].values() for other in row
         }:
             tables.append({})
-        tables[-1][claim.claim] = {item.other: item for item in measured}
+        tables[-1][claim.claim] = {item.baseline: item for item in measured}
     for rows in tables:
         baselines = list(dict.fromkeys(other for row in rows.values() for other in row))
         cells = [
@@ -135,9 +135,10 @@ def overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Finding]]]) 
 
 def _format_speedups(finding: Finding) -> str:
     """Format both speedups, in bold if they reproduce the claim."""
-    pairs = (finding.found, finding.verdict), (finding.epoch, finding.epoch_verdict)
+    pairs = (finding.speedup, finding.verdict), (finding.epoch, finding.epoch_verdict)
     to_target, per_epoch = (
-        f"**{short_factor(factor)}**" if outcome == "reproduced" else short_factor(factor) for factor, outcome in pairs
+        f"**{format_short_speedup(factor)}**" if outcome == "reproduced" else format_short_speedup(factor)
+        for factor, outcome in pairs
     )
     return f"{to_target} ({per_epoch})" if finding.epoch else to_target
 
@@ -147,14 +148,15 @@ def _format_claimed(finding: Finding) -> str:
     return f"{low:g}x" if low == high else f"{low:g} to {high:g}x"
 
 
-def claim_chapter(claim: Claim, measured: Sequence[Finding], summary: Summary) -> Iterator[str]:
+def render_claim(claim: Claim, measured: Sequence[Finding], summary: Summary) -> Iterator[str]:
     """Yield the section on a speedup claim: source, measurements and discussion."""
     values = ", ".join(f"{axis} {value}" for axis, value in claim.where.items())
     setting = f" Setting: {values}." if values else ""
     yield f"## {claim.claim}\n\n{claim.source}.{setting}\n"
-    times = {row.algorithm: seconds(row.time.middle, row.limit) for row in summary.algorithms}
+    times = {row.algorithm: format_seconds(row.time.value, row.limit) for row in summary.algorithms}
     rows = [
-        [row.other, _format_claimed(row), factor_in_words(row.found), times[row.other], row.verdict] for row in measured
+        [row.baseline, _format_claimed(row), format_speedup(row.speedup), times[row.baseline], row.verdict]
+        for row in measured
     ]
     yield format_markdown_table(
         [f"{claim.algorithm} vs", "claimed", "measured", f"baseline time to {summary.goal}", "verdict"], rows
@@ -162,86 +164,89 @@ def claim_chapter(claim: Claim, measured: Sequence[Finding], summary: Summary) -
     epoch_times = _format_epochs(summary)
     if with_epochs := [finding for finding in measured if finding.epoch]:
         rows = [
-            [row.other, factor_in_words(row.epoch), epoch_times[row.other], row.epoch_verdict] for row in with_epochs
+            [row.baseline, format_speedup(row.epoch), epoch_times[row.baseline], row.epoch_verdict]
+            for row in with_epochs
         ]
         yield format_markdown_table(
             [f"{claim.algorithm} vs", "speedup per epoch", "baseline time per epoch", "verdict"], rows
         )
-    utilisation = [f"{row.algorithm} {row.shares['compute']:.0%}" for row in summary.algorithms if row.shares]
+    utilisation = [
+        f"{row.algorithm} {row.phase_fractions['compute']:.0%}" for row in summary.algorithms if row.phase_fractions
+    ]
     per_epoch = f", and {epoch_times[claim.algorithm]} per epoch" if claim.algorithm in epoch_times else ""
     yield f"{claim.algorithm} takes {times[claim.algorithm]}{per_epoch}."
     yield f"Compute utilisation:\n{', '.join(utilisation)}.\n"
     yield from _render_paragraph(claim.why)
 
 
-def ending_verdict(published: float, measured: Spread | None) -> str:
+def evaluate_final_score(published: float, measured: Estimate | None) -> str:
     """Return the verdict on a published final score."""
-    return "reproduced" if measured and abs(measured.middle / published - 1) <= CLOSE else "not reproduced"
+    return "reproduced" if measured and abs(measured.value / published - 1) <= SCORE_TOLERANCE else "not reproduced"
 
 
-def ending_chapter(claim: Ending, summary: Summary) -> Iterator[str]:
+def render_final_scores(claim: QualityClaim, summary: Summary) -> Iterator[str]:
     """Yield the section that compares published and measured final scores."""
     yield f"## {claim.claim}\n\n{claim.source}.\n"
     results = {result.algorithm: result for result in summary.algorithms}
     rows = []
     for label, published in claim.final.items():
         measured = results[label].final
-        score = score_in_words(summary.metric, measured, results[label].seeds)
-        rows.append([label, summary.metric.shown(published), score, ending_verdict(published, measured)])
+        score = format_score(summary.metric, measured, results[label].seeds)
+        rows.append([label, summary.metric.format_value(published), score, evaluate_final_score(published, measured)])
     yield format_markdown_table(["algorithm", f"published {summary.metric.name}", "measured", "verdict"], rows)
     yield from _render_paragraph(claim.why)
 
 
-def study_chapter(study: Study, summary: Studied) -> Iterator[str]:
+def render_study(study: Study, summary: StudySummary) -> Iterator[str]:
     """Yield the section on an open question, with its answer and measurements."""
     yield f"## {study.question}\n"
     yield from _render_paragraph(study.answer)
-    yield _format_times(summary.swept)
+    yield _format_times(summary.sweep)
 
 
-def experiments_chapter(studies: Sequence[Studied], tabulated: Collection[str], page: str) -> Iterator[str]:
+def render_experiments(studies: Sequence[StudySummary], tabulated: Collection[str], page: str) -> Iterator[str]:
     """Yield the setup and reproduction command of each experiment, and its times unless it is in `tabulated`."""
     runs, hours = sum(study.runs + study.trials for study in studies), math.fsum(study.hours for study in studies)
     yield f"## Experiments\n\n{runs:,} runs, including learning rate trials, in {hours:.1f} CPU hours.\n"
     for study in studies:
-        yield f"### {study.swept.name}\n"
-        if study.swept.name not in tabulated:
-            yield f"{verdict(study.swept)} Numbers in bold are clear winners.\n\n{_format_times(study.swept)}"
-        if study.swept.truth:
-            yield f"{study.swept.truth}.\n"
-        yield from (f"{line}.\n" for line in study.swept.caveats)
-        yield f"![{study.swept.name}: time to target]({study.beside(page)})\n"
+        yield f"### {study.sweep.name}\n"
+        if study.sweep.name not in tabulated:
+            yield f"{format_sweep_headline(study.sweep)} Numbers in bold are clear winners.\n\n{_format_times(study.sweep)}"
+        if study.sweep.sim_caveat:
+            yield f"{study.sweep.sim_caveat}.\n"
+        yield from (f"{line}.\n" for line in study.sweep.caveats)
+        yield f"![{study.sweep.name}: time to target]({study.get_figure_name(page)})\n"
         trials = f" and {study.trials:,} trials on the {study.tune.engine} engine" if study.tune else ""
         yield f"{study.runs:,} runs on the {study.engine} engine{trials}, {study.hours:.1f} CPU hours;"
         yield f"spec hash {study.digest}.\nTo reproduce: `testbed run {study.file}`.\n"
         yield from _render_tuning(study)
 
 
-def ranking_chapter(pairs: Sequence[tuple[Studied, Studied]]) -> Iterator[str]:
+def render_rank_agreement(pairs: Sequence[tuple[StudySummary, StudySummary]]) -> Iterator[str]:
     """Yield the section on rank agreement for pairs of emulated and simulated sweeps, if any."""
     if not pairs:
         return
     yield "## Rank agreement between simulation and emulation\n"
     rows = []
     for emulated, simulated in pairs:
-        counts = agreement(emulated.swept, simulated.swept)
-        first, order = f"{counts.same_first} of {counts.firsts}", f"{counts.same_order} of {counts.pairs}"
-        rows.append([emulated.swept.name, first, order, f"{simulated.hours:.1f} h instead of {emulated.hours:.1f} h"])
+        counts = compute_agreement(emulated.sweep, simulated.sweep)
+        first, order = f"{counts.same_winner} of {counts.num_winners}", f"{counts.same_order} of {counts.num_pairs}"
+        rows.append([emulated.sweep.name, first, order, f"{simulated.hours:.1f} h instead of {emulated.hours:.1f} h"])
     yield format_markdown_table(["experiment", "same winner", "same pairwise order", "CPU time"], rows)
     yield f"The {pairs[0][1].engine} engine is compared with the {pairs[0][0].engine} engine. A pair counts only if"
     yield "the confidence interval of its emulated speedup excludes one.\n"
 
 
-def _format_times(sweep: Swept) -> str:
+def _format_times(sweep: SweepSummary) -> str:
     """Format tables of time to target and, if recorded, time per epoch, with one row per combination."""
     rows, epoch_rows = [], []
     for values, summary in sweep.parts:
-        times = {result.algorithm: seconds(result.time.middle, result.limit) for result in summary.algorithms}
-        first = winner(summary)
-        cells = [f"**{times[label]}**" if label == first else times.get(label, NOTHING) for label in sweep.algorithms]
+        times = {result.algorithm: format_seconds(result.time.value, result.limit) for result in summary.algorithms}
+        first = find_winner(summary)
+        cells = [f"**{times[label]}**" if label == first else times.get(label, MISSING) for label in sweep.algorithms]
         rows.append([*values.values(), *cells])
         per_epoch = _format_epochs(summary)
-        epoch_rows.append([*values.values(), *(per_epoch.get(label, NOTHING) for label in sweep.algorithms)])
+        epoch_rows.append([*values.values(), *(per_epoch.get(label, MISSING) for label in sweep.algorithms)])
     header = [*sweep.axes, *sweep.algorithms]
     has_epochs = any(result.epoch for _, summary in sweep.parts for result in summary.algorithms)
     return format_markdown_table(header, rows) + (
@@ -249,22 +254,22 @@ def _format_times(sweep: Swept) -> str:
     )
 
 
-def _render_tuning(summary: Studied) -> Iterator[str]:
+def _render_tuning(summary: StudySummary) -> Iterator[str]:
     """Yield the tuning method and the selected learning rates."""
     if (tune := summary.tune) is None:
         return
-    sweep, grid, seeds = summary.swept, ", ".join(f"{rate:g}" for rate in tune.lr), ", ".join(map(str, tune.seeds))
+    sweep, grid, seeds = summary.sweep, ", ".join(f"{rate:g}" for rate in tune.lr), ", ".join(map(str, tune.seeds))
     yield f"Learning rates were tuned over {grid} with seed {seeds} on the {tune.engine} engine, per algorithm and"
     yield "combination. The rate with the shortest time to target was selected or, failing that, the best final score."
-    yield f"{judged(tune)}\n"
+    yield f"{describe_validation(tune)}\n"
     rows = [
-        [*values.values(), *(f"{rates[label]:g}" if label in rates else NOTHING for label in sweep.algorithms)]
-        for (values, _), rates in zip(sweep.parts, sweep.rates, strict=True)
+        [*values.values(), *(f"{rates[label]:g}" if label in rates else MISSING for label in sweep.algorithms)]
+        for (values, _), rates in zip(sweep.parts, sweep.learning_rates, strict=True)
     ]
     yield format_markdown_table([*sweep.axes, *sweep.algorithms], rows)
 
 
-def judged(tune: TuneSection) -> str:
+def describe_validation(tune: TuneSection) -> str:
     """Describe the data on which the tuning trials were evaluated."""
     if not tune.validation:
         return "Trials were evaluated on the test set (version 0.1.0), so all results may be slightly optimistic."
@@ -278,4 +283,4 @@ def _render_paragraph(text: str) -> Iterator[str]:
 
 
 def _format_epochs(summary: Summary) -> dict[str, str]:
-    return {result.algorithm: f"{three_digits(result.epoch.middle)} s" for result in summary.algorithms if result.epoch}
+    return {result.algorithm: f"{format_number(result.epoch.value)} s" for result in summary.algorithms if result.epoch}

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from textwrap import fill
 
-from testbed.analysis.markdown.claims import Studied
-from testbed.analysis.text.sweep import verdict
+from testbed.analysis.markdown.claims import StudySummary
+from testbed.analysis.text.sweep import format_sweep_headline
 
 WIDTH = 120
 """Maximum line length in characters."""
 
 
-def gallery_chapter(study: Studied, name: str, question: str, figure: str) -> str:
+def render_gallery_section(study: StudySummary, name: str, question: str, figure: str) -> str:
     """Format the section on one experiment. `figure` is a path relative to the page."""
-    headline = verdict(study.swept) + "".join(f" {line}." for line in study.swept.caveats)
+    headline = format_sweep_headline(study.sweep) + "".join(f" {line}." for line in study.sweep.caveats)
     trials = f" and {study.trials:,} learning rate trials" if study.trials else ""
     return f"""## {name}
 
@@ -21,7 +21,7 @@ def gallery_chapter(study: Studied, name: str, question: str, figure: str) -> st
 
 {fill(headline, WIDTH)}
 
-![{name}: {"time to target" if study.swept.axes else "accuracy over time"}]({figure})
+![{name}: {"time to target" if study.sweep.axes else "accuracy over time"}]({figure})
 
 `testbed run {study.file}` ({study.runs:,} runs on the {study.engine} engine{trials})
 """

@@ -7,12 +7,12 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.intervals import Times, union
+from testbed.analysis.measures.intervals import Intervals, merge_intervals
 from testbed.record.results import Results
 
-ROUNDS = 3
+WINDOW_ROUNDS = 3
 """Number of rounds in the default window."""
-LIGHT = 0.02
+CONTROL_SIZE_RATIO = 0.02
 """Messages smaller than this fraction of the largest message count as control traffic."""
 MAX_BARS = 250
 """Maximum number of intervals per node that can be drawn as separate bars."""
@@ -21,7 +21,7 @@ MAX_BARS = 250
 class WindowActivity(NamedTuple):
     """Activity of a run in a time window."""
 
-    busy: dict[str, dict[str, Times]]
+    busy: dict[str, dict[str, Intervals]]
     """Busy intervals by node and phase, with workers last."""
     dense: bool
     """Whether a node has more than `MAX_BARS` intervals, so that they must be binned."""
@@ -34,28 +34,28 @@ class WindowActivity(NamedTuple):
 
 def extract_window(run: Results, start: float, end: float, max_messages: int) -> WindowActivity:
     """Extract a single run's activity from `start` to `end` seconds, sampling at most `max_messages` messages."""
-    messages = within(run.messages.rename(columns={"sent": "start", "arrived": "end"}), start, end)
-    computing = within(run.spans[run.spans["phase"] == "compute"], start, end)
-    nodes = ordered_nodes(run, {*run.spans["node"], *run.messages["source"], *run.messages["target"]})
-    busy = {node: doing(node, messages, computing) for node in nodes}
+    messages = select_window(run.messages.rename(columns={"sent": "start", "arrived": "end"}), start, end)
+    computing = select_window(run.spans[run.spans["phase"] == "compute"], start, end)
+    nodes = sort_nodes(run, {*run.spans["node"], *run.messages["source"], *run.messages["target"]})
+    busy = {node: find_busy_intervals(node, messages, computing) for node in nodes}
     dense = any(len(starts) > MAX_BARS for phases in busy.values() for starts, _ in phases.values())
-    data_messages = large(messages)
+    data_messages = drop_control_messages(messages)
     stride = -(-len(data_messages) // max_messages) or 1
     return WindowActivity(busy, dense, messages, data_messages.iloc[::stride], stride)
 
 
-def ordered_nodes(run: Results, nodes: set[str]) -> list[str]:
+def sort_nodes(run: Results, nodes: set[str]) -> list[str]:
     """Sort the nodes of a single run for display: other nodes by name, then workers by rank."""
     workers = [worker for worker in next(iter(run.specs.values())).network.workers if worker in nodes]
     return [*sorted(nodes - set(workers)), *workers]
 
 
-def middle_rounds(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float) -> tuple[float, float]:
+def find_default_window(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float) -> tuple[float, float]:
     """Return a window of `WINDOW_ROUNDS` rounds in the middle of a run.
 
     Every worker computes and sends a model at least once per round, so the less frequent of these events marks rounds.
     """
-    messages = large(messages)
+    messages = drop_control_messages(messages)
     computing = spans[spans["phase"] == "compute"]
     num_workers = max(1, computing["node"].nunique())
     sent = messages["sent"][messages["source"].isin(computing["node"].unique())]
@@ -63,27 +63,30 @@ def middle_rounds(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float) -
     if not events:
         return 0.0, horizon
     round_times = min(events, key=lambda times: times.size)
-    first = max(0, int(np.searchsorted(round_times, horizon / 2)) - ROUNDS * num_workers // 2)
-    times = [*map(float, round_times[first : first + ROUNDS * num_workers + 1]), horizon]
-    start, end = times[0], times[min(ROUNDS * num_workers, len(times) - 1)]
+    first = max(0, int(np.searchsorted(round_times, horizon / 2)) - WINDOW_ROUNDS * num_workers // 2)
+    times = [*map(float, round_times[first : first + WINDOW_ROUNDS * num_workers + 1]), horizon]
+    start, end = times[0], times[min(WINDOW_ROUNDS * num_workers, len(times) - 1)]
     return (start, end) if end > start else (0.0, horizon)
 
 
-def within(frame: pd.DataFrame, start: float, end: float) -> pd.DataFrame:
+def select_window(frame: pd.DataFrame, start: float, end: float) -> pd.DataFrame:
     """Select the rows that overlap a window. Rows without an end time extend past it."""
     frame = frame[(frame["start"] < end) & ~(frame["end"] <= start)]
     return frame.assign(end=frame["end"].fillna(np.inf).clip(upper=end + (end - start)))
 
 
-def large(messages: pd.DataFrame) -> pd.DataFrame:
+def drop_control_messages(messages: pd.DataFrame) -> pd.DataFrame:
     """Return the messages that are not control traffic."""
-    selected: pd.DataFrame = messages[messages["bytes"] >= LIGHT * messages["bytes"].max()]
+    selected: pd.DataFrame = messages[messages["bytes"] >= CONTROL_SIZE_RATIO * messages["bytes"].max()]
     return selected
 
 
-def doing(node: str, messages: pd.DataFrame, computing: pd.DataFrame) -> dict[str, Times]:
+def find_busy_intervals(node: str, messages: pd.DataFrame, computing: pd.DataFrame) -> dict[str, Intervals]:
     """Return a node's busy intervals by phase. The "transfer" intervals include the "compute" intervals."""
     transfers = messages[(messages["source"] == node) | (messages["target"] == node)]
     spans = computing[computing["node"] == node]
     combined = pd.concat([transfers[["start", "end"]], spans[["start", "end"]]])
-    return {"transfer": union(combined["start"], combined["end"]), "compute": union(spans["start"], spans["end"])}
+    return {
+        "transfer": merge_intervals(combined["start"], combined["end"]),
+        "compute": merge_intervals(spans["start"], spans["end"]),
+    }

@@ -13,29 +13,29 @@ import numpy as np
 import numpy.typing as npt
 from scipy import special
 
-LEVEL = 0.95
-TAIL = (1 - LEVEL) / 2
+CONFIDENCE_LEVEL = 0.95
+TAIL = (1 - CONFIDENCE_LEVEL) / 2
 MAX_RANGE_SEEDS = 5
 """With at most this many seeds, a median has no distribution-free 95% confidence interval."""
 RATIO_INTERVAL_NAME = "the 95% confidence interval"
 
-Numbers = npt.NDArray[np.float64]
-Statistic = Callable[[Numbers], Numbers]
+FloatArray = npt.NDArray[np.float64]
+Statistic = Callable[[FloatArray], FloatArray]
 """Function that reduces each row of a matrix to a scalar."""
 
 
-def interval_name(num_seeds: int) -> str:
+def describe_interval(num_seeds: int) -> str:
     """Describe what `interval` returns for samples of at most `seeds` values."""
     if num_seeds <= MAX_RANGE_SEEDS:
         return "the range over seeds"
     return f"the 95% confidence interval (the range for up to {MAX_RANGE_SEEDS} seeds)"
 
 
-def median(rows: Numbers) -> Numbers:
+def median(rows: FloatArray) -> FloatArray:
     """Return the median of each row, which is infinite if either middle value is."""
     ordered = np.sort(rows, axis=1)
     low, high = (rows.shape[1] - 1) // 2, rows.shape[1] // 2
-    medians: Numbers = (ordered[:, low] + ordered[:, high]) / 2
+    medians: FloatArray = (ordered[:, low] + ordered[:, high]) / 2
     return medians
 
 
@@ -44,13 +44,13 @@ def sample_median(values: npt.ArrayLike) -> float:
     return float(median(np.array([values], np.float64))[0])
 
 
-def mean(rows: Numbers) -> Numbers:
+def mean(rows: FloatArray) -> FloatArray:
     """Return the mean of every row."""
-    means: Numbers = rows.mean(axis=1)
+    means: FloatArray = rows.mean(axis=1)
     return means
 
 
-def interval(values: Sequence[float], statistic: Statistic = median) -> tuple[float, float]:
+def compute_interval(values: Sequence[float], statistic: Statistic = median) -> tuple[float, float]:
     """Return the range of up to five values, or else the 95% confidence interval of their median or mean.
 
     The interval of a median inverts the sign test, so it is valid for any distribution, including ties and censored
@@ -66,7 +66,7 @@ def interval(values: Sequence[float], statistic: Statistic = median) -> tuple[fl
     return float(ordered[0]), float(ordered[-1])
 
 
-def ratio_interval(
+def compute_ratio_interval(
     values: Sequence[float],
     others: Sequence[float],
     paired: bool,
@@ -100,7 +100,7 @@ def ratio_interval(
 
 
 def _lower_ratio_bound(
-    numerator: Numbers, denominator: Numbers, paired: bool, censored_at: float, resolution: float
+    numerator: FloatArray, denominator: FloatArray, paired: bool, censored_at: float, resolution: float
 ) -> float:
     """Return the one-sided 97.5% lower confidence bound of a ratio. The last two arguments describe the numerator."""
     observed = np.where(np.isinf(numerator), censored_at, numerator)
@@ -121,7 +121,7 @@ def _lower_ratio_bound(
     return min(bound, float(np.median(observed) / np.median(denominator)))
 
 
-def _t_margin(*samples: Numbers) -> float:
+def _t_margin(*samples: FloatArray) -> float:
     """Return the half-width of the t interval of a mean, or of the difference between two independent means.
 
     The degrees of freedom are those of the smaller sample, which is conservative for any ratio of variances.

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import score_steps
-from testbed.analysis.measures.milestones import run_times
-from testbed.record.calibration import Calibration, Compared, settings_digest
+from testbed.analysis.measures.curves import compute_scores
+from testbed.analysis.measures.milestones import compute_run_times
+from testbed.record.calibration import Calibration, EventTiming, hash_settings
 from testbed.record.results import Results
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
@@ -32,30 +32,30 @@ def compare_engines(experiment: Sequence[Results], probes: Sequence[Results], se
     if not specs:
         raise ValueError(f"cannot calibrate {sim.experiment}: no finished run with seed {seed}")
     horizon, paths = specs[0].horizon, done["path"]
-    rows = compared_runs(sim, virtual, seed, horizon)
-    rows += compared_probes(probes[0], probes[1], seed) if len(probes) == 2 else []
-    models = {RunFolder(Path(path)).flow_model() for path in paths}
-    digests = {settings_digest(spec) for spec in specs}
-    goal = METRICS[horizon.metric].goal(horizon.target)
+    rows = compare_runs(sim, virtual, seed, horizon)
+    rows += compare_probes(probes[0], probes[1], seed) if len(probes) == 2 else []
+    models = {RunFolder(Path(path)).read_flow_model() for path in paths}
+    digests = {hash_settings(spec) for spec in specs}
+    goal = METRICS[horizon.metric].format_target(horizon.target)
     return Calibration(sim.experiment, seed, goal, " ".join(sorted(digests)), " ".join(sorted(models)), tuple(rows))
 
 
-def compared_runs(sim: Results, virtual: Results, seed: int, horizon: Horizon) -> list[Compared]:
+def compare_runs(sim: Results, virtual: Results, seed: int, horizon: Horizon) -> list[EventTiming]:
     """Compare time to target and worker progress for each algorithm that finished on both engines."""
-    rows: list[Compared] = []
+    rows: list[EventTiming] = []
     for label in sim.algorithms:
         pair = [results.of_run(label, seed) for results in (sim, virtual)]
         if any(run.done.empty for run in pair):
             continue
-        rows.append(Compared("target", label, "", 0, *(_get_time_to_target(run, horizon) for run in pair)))
+        rows.append(EventTiming("target", label, "", 0, *(_get_time_to_target(run, horizon) for run in pair)))
         ends = [_group_times(run.spans[run.spans["phase"] == "compute"], "node", "end") for run in pair]
         rows += _pair_times("worker", label, *ends)
     return rows
 
 
-def compared_probes(sim: Results, virtual: Results, seed: int) -> list[Compared]:
+def compare_probes(sim: Results, virtual: Results, seed: int) -> list[EventTiming]:
     """Compare the arrival time of each sender's last common message, for probes that finished on both engines."""
-    rows: list[Compared] = []
+    rows: list[EventTiming] = []
     for label in sim.algorithms:
         pair = [results.of_run(label, seed) for results in (sim, virtual)]
         if any(run.done.empty for run in pair):
@@ -67,8 +67,8 @@ def compared_probes(sim: Results, virtual: Results, seed: int) -> list[Compared]
 
 def _get_time_to_target(run: Results, horizon: Horizon) -> float | None:
     metric = METRICS[horizon.metric]
-    steps = score_steps(run.metrics, horizon.time, metric, horizon.score)
-    times = run_times(run, steps, horizon.target, horizon.time, metric)
+    steps = compute_scores(run.metrics, horizon.time, metric, horizon.score)
+    times = compute_run_times(run, steps, horizon.target, horizon.time, metric)
     return float(times["time"].iloc[0]) if bool(times["reached"].iloc[0]) else None
 
 
@@ -77,12 +77,14 @@ def _group_times(rows: pd.DataFrame, key: str, column: str) -> dict[str, list[fl
     return {str(name): sorted(float(t) for t in group[column]) for name, group in rows.groupby(key, sort=False)}
 
 
-def _pair_times(kind: str, label: str, sim: dict[str, list[float]], virtual: dict[str, list[float]]) -> list[Compared]:
+def _pair_times(
+    kind: str, label: str, sim: dict[str, list[float]], virtual: dict[str, list[float]]
+) -> list[EventTiming]:
     rows = []
     for node in dict.fromkeys([*virtual, *sim]):
         count = min(len(times.get(node, [])) for times in (sim, virtual))
         if count:
-            rows.append(Compared(kind, label, node, count, sim[node][count - 1], virtual[node][count - 1]))
+            rows.append(EventTiming(kind, label, node, count, sim[node][count - 1], virtual[node][count - 1]))
         else:
-            rows.append(Compared(kind, label, node, 0, *(times.get(node, [None])[0] for times in (sim, virtual))))
+            rows.append(EventTiming(kind, label, node, 0, *(times.get(node, [None])[0] for times in (sim, virtual))))
     return rows

@@ -14,19 +14,19 @@ from collections.abc import Sequence
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.intervals import Numbers
+from testbed.analysis.measures.intervals import FloatArray
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import CONSENSUS, WORKERS
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 
-EXACT = 1e-9
+SCORE_TOLERANCE = 1e-9
 """Tolerance for comparing scores: well below one test sample and well above the rounding error of a mean."""
 
-RUN = ["algorithm", "seed"]
+RUN_KEY = ["algorithm", "seed"]
 
 
-def score_steps(
+def compute_scores(
     metrics: pd.DataFrame, horizon: float = math.inf, metric: Metric = ACCURACY, score: str = CONSENSUS
 ) -> pd.DataFrame:
     """Return each run's score as a step function, with columns algorithm, seed, time and score.
@@ -35,20 +35,20 @@ def score_steps(
     `score` selects how replicas are scored; see `Horizon.score`.
     """
     rows = metrics[metrics["time"] <= horizon]
-    rows = rows.assign(score=metric.of(rows).fillna(metric.if_missing))
+    rows = rows.assign(score=metric.extract(rows).fillna(metric.worst_value))
     frames = []
-    for _, run in rows.groupby(RUN, sort=False):
+    for _, run in rows.groupby(RUN_KEY, sort=False):
         frames.append(_score_run(run, score).assign(algorithm=run["algorithm"].iloc[0], seed=run["seed"].iloc[0]))
-    columns = [*RUN, "time", "score"]
+    columns = [*RUN_KEY, "time", "score"]
     if not frames:
         return pd.DataFrame({name: rows[name] for name in columns})
     return pd.concat(frames, ignore_index=True)[columns]
 
 
-def deciding_steps(results: Results) -> pd.DataFrame:
+def compute_target_scores(results: Results) -> pd.DataFrame:
     """Return the score curves for the experiment's horizon, metric and scoring mode, with an `is_control` column."""
     horizon = results.horizon
-    steps = score_steps(results.metrics, horizon.time, METRICS[horizon.metric], horizon.score)
+    steps = compute_scores(results.metrics, horizon.time, METRICS[horizon.metric], horizon.score)
     return steps.assign(is_control=steps["algorithm"].isin(results.controls))
 
 
@@ -87,12 +87,12 @@ def reject_harder_targets(results: Results, targets: Sequence[float]) -> None:
     for run in results.specs.values():
         metric, original = METRICS[run.horizon.metric], run.horizon.target
         for target in targets:
-            if run.ends_at_target and target != original and metric.reached(target, original, 0.0):
-                cause = f"{results.experiment}: runs stopped at {metric.goal(original)}, before {metric.goal(target)}"
+            if run.ends_at_target and target != original and metric.meets_target(target, original, 0.0):
+                cause = f"{results.experiment}: runs stopped at {metric.format_target(original)}, before {metric.format_target(target)}"
                 raise ValueError(f"{cause}; rerun without until_target")
 
 
-def time_to_target(
+def compute_time_to_target(
     steps: pd.DataFrame, target: float, horizon: float, metric: Metric = ACCURACY, sustain: int = 1
 ) -> pd.DataFrame:
     """Return each run's time to target, with columns algorithm, seed, time and reached.
@@ -101,42 +101,42 @@ def time_to_target(
     that misses the target is censored: `reached` is False and `time` is the horizon.
     """
     rows = []
-    for (label, seed), run in steps.groupby(RUN, sort=False):
-        met = metric.reached(run["score"], target, EXACT) & (run["time"] <= horizon)
+    for (label, seed), run in steps.groupby(RUN_KEY, sort=False):
+        met = metric.meets_target(run["score"], target, SCORE_TOLERANCE) & (run["time"] <= horizon)
         hits = run["time"][met.rolling(sustain).sum().shift(1 - sustain) == sustain]
         reached = len(hits) > 0
         time = float(hits.min()) if reached else float(horizon)
         rows.append({"algorithm": label, "seed": seed, "time": time, "reached": reached})
-    return pd.DataFrame(rows, columns=[*RUN, "time", "reached"])
+    return pd.DataFrame(rows, columns=[*RUN_KEY, "time", "reached"])
 
 
-def with_payload(steps: pd.DataFrame, messages: pd.DataFrame) -> pd.DataFrame:
+def add_bytes_sent(steps: pd.DataFrame, messages: pd.DataFrame) -> pd.DataFrame:
     """Return `steps` with a `sent` column: the cumulative payload bytes sent by all nodes."""
     frames = []
-    for (label, seed), run in steps.groupby(RUN, sort=False):
+    for (label, seed), run in steps.groupby(RUN_KEY, sort=False):
         run_messages = messages[(messages["algorithm"] == label) & (messages["seed"] == seed)]
-        frames.append(run.assign(sent=sent_until(run_messages, run["time"].to_numpy(dtype=float))))
+        frames.append(run.assign(sent=count_bytes_sent(run_messages, run["time"].to_numpy(dtype=float))))
     return pd.concat(frames, ignore_index=True) if frames else steps.assign(sent=0.0)
 
 
-def with_progress(steps: pd.DataFrame, metrics: pd.DataFrame) -> pd.DataFrame:
+def add_progress(steps: pd.DataFrame, metrics: pd.DataFrame) -> pd.DataFrame:
     """Return `steps` with cumulative `rounds` and `samples` columns.
 
     The round count is the highest model version published by any node.
     """
-    maxima = metrics.groupby([*RUN, "time"])[["version", "samples"]].max().groupby(RUN).cummax()
-    return steps.merge(maxima.rename(columns={"version": "rounds"}).reset_index(), on=[*RUN, "time"], how="left")
+    maxima = metrics.groupby([*RUN_KEY, "time"])[["version", "samples"]].max().groupby(RUN_KEY).cummax()
+    return steps.merge(maxima.rename(columns={"version": "rounds"}).reset_index(), on=[*RUN_KEY, "time"], how="left")
 
 
-def sent_until(messages: pd.DataFrame, times: Numbers, column: str = "sent") -> Numbers:
+def count_bytes_sent(messages: pd.DataFrame, times: FloatArray, column: str = "sent") -> FloatArray:
     """Return the cumulative bytes of the `messages` whose timestamp in `column` is at or before each of `times`."""
     ordered = messages[[column, "bytes"]].dropna().sort_values(column, kind="stable")
     total = np.concatenate([[0.0], np.cumsum(ordered["bytes"].to_numpy(dtype=float))])
-    cumulative: Numbers = total[np.searchsorted(ordered[column].to_numpy(float), times, "right")]
+    cumulative: FloatArray = total[np.searchsorted(ordered[column].to_numpy(float), times, "right")]
     return cumulative
 
 
-def mean_curve(steps: pd.DataFrame, grid: Numbers | None = None, over: str = "time") -> pd.DataFrame:
+def compute_mean_curve(steps: pd.DataFrame, grid: FloatArray | None = None, over: str = "time") -> pd.DataFrame:
     """Aggregate each algorithm's curves over seeds.
 
     Args:
@@ -159,9 +159,9 @@ def mean_curve(steps: pd.DataFrame, grid: Numbers | None = None, over: str = "ti
     return pd.concat(frames, ignore_index=True)[columns] if frames else pd.DataFrame(columns=columns)
 
 
-def _resample(run: pd.DataFrame, points: Numbers, over: str) -> Numbers:
+def _resample(run: pd.DataFrame, points: FloatArray, over: str) -> FloatArray:
     """Sample a run's score at `points` with forward fill. Points before the first evaluation are NaN."""
     ordered = run.sort_values(over, kind="stable")
     values = np.concatenate([[np.nan], ordered["score"].to_numpy(dtype=float)])
-    sampled: Numbers = values[np.searchsorted(ordered[over].to_numpy(float), points, "right")]
+    sampled: FloatArray = values[np.searchsorted(ordered[over].to_numpy(float), points, "right")]
     return sampled

@@ -13,16 +13,16 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN, sent_until
-from testbed.analysis.measures.intervals import Numbers, covered_until, union
-from testbed.analysis.measures.network_bytes import between_hosts, hosts
+from testbed.analysis.measures.curves import RUN_KEY, count_bytes_sent
+from testbed.analysis.measures.intervals import FloatArray, compute_coverage, merge_intervals
+from testbed.analysis.measures.network_bytes import get_hosts, select_inter_host
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
 COLUMNS = ("node", "time", "computing", "waiting", "sent", "received", "energy")
 
 
-def energy_by_host(results: Results, label: str, seed: int, times: npt.ArrayLike) -> pd.DataFrame:
+def compute_host_energy(results: Results, label: str, seed: int, times: npt.ArrayLike) -> pd.DataFrame:
     """Return the cumulative activity and energy of each host with a power model at each of `times`.
 
     The frame has `COLUMNS`, in seconds, bytes and joules.
@@ -32,46 +32,46 @@ def energy_by_host(results: Results, label: str, seed: int, times: npt.ArrayLike
         frame[(frame["algorithm"] == label) & (frame["seed"] == seed)] for frame in (results.spans, results.messages)
     )
     compute_spans = dict(iter(spans[spans["phase"] == "compute"].groupby("node", observed=True)))
-    transfers = between_hosts(messages, run.workload.scale)
-    senders, receivers = hosts(transfers["source"]), hosts(transfers["target"])
+    transfers = select_inter_host(messages, run.workload.scale)
+    senders, receivers = get_hosts(transfers["source"]), get_hosts(transfers["target"])
     sent, received = dict(iter(transfers.groupby(senders))), dict(iter(transfers.groupby(receivers)))
     rows = []
     for host, power in results.power.items():
         uptime = np.minimum(ends, _get_failure_time(run, host))
         computing = _sum_durations(compute_spans[host], uptime) if host in compute_spans else np.zeros_like(uptime)
-        tx = sent_until(sent.get(host, transfers.iloc[:0]), ends)
-        rx = sent_until(received.get(host, transfers.iloc[:0]), ends, "arrived")
+        tx = count_bytes_sent(sent.get(host, transfers.iloc[:0]), ends)
+        rx = count_bytes_sent(received.get(host, transfers.iloc[:0]), ends, "arrived")
         waiting = uptime - computing
         joules = computing * power.computing + waiting * power.waiting + tx * power.sent + rx * power.received
         rows.append(pd.DataFrame(dict(zip(COLUMNS, (host, ends, computing, waiting, tx, rx, joules), strict=True))))
     return pd.concat(rows, ignore_index=True) if rows else pd.DataFrame(columns=list(COLUMNS))
 
 
-def energy_until(results: Results, label: str, seed: int, times: npt.ArrayLike) -> Numbers:
+def compute_energy(results: Results, label: str, seed: int, times: npt.ArrayLike) -> FloatArray:
     """Return a run's cumulative energy in joules at each of `times`, summed over hosts."""
     ends = np.asarray(times, np.float64)
-    per_host = energy_by_host(results, label, seed, ends)["energy"].to_numpy(np.float64)
-    total: Numbers = per_host.reshape(-1, len(ends)).sum(axis=0)
+    per_host = compute_host_energy(results, label, seed, ends)["energy"].to_numpy(np.float64)
+    total: FloatArray = per_host.reshape(-1, len(ends)).sum(axis=0)
     return total
 
 
-def with_energy(steps: pd.DataFrame, results: Results) -> pd.DataFrame:
+def add_energy(steps: pd.DataFrame, results: Results) -> pd.DataFrame:
     """Return `steps` with an `energy` column: the run's cumulative energy in joules."""
     frames = [
-        run.assign(energy=energy_until(results, str(label), int(str(seed)), run["time"]))
-        for (label, seed), run in steps.groupby(RUN, sort=False)
+        run.assign(energy=compute_energy(results, str(label), int(str(seed)), run["time"]))
+        for (label, seed), run in steps.groupby(RUN_KEY, sort=False)
     ]
     return pd.concat(frames, ignore_index=True) if frames else steps.assign(energy=0.0)
 
 
-def energy_frame(results: Results) -> pd.DataFrame:
+def build_energy_frame(results: Results) -> pd.DataFrame:
     """Return per-host totals for each finished run, with columns algorithm, seed and `COLUMNS`."""
     frames = []
-    for label, seed in results.done[RUN].itertuples(index=False, name=None):
+    for label, seed in results.done[RUN_KEY].itertuples(index=False, name=None):
         end = results.ends.get((label, seed), results.specs[label, seed].horizon.time)
-        frame = energy_by_host(results, label, seed, [end]).assign(algorithm=label, seed=seed)
-        frames.append(frame[[*RUN, *COLUMNS]])
-    return pd.concat(frames, ignore_index=True) if frames else pd.DataFrame(columns=[*RUN, *COLUMNS])
+        frame = compute_host_energy(results, label, seed, [end]).assign(algorithm=label, seed=seed)
+        frames.append(frame[[*RUN_KEY, *COLUMNS]])
+    return pd.concat(frames, ignore_index=True) if frames else pd.DataFrame(columns=[*RUN_KEY, *COLUMNS])
 
 
 def _get_failure_time(run: RunSpec, host: str) -> float:
@@ -79,8 +79,8 @@ def _get_failure_time(run: RunSpec, host: str) -> float:
     return min((failure.time for failure in run.failures if failure.host == host), default=math.inf)
 
 
-def _sum_durations(spans: pd.DataFrame, times: Numbers) -> Numbers:
+def _sum_durations(spans: pd.DataFrame, times: FloatArray) -> FloatArray:
     """Return the cumulative duration of the union of `spans` at each of `times`. Open spans never end."""
     end = float(times.max(initial=0.0))
     started = spans[spans["start"] < end]
-    return covered_until(union(started["start"], started["end"].fillna(end).clip(upper=end)), times)
+    return compute_coverage(merge_intervals(started["start"], started["end"].fillna(end).clip(upper=end)), times)

@@ -7,26 +7,26 @@ from typing import TypeAlias
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN
+from testbed.analysis.measures.curves import RUN_KEY
 from testbed.record.results import Results
 
-Run: TypeAlias = tuple[str, int]
+RunKey: TypeAlias = tuple[str, int]
 """Algorithm and seed."""
 
 
-def epoch_sizes(results: Results) -> pd.Series[int]:
+def get_epoch_sizes(results: Results) -> pd.Series[int]:
     """Return the total number of training samples in each run, indexed by algorithm and seed."""
-    return results.classes.groupby(RUN)["samples"].sum()
+    return results.classes.groupby(RUN_KEY)["samples"].sum()
 
 
-def epoch_seconds(results: Results) -> Mapping[Run, float]:
+def compute_epoch_times(results: Results) -> Mapping[RunKey, float]:
     """Return each run's mean seconds per epoch, skipping runs without a recorded dataset size or sample count.
 
     An epoch is complete when the workers together have processed as many samples as they hold.
     """
     if results.classes.empty or results.metrics.empty:
         return {}
-    last = results.metrics.groupby(RUN)[["time", "samples"]].max()
-    seconds: pd.Series[float] = last["time"] * epoch_sizes(results) / last["samples"].where(last["samples"] > 0)
+    last = results.metrics.groupby(RUN_KEY)[["time", "samples"]].max()
+    seconds: pd.Series[float] = last["time"] * get_epoch_sizes(results) / last["samples"].where(last["samples"] > 0)
     rows = seconds.dropna().rename("seconds").reset_index().to_dict("records")
     return {(str(row["algorithm"]), int(row["seed"])): float(row["seconds"]) for row in rows}

@@ -5,12 +5,12 @@ from __future__ import annotations
 import numpy as np
 import numpy.typing as npt
 
-Numbers = npt.NDArray[np.float64]
-Times = tuple[Numbers, Numbers]
+FloatArray = npt.NDArray[np.float64]
+Intervals = tuple[FloatArray, FloatArray]
 """Start and end times of a set of intervals."""
 
 
-def union(starts: npt.ArrayLike, ends: npt.ArrayLike) -> Times:
+def merge_intervals(starts: npt.ArrayLike, ends: npt.ArrayLike) -> Intervals:
     """Merge overlapping and adjacent intervals, and sort the result."""
     begin, end = np.asarray(starts, np.float64), np.asarray(ends, np.float64)
     order = np.argsort(begin, kind="stable")
@@ -22,22 +22,22 @@ def union(starts: npt.ArrayLike, ends: npt.ArrayLike) -> Times:
 
 def union_length(starts: npt.ArrayLike, ends: npt.ArrayLike) -> float:
     """Return the length of the union of intervals."""
-    begin, end = union(starts, ends)
+    begin, end = merge_intervals(starts, ends)
     return float((end - begin).sum())
 
 
-def covered_until(intervals: Times, points: Numbers) -> Numbers:
+def compute_coverage(intervals: Intervals, points: FloatArray) -> FloatArray:
     """Return the cumulative length of the merged `intervals` at each of `points`."""
     starts, ends = intervals
     if not len(starts):
         return np.zeros(len(points))
     lengths = np.cumsum(ends - starts)
     knots, covered = np.stack(intervals, 1).ravel(), np.stack([lengths - (ends - starts), lengths], 1).ravel()
-    cumulative: Numbers = np.interp(points, knots, covered)
+    cumulative: FloatArray = np.interp(points, knots, covered)
     return cumulative
 
 
-def covered_shares(intervals: Times, edges: Numbers) -> Numbers:
+def compute_bin_coverage(intervals: Intervals, edges: FloatArray) -> FloatArray:
     """Return the fraction of each bin that the merged `intervals` cover."""
-    fractions: Numbers = np.diff(covered_until(intervals, edges)) / np.diff(edges)
+    fractions: FloatArray = np.diff(compute_coverage(intervals, edges)) / np.diff(edges)
     return fractions

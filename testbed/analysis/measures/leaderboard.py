@@ -10,14 +10,14 @@ from typing import TypeAlias
 
 import pandas as pd
 
-from testbed.analysis.exports import from_cell
-from testbed.analysis.measures.bootstrap import ratio_interval
-from testbed.analysis.measures.summary import Spread
-from testbed.analysis.measures.sweep import Swept, Values, axis_column
+from testbed.analysis.exports import unescape_formula
+from testbed.analysis.measures.bootstrap import compute_ratio_interval
+from testbed.analysis.measures.summary import Estimate
+from testbed.analysis.measures.sweep import AxisValues, SweepSummary, get_axis_column
 
-Times: TypeAlias = dict[tuple[tuple[str, str], ...], dict[str, Spread]]
+ReferenceTimes: TypeAlias = dict[tuple[tuple[str, str], ...], dict[str, Estimate]]
 """Time to target, keyed by matrix combination and then by algorithm."""
-NEVER = Spread(math.inf, math.inf, math.inf)
+NOT_REACHED = Estimate(math.inf, math.inf, math.inf)
 _TIME_COLUMNS = ["time", "low", "high"]
 
 
@@ -25,23 +25,23 @@ _TIME_COLUMNS = ["time", "low", "high"]
 class Standing:
     """Rank of an algorithm in one combination of a sweep."""
 
-    values: Values
+    values: AxisValues
     time: float
     """Time to target in seconds. Infinite if censored."""
     limit: float
     """Time limit of the runs in seconds."""
-    place: int
+    rank: int
     """Rank by time to target, starting at 1."""
-    others: int
+    num_others: int
     """Number of other algorithms with stored results."""
     rival: str
     """Fastest other algorithm. Empty if none reached the target."""
     rival_time: float
-    apart: bool
+    significant: bool
     """Whether the difference from `rival` is statistically significant."""
 
 
-def earlier_times(path: Path, combinations: Iterable[Values]) -> Times:
+def read_reference_times(path: Path, combinations: Iterable[AxisValues]) -> ReferenceTimes:
     """Read the times to target of `combinations` from a `sweep.csv` file.
 
     Raises:
@@ -51,24 +51,24 @@ def earlier_times(path: Path, combinations: Iterable[Values]) -> Times:
         frame = pd.read_csv(path, dtype=str, keep_default_na=False)
     except ValueError:  # empty or binary file
         raise ValueError("is not a valid CSV file") from None
-    reference: Times = {}
+    reference: ReferenceTimes = {}
     for values in combinations:
-        columns = {axis_column(axis): value for axis, value in values.items()}
+        columns = {get_axis_column(axis): value for axis, value in values.items()}
         if missing := [column for column in (*columns, "algorithm", *_TIME_COLUMNS) if column not in frame]:
             raise ValueError(f"has no column {missing[0]}")
         rows = frame[frame["is_control"] != "True"] if "is_control" in frame else frame
         for column, value in columns.items():
-            rows = rows[rows[column].map(from_cell) == value]
+            rows = rows[rows[column].map(unescape_formula) == value]
         if rows.empty:
             raise ValueError(f"has no results for {', '.join(values.values())}")
         times = rows[_TIME_COLUMNS].apply(pd.to_numeric).fillna(math.inf).to_numpy(float)
-        labels = rows["algorithm"].map(from_cell)
-        estimates = (Spread(*time) for time in times.tolist())
+        labels = rows["algorithm"].map(unescape_formula)
+        estimates = (Estimate(*time) for time in times.tolist())
         reference[tuple(values.items())] = dict(zip(labels, estimates, strict=True))
     return reference
 
 
-def _is_significant(estimate: Spread, other: Spread, resolution: float) -> bool:
+def _is_significant(estimate: Estimate, other: Estimate, resolution: float) -> bool:
     """Return whether two times differ significantly.
 
     `sweep.csv` keeps only the median and the range. They are treated as three unpaired runs, which is exact for the
@@ -76,13 +76,13 @@ def _is_significant(estimate: Spread, other: Spread, resolution: float) -> bool:
     """
     values, others = astuple(estimate), astuple(other)
     latest = [max(filter(math.isfinite, times), default=0.0) for times in (values, others)]
-    low, high = ratio_interval(
+    low, high = compute_ratio_interval(
         values, others, paired=False, censored_at=(latest[0], latest[1]), resolution=(resolution, resolution)
     )
-    return low > 1 or high < 1 or (estimate == NEVER) != (other == NEVER)
+    return low > 1 or high < 1 or (estimate == NOT_REACHED) != (other == NOT_REACHED)
 
 
-def standings(sweep: Swept, reference: Times) -> list[Standing]:
+def compute_standings(sweep: SweepSummary, reference: ReferenceTimes) -> list[Standing]:
     """Rank the single algorithm of `sweep` against the reference times.
 
     A combination without a finished run counts as missing the target.
@@ -92,13 +92,13 @@ def standings(sweep: Swept, reference: Times) -> list[Standing]:
     rows = []
     for combination, times in reference.items():
         summary, others = summaries.get(combination), {other: time for other, time in times.items() if other != label}
-        result, limit, resolution = NEVER, math.inf, 0.0
+        result, limit, resolution = NOT_REACHED, math.inf, 0.0
         if summary:
             result, limit, resolution = summary.algorithms[0].time, summary.algorithms[0].limit, summary.resolution
-        rival = min(others, key=lambda other: others[other].middle, default="")
-        best = others.get(rival, NEVER)
-        rank = 1 + sum(time.middle < result.middle for time in others.values())
-        differs = _is_significant(result, best, resolution) and abs(result.middle - best.middle) > resolution
-        name = rival if math.isfinite(best.middle) else ""
-        rows.append(Standing(dict(combination), result.middle, limit, rank, len(others), name, best.middle, differs))
+        rival = min(others, key=lambda other: others[other].value, default="")
+        best = others.get(rival, NOT_REACHED)
+        rank = 1 + sum(time.value < result.value for time in others.values())
+        differs = _is_significant(result, best, resolution) and abs(result.value - best.value) > resolution
+        name = rival if math.isfinite(best.value) else ""
+        rows.append(Standing(dict(combination), result.value, limit, rank, len(others), name, best.value, differs))
     return rows

@@ -15,19 +15,19 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.bootstrap import interval
-from testbed.analysis.measures.curves import RUN
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.measures.bootstrap import compute_interval
+from testbed.analysis.measures.curves import RUN_KEY
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
-SHARES = (0.5, 0.8, 0.9, 0.95, 0.99)
+UTILISATION_LEVELS = (0.5, 0.8, 0.9, 0.95, 0.99)
 """Utilisation levels for which the required bandwidth is reported."""
-Values = Mapping[str, str]
+AxisValues = Mapping[str, str]
 """Value of each matrix axis, such as {"bandwidth": "5 Mbit/s"}."""
 
 
-class Pace(NamedTuple):
+class RoundStats(NamedTuple):
     """Cost of a round, averaged over workers and rounds."""
 
     computing: float
@@ -38,48 +38,48 @@ class Pace(NamedTuple):
     """Bytes sent or received, whichever is greater."""
 
     @property
-    def share(self) -> float:
+    def utilisation(self) -> float:
         """The fraction of time spent computing."""
         return self.computing / (self.computing + self.blocked)
 
 
 @dataclass(frozen=True)
-class Point:
+class BandwidthPoint:
     """Measurements of an algorithm at one bandwidth."""
 
     rate: float
     """Bandwidth of the slowest link in bit/s."""
-    paces: Mapping[Hashable, Pace]
+    by_seed: Mapping[Hashable, RoundStats]
     """Round statistics of each seed."""
 
     @property
-    def pace(self) -> Pace:
+    def stats(self) -> RoundStats:
         """The median round statistics over seeds."""
-        return Pace(*np.median(list(self.paces.values()), axis=0).tolist())
+        return RoundStats(*np.median(list(self.by_seed.values()), axis=0).tolist())
 
     @property
-    def shares(self) -> tuple[float, float]:
+    def interval(self) -> tuple[float, float]:
         """The range or confidence interval of the utilisation over seeds."""
-        return interval([stats.share for stats in self.paces.values()])
+        return compute_interval([stats.utilisation for stats in self.by_seed.values()])
 
 
 @dataclass(frozen=True)
-class SpeedCurve:
+class BandwidthCurve:
     """Compute utilisation of an algorithm as a function of bandwidth."""
 
     algorithm: str
-    where: Values
+    axis_values: AxisValues
     """Values of the matrix axes other than bandwidth."""
-    points: tuple[Point, ...]
+    points: tuple[BandwidthPoint, ...]
     """Measurements in order of increasing bandwidth."""
 
-    def needed(self, utilisation: float) -> float:
+    def required_bandwidth(self, utilisation: float) -> float:
         """Return the minimum bandwidth in bit/s that sustains `utilisation`, interpolating between measurements.
 
         The result is infinite if the highest measured bandwidth is insufficient, and 0 if the lowest is sufficient.
         """
         max_ratio = (1 - utilisation) / utilisation
-        blocked = [point.pace.blocked / point.pace.computing for point in self.points]
+        blocked = [point.stats.blocked / point.stats.computing for point in self.points]
         too_slow = [index for index, ratio in enumerate(blocked) if ratio > max_ratio]
         if not too_slow:
             return 0.0
@@ -90,36 +90,42 @@ class SpeedCurve:
         weight = (blocked[last] - max_ratio) / (blocked[last] - blocked[last + 1])
         return 1 / (slower + weight * (faster - slower))
 
-    def needed_between(self, utilisation: float) -> tuple[float, float]:
+    def bandwidth_interval(self, utilisation: float) -> tuple[float, float]:
         """Return the interval of the required bandwidth over the seeds that ran at every bandwidth."""
-        seeds = [seed for seed in self.points[0].paces if all(seed in point.paces for point in self.points)]
-        return interval([self._select_seed(seed).needed(utilisation) for seed in seeds]) if seeds else (0.0, math.inf)
+        seeds = [seed for seed in self.points[0].by_seed if all(seed in point.by_seed for point in self.points)]
+        return (
+            compute_interval([self._select_seed(seed).required_bandwidth(utilisation) for seed in seeds])
+            if seeds
+            else (0.0, math.inf)
+        )
 
-    def _select_seed(self, seed: Hashable) -> SpeedCurve:
-        return replace(self, points=tuple(Point(point.rate, {seed: point.paces[seed]}) for point in self.points))
+    def _select_seed(self, seed: Hashable) -> BandwidthCurve:
+        return replace(
+            self, points=tuple(BandwidthPoint(point.rate, {seed: point.by_seed[seed]}) for point in self.points)
+        )
 
-    def share_at(self, rate: float) -> float:
+    def interpolate(self, rate: float) -> float:
         """Interpolate the utilisation at a bandwidth within the measured range.
 
         Idle time is assumed to be linear in 1 / bandwidth, which is exact if it consists of transmission time and
         latency.
         """
         seconds_per_bit = [1 / point.rate for point in reversed(self.points)]
-        blocked = [point.pace.blocked / point.pace.computing for point in reversed(self.points)]
+        blocked = [point.stats.blocked / point.stats.computing for point in reversed(self.points)]
         return 1 / (1 + float(np.interp(1 / rate, seconds_per_bit, blocked)))
 
-    def by_formula(self, utilisation: float) -> float:
+    def ideal_bandwidth(self, utilisation: float) -> float:
         """Return the required bandwidth in bit/s on an ideal link without latency or packet loss."""
-        stats = self.points[-1].pace
+        stats = self.points[-1].stats
         return 8 * stats.sent / stats.computing * utilisation / (1 - utilisation)
 
-    def share_by_formula(self, rate: float) -> float:
+    def ideal_utilisation(self, rate: float) -> float:
         """Return the utilisation on an ideal link, where transfer time is size / bandwidth."""
-        stats = self.points[-1].pace
+        stats = self.points[-1].stats
         return stats.computing / (stats.computing + 8 * stats.sent / rate)
 
 
-def speed_curves(parts: Sequence[tuple[Values, Results]]) -> tuple[SpeedCurve, ...]:
+def build_bandwidth_curves(parts: Sequence[tuple[AxisValues, Results]]) -> tuple[BandwidthCurve, ...]:
     """Build a curve for each algorithm and combination of the non-bandwidth axes.
 
     The result is empty unless one axis varies the bandwidth and the runs have a fixed number of rounds.
@@ -128,13 +134,13 @@ def speed_curves(parts: Sequence[tuple[Values, Results]]) -> tuple[SpeedCurve, .
     axis = _find_bandwidth_axis([values for values, _ in parts], rates)
     if not axis:
         return ()
-    grouped: dict[tuple[str, tuple[tuple[str, str], ...]], list[Point]] = {}
+    grouped: dict[tuple[str, tuple[tuple[str, str], ...]], list[BandwidthPoint]] = {}
     for (values, results), rate in zip(parts, rates, strict=True):
         fixed = tuple((name, value) for name, value in values.items() if name != axis)
         for label, by_seed in _measure_runs(results).items():
-            grouped.setdefault((label, fixed), []).append(Point(rate, by_seed))
+            grouped.setdefault((label, fixed), []).append(BandwidthPoint(rate, by_seed))
     return tuple(
-        SpeedCurve(label, dict(fixed), tuple(sorted(points, key=lambda point: point.rate)))
+        BandwidthCurve(label, dict(fixed), tuple(sorted(points, key=lambda point: point.rate)))
         for (label, fixed), points in grouped.items()
     )
 
@@ -149,7 +155,7 @@ def _get_min_bandwidth(results: Results) -> float:
     return min(rates, default=0.0) / run.workload.scale
 
 
-def _find_bandwidth_axis(values: Sequence[Values], rates: Sequence[float]) -> str:
+def _find_bandwidth_axis(values: Sequence[AxisValues], rates: Sequence[float]) -> str:
     """Return the axis that varies the bandwidth when all others are fixed, or an empty string."""
     if not all(rates):
         return ""
@@ -165,17 +171,17 @@ def _find_bandwidth_axis(values: Sequence[Values], rates: Sequence[float]) -> st
     return ""
 
 
-def _measure_runs(results: Results) -> dict[str, dict[Hashable, Pace]]:
+def _measure_runs(results: Results) -> dict[str, dict[Hashable, RoundStats]]:
     """Return round statistics by algorithm and seed, skipping runs without a complete round.
 
     Workers that did not start the last round are excluded, because their window would include a warm-up round. If
     workers are more than one round apart, they are asynchronous and all are included.
     """
     computing = results.spans[results.spans["phase"] == "compute"]
-    sent = crossing(results)
-    by_run = dict(iter(sent.groupby(RUN)))
-    grouped: dict[str, dict[Hashable, Pace]] = {}
-    for (label, seed), spans in computing.groupby(RUN, sort=False):
+    sent = get_network_messages(results)
+    by_run = dict(iter(sent.groupby(RUN_KEY)))
+    grouped: dict[str, dict[Hashable, RoundStats]] = {}
+    for (label, seed), spans in computing.groupby(RUN_KEY, sort=False):
         messages = by_run.get((label, seed), sent.iloc[:0])
         workers = dict(iter(spans.groupby("node")))
         min_rounds, max_rounds = min(map(len, workers.values())), max(map(len, workers.values()))
@@ -184,11 +190,11 @@ def _measure_runs(results: Results) -> dict[str, dict[Hashable, Pace]]:
             stats = [
                 _measure_worker(str(name), rows, messages) for name, rows in workers.items() if len(rows) >= cutoff
             ]
-            grouped.setdefault(str(label), {})[seed] = Pace(*np.mean(stats, axis=0).tolist())
+            grouped.setdefault(str(label), {})[seed] = RoundStats(*np.mean(stats, axis=0).tolist())
     return grouped
 
 
-def _measure_worker(worker: str, spans: pd.DataFrame, messages: pd.DataFrame) -> Pace:
+def _measure_worker(worker: str, spans: pd.DataFrame, messages: pd.DataFrame) -> RoundStats:
     """Average the second half of a worker's rounds. A round lasts from one compute span to the next."""
     spans = spans.sort_values("start")
     starts = spans["start"].to_numpy(float)
@@ -198,19 +204,19 @@ def _measure_worker(worker: str, spans: pd.DataFrame, messages: pd.DataFrame) ->
     computing = float((spans["end"] - spans["start"]).iloc[first:-1].sum())
     window = messages[(messages["sent"] >= begin) & (messages["sent"] < end)]
     sent = max(float(window["bytes"][window[side] == worker].sum()) for side in ("source", "target"))
-    return Pace(computing / count, (end - begin - computing) / count, sent / count)
+    return RoundStats(computing / count, (end - begin - computing) / count, sent / count)
 
 
-def speed_frame(curves: Sequence[SpeedCurve]) -> pd.DataFrame:
+def build_bandwidth_frame(curves: Sequence[BandwidthCurve]) -> pd.DataFrame:
     """Return a frame with one row per algorithm, combination and bandwidth.
 
     `rate` is in bit/s. `computing` and `blocked` are seconds per round, and `sent` is bytes per round. `share` is the
     compute utilisation, `low` and `high` its interval over seeds, and `by_formula` the utilisation on an ideal link.
     """
     return pd.DataFrame(
-        {"algorithm": curve.algorithm, **curve.where, "rate": point.rate, **point.pace._asdict(),
-         "share": point.pace.share, **dict(zip(("low", "high"), point.shares, strict=True)),
-         "by_formula": curve.share_by_formula(point.rate)}
+        {"algorithm": curve.algorithm, **curve.axis_values, "rate": point.rate, **point.stats._asdict(),
+         "share": point.stats.utilisation, **dict(zip(("low", "high"), point.interval, strict=True)),
+         "by_formula": curve.ideal_utilisation(point.rate)}
         for curve in curves
         for point in curve.points
     )  # fmt: skip

@@ -8,10 +8,16 @@ from collections.abc import Sequence
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets, sent_until, time_to_target
-from testbed.analysis.measures.energy import energy_until
-from testbed.analysis.measures.epochs import epoch_seconds
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.measures.curves import (
+    RUN_KEY,
+    compute_target_scores,
+    compute_time_to_target,
+    count_bytes_sent,
+    reject_harder_targets,
+)
+from testbed.analysis.measures.energy import compute_energy
+from testbed.analysis.measures.epochs import compute_epoch_times
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 
@@ -22,7 +28,7 @@ ENERGY = "energy"
 """Column for energy to target, present if the experiment has a power model."""
 
 
-def quantities(results: Results) -> tuple[str, ...]:
+def list_quantities(results: Results) -> tuple[str, ...]:
     """Return the names of the quantities available in `results`."""
     return (*QUANTITIES, *[EPOCH] * (not results.classes.empty), *[ENERGY] * bool(results.power))
 
@@ -43,42 +49,46 @@ def milestones(results: Results, targets: Sequence[float] = (), steps: pd.DataFr
     Raises:
         ValueError: If the runs stopped at an easier target than one in `targets`.
     """
-    columns = [*RUN, "target", *quantities(results)]
+    columns = [*RUN_KEY, "target", *list_quantities(results)]
     if not results.specs:
         return pd.DataFrame(columns=columns)
     reject_harder_targets(results, targets)
     horizon = results.horizon
     metric = METRICS[horizon.metric]
-    steps = deciding_steps(results) if steps is None else steps
-    epoch_times, evaluations = epoch_seconds(results), dict(iter(results.metrics.groupby(RUN)))
-    messages = crossing(results)
-    sent = dict.fromkeys(results.messages.groupby(RUN).groups, messages.iloc[:0]) | dict(iter(messages.groupby(RUN)))
+    steps = compute_target_scores(results) if steps is None else steps
+    epoch_times, evaluations = compute_epoch_times(results), dict(iter(results.metrics.groupby(RUN_KEY)))
+    messages = get_network_messages(results)
+    sent = dict.fromkeys(results.messages.groupby(RUN_KEY).groups, messages.iloc[:0]) | dict(
+        iter(messages.groupby(RUN_KEY))
+    )
     rows = []
     for target in targets or [horizon.target]:
-        times = run_times(results, steps, target, horizon.time, metric)
-        for label, seed, time, reached in times[[*RUN, "time", "reached"]].itertuples(index=False, name=None):
+        times = compute_run_times(results, steps, target, horizon.time, metric)
+        for label, seed, time, reached in times[[*RUN_KEY, "time", "reached"]].itertuples(index=False, name=None):
             run = label, seed
             costs = _compute_costs(evaluations[run], sent.get(run), time) if reached else {}
             if reached and results.power:
-                costs[ENERGY] = float(energy_until(results, label, seed, [time])[0])
+                costs[ENERGY] = float(compute_energy(results, label, seed, [time])[0])
             costs[EPOCH] = epoch_times.get(run, math.inf)
-            rows.append([*run, target, *(costs.get(quantity, math.inf) for quantity in quantities(results))])
+            rows.append([*run, target, *(costs.get(quantity, math.inf) for quantity in list_quantities(results))])
     return pd.DataFrame(rows, columns=columns)
 
 
-def run_times(
+def compute_run_times(
     results: Results, steps: pd.DataFrame, target: float, horizon: float, metric: Metric = ACCURACY
 ) -> pd.DataFrame:
     """Return the time to target of every finished run, including runs without any evaluation."""
     sustain = results.horizon.sustain if results.specs else 1
-    times = results.done[RUN].merge(time_to_target(steps, target, horizon, metric, sustain), on=RUN, how="left")
+    times = results.done[RUN_KEY].merge(
+        compute_time_to_target(steps, target, horizon, metric, sustain), on=RUN_KEY, how="left"
+    )
     return times.assign(time=times["time"].fillna(horizon), reached=times["reached"].eq(True))
 
 
 def _compute_costs(metrics: pd.DataFrame, messages: pd.DataFrame | None, time: float) -> dict[str, float]:
     """Return a run's cumulative `QUANTITIES` at `time`. The byte count is NaN if no messages were recorded."""
     rows = metrics[metrics["time"] <= time]
-    sent = math.nan if messages is None else float(sent_until(messages, np.array([time]))[0])
+    sent = math.nan if messages is None else float(count_bytes_sent(messages, np.array([time]))[0])
     samples = float(rows["samples"].max())
     if time and not samples:  # programs may not report a sample count
         samples = math.inf

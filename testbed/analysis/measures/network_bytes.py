@@ -7,18 +7,18 @@ import pandas as pd
 from testbed.record.results import Results
 
 
-def crossing(results: Results) -> pd.DataFrame:
+def get_network_messages(results: Results) -> pd.DataFrame:
     """Return the inter-host messages of all runs, with unscaled sizes."""
     runs = list(results.specs.values())
-    return between_hosts(results.messages, runs[0].workload.scale if runs else 1.0)
+    return select_inter_host(results.messages, runs[0].workload.scale if runs else 1.0)
 
 
-def between_hosts(messages: pd.DataFrame, scale: float) -> pd.DataFrame:
+def select_inter_host(messages: pd.DataFrame, scale: float) -> pd.DataFrame:
     """Drop messages between nodes on the same host, and divide the remaining sizes by `scale`."""
-    remote = messages[hosts(messages["source"]) != hosts(messages["target"])]
+    remote = messages[get_hosts(messages["source"]) != get_hosts(messages["target"])]
     return remote if scale == 1 else remote.assign(bytes=remote["bytes"] / scale)
 
 
-def hosts(nodes: pd.Series[str]) -> pd.Series[str]:
+def get_hosts(nodes: pd.Series[str]) -> pd.Series[str]:
     """Extract the host from each node name, which is either `host` or `role@host`."""
     return nodes.map({node: str(node).rpartition("@")[2] for node in nodes.unique()}).astype(object)

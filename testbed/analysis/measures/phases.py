@@ -9,16 +9,18 @@ from collections.abc import Mapping
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN
+from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.intervals import union_length
 
 PHASES = ("compute", "transfer", "wait")
-Ends = Mapping[tuple[str, int], float]
+EndTimes = Mapping[tuple[str, int], float]
 """End time of each run in seconds, keyed by algorithm and seed."""
-NO_ENDS: Ends = {}
+NO_END_TIMES: EndTimes = {}
 
 
-def worker_shares(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: Ends = NO_ENDS) -> pd.DataFrame:
+def compute_worker_phases(
+    spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: EndTimes = NO_END_TIMES
+) -> pd.DataFrame:
     """Return the fraction of each worker's time per phase, with columns algorithm, seed, node and `PHASES`.
 
     A run lasts until its entry in `ends`, or else until the horizon. Open spans and undelivered messages extend to the
@@ -27,9 +29,9 @@ def worker_shares(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, e
     Any node with a compute span is a worker. It is in the transfer phase while it is idle with an incoming or outgoing
     message in flight, and in the wait phase while it is otherwise idle.
     """
-    by_run = dict(iter(messages.groupby(RUN)))
+    by_run = dict(iter(messages.groupby(RUN_KEY)))
     rows = []
-    for (*run, worker), computing in spans[spans["phase"] == "compute"].groupby([*RUN, "node"]):
+    for (*run, worker), computing in spans[spans["phase"] == "compute"].groupby([*RUN_KEY, "node"]):
         end = ends.get((str(run[0]), int(str(run[1]))), horizon)
         sent = by_run.get(tuple(run), messages.iloc[:0])
         transfers = sent[(sent["source"] == worker) | (sent["target"] == worker)]
@@ -39,12 +41,12 @@ def worker_shares(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, e
         busy = union_length(pd.concat([starts, transfers["sent"]]), pd.concat([stops, arrived]))
         seconds = (compute, max(0.0, busy - compute), max(0.0, end - busy))  # clamp rounding errors
         rows.append([*run, worker, *(duration / end for duration in seconds)])
-    return pd.DataFrame(rows, columns=[*RUN, "node", *PHASES])
+    return pd.DataFrame(rows, columns=[*RUN_KEY, "node", *PHASES])
 
 
-def phase_shares(
-    spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: Ends = NO_ENDS
+def compute_mean_phases(
+    spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: EndTimes = NO_END_TIMES
 ) -> dict[str, float] | None:
     """Return the mean fraction of time per phase over workers and runs, or None if there are no compute spans."""
-    fractions = worker_shares(spans, messages, horizon, ends)
+    fractions = compute_worker_phases(spans, messages, horizon, ends)
     return None if fractions.empty else {phase: float(fractions[phase].mean()) for phase in PHASES}

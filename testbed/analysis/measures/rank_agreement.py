@@ -8,27 +8,27 @@ from dataclasses import dataclass
 from itertools import permutations
 
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import Swept, clearly_faster, winner
+from testbed.analysis.measures.sweep import SweepSummary, find_winner, is_significantly_faster
 
 
 @dataclass(frozen=True)
 class Agreement:
     """Agreement of the simulator with the reference engine, counting only significant reference results."""
 
-    firsts: int
+    num_winners: int
     """Number of combinations with a clear winner on the reference engine."""
-    same_first: int
+    same_winner: int
     """Number of reference winners that also rank first in the simulator."""
-    pairs: int
+    num_pairs: int
     """Number of algorithm pairs that differ significantly within a combination."""
     same_order: int
 
 
-def agreement(reference: Swept, model: Swept) -> Agreement:
+def compute_agreement(reference: SweepSummary, model: SweepSummary) -> Agreement:
     """Compare the rankings in the combinations common to both sweeps."""
     modelled = {tuple(values.items()): summary for values, summary in model.parts}
     common = [(ref, modelled[key]) for values, ref in reference.parts if (key := tuple(values.items())) in modelled]
-    winners = [(winner(ref), _get_fastest(other)) for ref, other in common if winner(ref)]
+    winners = [(find_winner(ref), _get_fastest(other)) for ref, other in common if find_winner(ref)]
     orders = [order for ref, other in common for order in _compare_pairs(ref, other)]
     return Agreement(len(winners), sum(a == b for a, b in winners), len(orders), sum(orders))
 
@@ -36,12 +36,14 @@ def agreement(reference: Swept, model: Swept) -> Agreement:
 def _get_fastest(summary: Summary) -> str:
     """Return the algorithm with the lowest median time to target, or an empty string if all miss the target."""
     first = summary.algorithms[0]
-    return first.algorithm if math.isfinite(first.time.middle) and not first.control else ""
+    return first.algorithm if math.isfinite(first.time.value) and not first.control else ""
 
 
 def _compare_pairs(ref: Summary, other: Summary) -> Iterator[bool]:
     """Yield, for each significantly ordered pair in `ref`, whether `other` has the same order."""
-    times = {result.algorithm: result.time.middle for result in other.algorithms}
+    times = {result.algorithm: result.time.value for result in other.algorithms}
     for first, second in permutations(ref.ranked, 2):
-        if {first.algorithm, second.algorithm} <= times.keys() and clearly_faster(first, second, ref.resolution):
+        if {first.algorithm, second.algorithm} <= times.keys() and is_significantly_faster(
+            first, second, ref.resolution
+        ):
             yield times[first.algorithm] < times[second.algorithm]

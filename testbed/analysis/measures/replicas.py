@@ -8,14 +8,14 @@ from statistics import median
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN, score_steps, time_to_target
+from testbed.analysis.measures.curves import RUN_KEY, compute_scores, compute_time_to_target
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import SCORES, Horizon
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 
 
 @dataclass(frozen=True)
-class Replicas:
+class ReplicaStats:
     """Replica statistics at the last per-worker evaluation, averaged over seeds."""
 
     worst: float
@@ -24,18 +24,18 @@ class Replicas:
     """Consensus distance: the RMS distance of the replicas from their mean."""
 
 
-def replicas_at_the_end(metrics: pd.DataFrame, metric: Metric = ACCURACY) -> Replicas | None:
+def summarise_replicas(metrics: pd.DataFrame, metric: Metric = ACCURACY) -> ReplicaStats | None:
     """Summarise the final replicas of an algorithm's runs, or return None if workers have no replicas."""
     replicas = metrics[metrics["distance"].notna()]
-    eval_times = replicas[replicas["node"] != MEAN][[*RUN, "time"]].drop_duplicates()
-    replicas = replicas.merge(eval_times, on=[*RUN, "time"])
+    eval_times = replicas[replicas["node"] != MEAN][[*RUN_KEY, "time"]].drop_duplicates()
+    replicas = replicas.merge(eval_times, on=[*RUN_KEY, "time"])
     if replicas.empty:
         return None
-    last = replicas[replicas["time"] == replicas.groupby(RUN)["time"].transform("max")]
+    last = replicas[replicas["time"] == replicas.groupby(RUN_KEY)["time"].transform("max")]
     is_mean = last["node"] == MEAN
-    scores = last.assign(score=metric.of(last).fillna(metric.if_missing))[~is_mean].groupby(RUN)["score"]
-    worst = scores.min() if metric.rises else scores.max()
-    return Replicas(float(worst.mean()), float(last["distance"][is_mean].mean()))
+    scores = last.assign(score=metric.extract(last).fillna(metric.worst_value))[~is_mean].groupby(RUN_KEY)["score"]
+    worst = scores.min() if metric.higher_is_better else scores.max()
+    return ReplicaStats(float(worst.mean()), float(last["distance"][is_mean].mean()))
 
 
 @dataclass(frozen=True)
@@ -54,8 +54,8 @@ def compare_scores(metrics: pd.DataFrame, horizon: Horizon) -> dict[str, ScoreOu
         return {}
     metric, outcomes = METRICS[horizon.metric], {}
     for score in SCORES:
-        steps = score_steps(metrics, horizon.time, metric, score)
-        runs = time_to_target(steps, horizon.target, horizon.time, metric, horizon.sustain)
+        steps = compute_scores(metrics, horizon.time, metric, score)
+        runs = compute_time_to_target(steps, horizon.target, horizon.time, metric, horizon.sustain)
         time = median(runs["time"].where(runs["reached"], math.inf))
-        outcomes[score] = ScoreOutcome(float(time), float(steps.groupby(RUN)["score"].last().mean()))
+        outcomes[score] = ScoreOutcome(float(time), float(steps.groupby(RUN_KEY)["score"].last().mean()))
     return outcomes

@@ -9,7 +9,7 @@ from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 
 
-def aimed_at(results: Results, metric: str, target: float) -> Results:
+def retarget(results: Results, metric: str, target: float) -> Results:
     """Return a copy of `results` with a different metric and target.
 
     Raises:
@@ -17,12 +17,12 @@ def aimed_at(results: Results, metric: str, target: float) -> Results:
     """
     requested = METRICS[metric]
     if len(results.metrics) and results.metrics[requested.column].isna().all():
-        raise ValueError(f"{results.experiment}: runs did not record {requested.words}")
+        raise ValueError(f"{results.experiment}: runs did not record {requested.label}")
     for run in results.specs.values():
         original = METRICS[run.horizon.metric]
         if run.ends_at_target and original != requested:
-            cause = f"{results.experiment}: runs stopped at {original.goal(run.horizon.target)}"
-            raise ValueError(f"{cause}, possibly before {requested.goal(target)}; rerun without until_target")
+            cause = f"{results.experiment}: runs stopped at {original.format_target(run.horizon.target)}"
+            raise ValueError(f"{cause}, possibly before {requested.format_target(target)}; rerun without until_target")
     reject_harder_targets(results, [target])
     specs = {
         key: replace(run, horizon=replace(run.horizon, metric=metric, target=target))

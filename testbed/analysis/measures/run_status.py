@@ -15,27 +15,27 @@ INTERRUPTED = "interrupted: KeyboardInterrupt"
 """Prefix of the failure reason that engines store after SIGINT or SIGTERM."""
 
 
-def outcome(state: str, reason: str) -> tuple[str, str]:
+def get_display_status(state: str, reason: str) -> tuple[str, str]:
     """Convert a stored state and reason to their display form."""
     if state == "failed" and reason.startswith(INTERRUPTED):
         return "stopped", "repeat the command to rerun it"
     return state, reason
 
 
-def lost_in_words(results: Results) -> list[str]:
+def describe_excluded_runs(results: Results) -> list[str]:
     """Describe each run that did not finish, as in "fedavg seed 2: failed: out of memory"."""
     excluded = results.lost.to_dict("records")
-    return [f"{_format_run(run)}: {': '.join(outcome(run['state'], run['reason']))}" for run in excluded]
+    return [f"{_format_run(run)}: {': '.join(get_display_status(run['state'], run['reason']))}" for run in excluded]
 
 
-def unfinished(results: Results) -> tuple[str, ...]:
+def list_unfinished(results: Results) -> tuple[str, ...]:
     """Return the algorithms that have no finished run and at least one run that has not failed."""
     done, excluded = set(results.done["algorithm"]), results.lost.to_dict("records")
-    pending = [run for run in excluded if outcome(run["state"], run["reason"])[0] != "failed"]
+    pending = [run for run in excluded if get_display_status(run["state"], run["reason"])[0] != "failed"]
     return tuple(dict.fromkeys(str(run["algorithm"]) for run in pending if run["algorithm"] not in done))
 
 
-def degraded_in_words(results: Results) -> list[str]:
+def describe_degraded_runs(results: Results) -> list[str]:
     """Describe each finished but degraded run, as in "fedavg seed 2: link a-b 12% slow"."""
     return [f"{_format_run(run)}: {run['degraded']}" for run in results.done.to_dict("records") if run["degraded"]]
 

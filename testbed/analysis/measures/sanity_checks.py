@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from testbed.analysis.durations import in_words
-from testbed.network.routes import bottleneck, round_trip
+from testbed.analysis.durations import format_duration
+from testbed.network.routes import compute_rtt, get_bottleneck_rate
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
 WIRE_OVERHEAD = 1514 / 1448
 """Wire bytes per payload byte with full-sized TCP segments."""
-CONTROL = 1e-4
+CONTROL_SIZE_RATIO = 1e-4
 """Maximum size of a control message as a fraction of the model size. Even sparse updates are larger."""
 
 
-def undelivered(results: Results) -> list[str]:
+def find_undelivered(results: Results) -> list[str]:
     """Return the algorithms that tried to communicate but delivered no model in any finished run."""
     if results.done.empty or not results.specs:
         return []
@@ -24,10 +24,10 @@ def undelivered(results: Results) -> list[str]:
     largest = results.messages.groupby("algorithm")["bytes"].max()
     max_sizes = {str(label): float(size) for label, size in largest.items()}
     labels = [label for label in dict.fromkeys(results.done["algorithm"]) if label in communicating]
-    return [label for label in labels if max_sizes.get(label, 0.0) <= CONTROL * model_size]
+    return [label for label in labels if max_sizes.get(label, 0.0) <= CONTROL_SIZE_RATIO * model_size]
 
 
-def unevaluated(results: Results) -> list[str]:
+def find_unevaluated(results: Results) -> list[str]:
     """Return the algorithms that ran for two evaluation intervals but had only the initial model evaluated."""
     initial = results.metrics["time"] == 0
     first, later = (set(results.metrics["algorithm"][rows]) for rows in (initial, ~initial))
@@ -40,11 +40,11 @@ def unevaluated(results: Results) -> list[str]:
     return [label for label in dict.fromkeys(results.done["algorithm"]) if label in eligible & first - later]
 
 
-def undelivered_in_words(results: Results) -> str:
+def format_delivery_warning(results: Results) -> str:
     """Return a warning about undelivered or unevaluated models, or an empty string."""
-    labels = undelivered(results)
+    labels = find_undelivered(results)
     if not labels:
-        names = ", ".join(unevaluated(results))
+        names = ", ".join(find_unevaluated(results))
         cause = "the first round is longer than the run, or the algorithm never calls node.snapshot"
         return f"Only the initial model was evaluated ({names}): {cause}" if names else ""
     run = next(iter(results.specs.values()))
@@ -53,7 +53,9 @@ def undelivered_in_words(results: Results) -> str:
     if not size:
         return text
     seconds = _estimate_transfer_time(run, size)
-    return f"{text}: " + (f"one transfer takes at least {in_words(seconds)}" if seconds >= 1 else "rounds take longer")
+    return f"{text}: " + (
+        f"one transfer takes at least {format_duration(seconds)}" if seconds >= 1 else "rounds take longer"
+    )
 
 
 def _get_model_size(results: Results) -> float:
@@ -71,8 +73,8 @@ def _estimate_transfer_time(run: RunSpec, size: float) -> float:
     server_pairs = [(network.server, worker) for worker in network.workers] if network.server else []
     pairs = server_pairs or list(permutations(network.workers, 2))
     times = [
-        round_trip(network, a, b) / 2 + 8 * WIRE_OVERHEAD * size / rate
+        compute_rtt(network, a, b) / 2 + 8 * WIRE_OVERHEAD * size / rate
         for a, b in pairs
-        if a and a != b and (rate := bottleneck(network, a, b))
+        if a and a != b and (rate := get_bottleneck_rate(network, a, b))
     ]
     return min(times, default=0.0)

@@ -6,18 +6,18 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.calibration.unsupported import KEY, asked_for
+from testbed.calibration.unsupported import UNSUPPORTED_KEY, list_packet_level_settings
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 
-def signed(error: float) -> str:
+def format_signed_percent(error: float) -> str:
     """Format a fraction as a signed percentage, such as "+0.4%"."""
     return f"{error:+.1%}"
 
 
-def without_effect(run: RunSpec, folder: Path) -> list[str]:
+def read_ignored_settings(run: RunSpec, folder: Path) -> list[str]:
     """Return the network settings that the simulator ignored in a run, such as ["jitter", "red"].
 
     The list is read from the run directory. Results without it come from a simulator that ignored all such settings.
@@ -25,28 +25,30 @@ def without_effect(run: RunSpec, folder: Path) -> list[str]:
     if ENGINES[run.engine].emulated:
         return []
     try:
-        return list(json.loads((folder / "env.json").read_text())[KEY])
+        return list(json.loads((folder / "env.json").read_text())[UNSUPPORTED_KEY])
     except (OSError, ValueError, KeyError, TypeError):
-        return asked_for(run)
+        return list_packet_level_settings(run)
 
 
-def omissions(results: Results) -> tuple[str, ...]:
+def list_ignored_settings(results: Results) -> tuple[str, ...]:
     """Return the settings that the simulator ignored in at least one finished run."""
     runs = [(results.specs[str(run.algorithm), int(str(run.seed))], str(run.path)) for run in results.done.itertuples()]
-    ignored = [without_effect(run, Path(folder)) for run, folder in runs]
+    ignored = [read_ignored_settings(run, Path(folder)) for run, folder in runs]
     return tuple(dict.fromkeys(setting for settings in ignored for setting in settings))
 
 
-def omissions_in_words(settings: Sequence[str]) -> str:
+def format_ignored_settings(settings: Sequence[str]) -> str:
     """Format a note on ignored settings, or return an empty string if there are none."""
     return f"not simulated: {', '.join(settings)}" if settings else ""
 
 
-def truth_in_words(results: Results) -> str:
+def format_sim_caveat(results: Results) -> str:
     """Describe the calibration error and ignored settings, or return an empty string if no run was simulated."""
     if all(ENGINES[run.engine].emulated for run in results.specs.values()):
         return ""
-    return "; ".join(filter(None, (_describe_calibration(results), omissions_in_words(omissions(results)))))
+    return "; ".join(
+        filter(None, (_describe_calibration(results), format_ignored_settings(list_ignored_settings(results))))
+    )
 
 
 def _describe_calibration(results: Results) -> str:
@@ -65,5 +67,5 @@ def _describe_calibration(results: Results) -> str:
             engine = "virtual" if worst.sim is None else "sim"
             parts.append(f"{quantity} of {worst.label} available only on the {engine} engine")
         else:
-            parts.append(f"{quantity} off by up to {signed(worst.error)}")
+            parts.append(f"{quantity} off by up to {format_signed_percent(worst.error)}")
     return f"Compared with emulation (seed {calibration.seed}): " + ", ".join(parts)

@@ -23,7 +23,7 @@ def scale_resolution(resolution: float, time: float, amount: float) -> float:
     return amount * resolution / time if 0 < time < math.inf and math.isfinite(amount) else 0.0
 
 
-def slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str:
+def find_slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str:
     """Return the algorithm with the longest time to target, using its time limit if censored; "" if there is none.
 
     An algorithm that stopped before another reached the target is skipped, because it might have been faster.
@@ -34,7 +34,7 @@ def slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str:
     return max(candidates, key=lambda label: (ends[label], math.isinf(times[label])), default="")
 
 
-def compare(value: float, base: float, limits: tuple[float, float]) -> Speedup | None:
+def compare_times(value: float, base: float, limits: tuple[float, float]) -> Speedup | None:
     """Return the speedup `base / value` of two times, which is a bound if one of them is censored.
 
     `limits` holds the time limit of each. Return None if both are censored, or if the censored run stopped before the
@@ -44,10 +44,10 @@ def compare(value: float, base: float, limits: tuple[float, float]) -> Speedup |
     if (math.isinf(value) and base > limits[0]) or (math.isinf(base) and not math.isinf(value) and value > limits[1]):
         return None
     value, base = (limit if math.isinf(time) else time for time, limit in zip((value, base), limits, strict=True))
-    return Speedup(times_less(value, base), bound)
+    return Speedup(compute_ratio(value, base), bound)
 
 
-def times_less(value: float, base: float) -> float:
+def compute_ratio(value: float, base: float) -> float:
     """Return `base / value`, or 1 if they are equal, including when both are 0."""
     if value == base:
         return 1.0

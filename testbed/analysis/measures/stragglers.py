@@ -12,69 +12,71 @@ from dataclasses import dataclass
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN
+from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.intervals import union_length
-from testbed.analysis.measures.phases import NO_ENDS, Ends
+from testbed.analysis.measures.phases import NO_END_TIMES, EndTimes
 
-MOST_NAMED = 3
+MAX_LISTED = 3
 """Maximum number of workers listed when there is no dominant straggler."""
-NEGLIGIBLE = 0.01
+MIN_FRACTION = 0.01
 """Fraction of the run time below which waiting is not reported."""
-WAKE_UP = 0.05
+MAX_WAKEUP_LATENCY = 0.05
 """Maximum seconds from a message's arrival to the receiver's wake-up, even in real time on a loaded host."""
 DEADLINE = ""
 """Sentinel worker name for a wait that ended at a deadline."""
 
 
 @dataclass(frozen=True)
-class Waits:
+class StragglerStats:
     """Fractions of the run time lost to stragglers and deadlines, averaged over seeds."""
 
-    shares: dict[str, float]
+    fractions: dict[str, float]
     """Fraction attributed to each worker, in descending order."""
     deadlines: float = 0.0
     """Fraction spent waiting for deadlines that a worker missed."""
 
     @property
     def total(self) -> float:
-        return sum(self.shares.values())
+        return sum(self.fractions.values())
 
     @property
-    def culprit(self) -> str:
+    def straggler(self) -> str:
         """The worker that accounts for more than half of all waiting, or an empty string."""
-        first = next(iter(self.shares), "")
-        return first if first and self.shares[first] > max(NEGLIGIBLE, 0.5 * (self.total + self.deadlines)) else ""
+        first = next(iter(self.fractions), "")
+        return first if first and self.fractions[first] > max(MIN_FRACTION, 0.5 * (self.total + self.deadlines)) else ""
 
 
-def waits_in_words(stats: Waits) -> str:
+def describe_stragglers(stats: StragglerStats) -> str:
     """Describe the main cause of waiting, or return an empty string if waiting is negligible."""
-    if stats.deadlines > max(NEGLIGIBLE, stats.total):
+    if stats.deadlines > max(MIN_FRACTION, stats.total):
         return f"Rounds wait for a deadline {stats.deadlines:.0%} of the time."
-    if stats.total < NEGLIGIBLE:
+    if stats.total < MIN_FRACTION:
         return ""
-    percent = {worker: f"{value:.0%}" for worker, value in stats.shares.items()}
-    if worker := stats.culprit:
+    percent = {worker: f"{value:.0%}" for worker, value in stats.fractions.items()}
+    if worker := stats.straggler:
         return f"Rounds wait for straggler {worker} for {percent[worker]} of the time."
-    largest = [f"{worker} {value}" for worker, value in list(percent.items())[:MOST_NAMED] if value != "0%"]
+    largest = [f"{worker} {value}" for worker, value in list(percent.items())[:MAX_LISTED] if value != "0%"]
     details = f": {', '.join(largest)} of the time" if largest else ""
     return f"Rounds wait for varying stragglers{details}."
 
 
-def waits(spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: Ends = NO_ENDS) -> Waits:
+def analyse_stragglers(
+    spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: EndTimes = NO_END_TIMES
+) -> StragglerStats:
     """Compute the straggler statistics of one algorithm. They are empty if no worker waits for a multi-sender round.
 
     `ends` holds the end times of runs that stopped before `horizon`.
     """
-    by_run = dict(iter(messages.groupby(RUN)))
+    by_run = dict(iter(messages.groupby(RUN_KEY)))
     fractions, num_runs = pd.Series(dtype=float), 0
-    for key, rows in spans.groupby(RUN):
+    for key, rows in spans.groupby(RUN_KEY):
         label, seed = key
         length = ends.get((str(label), int(str(seed))), horizon)
         fractions = fractions.add(_attribute_waits(rows, by_run.get(key, messages.iloc[:0])) / length, fill_value=0.0)
         num_runs += 1
     fractions = (fractions / max(1, num_runs)).sort_index().sort_values(ascending=False, kind="stable")
     by_worker = {str(worker): float(value) for worker, value in fractions.items() if worker != DEADLINE and value > 0}
-    return Waits(by_worker, float(fractions.get(DEADLINE, 0.0)))
+    return StragglerStats(by_worker, float(fractions.get(DEADLINE, 0.0)))
 
 
 def _attribute_waits(spans: pd.DataFrame, messages: pd.DataFrame) -> pd.Series[float]:
@@ -87,7 +89,7 @@ def _attribute_waits(spans: pd.DataFrame, messages: pd.DataFrame) -> pd.Series[f
     return pd.Series(means, dtype=float).groupby(level=0).sum() if means else pd.Series(dtype=float)
 
 
-def awaited_messages(spans: pd.DataFrame, messages: pd.DataFrame) -> pd.DataFrame:
+def find_blocking_messages(spans: pd.DataFrame, messages: pd.DataFrame) -> pd.DataFrame:
     """Return the message that completed each blocking round, with columns source, target, sent and arrived."""
     arrived = _sort_arrivals(messages)
     rounds = _find_blocking_rounds(spans, arrived)
@@ -148,7 +150,7 @@ def _classify_waits(waiting: pd.DataFrame, arrived: pd.DataFrame) -> pd.DataFram
     any_sender = _join_latest(waiting[~has_peer], "end", ["node"], arrived, "arrived", ["target"])
     one_sender = _join_latest(waiting[has_peer], "end", ["node", "peer"], arrived, "arrived", ["target", "source"])
     ended = pd.concat([any_sender, one_sender])
-    in_time = (ended["arrived"] >= ended["start"]) & (ended["arrived"] >= ended["end"] - WAKE_UP)
+    in_time = (ended["arrived"] >= ended["start"]) & (ended["arrived"] >= ended["end"] - MAX_WAKEUP_LATENCY)
     straggler = ended["source"].where(ended["before"].notna()).where(in_time, DEADLINE)
     since = ended["before"].where(in_time, ended["latest"])
     return pd.DataFrame({"waiter": ended["node"], "since": since, "until": ended["end"], "straggler": straggler})

@@ -14,44 +14,44 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.measures.bootstrap import interval, mean, median, ratio_interval, sample_median
-from testbed.analysis.measures.curves import RUN, deciding_steps, reject_harder_targets
-from testbed.analysis.measures.energy import energy_until
+from testbed.analysis.measures.bootstrap import compute_interval, compute_ratio_interval, mean, median, sample_median
+from testbed.analysis.measures.curves import RUN_KEY, compute_target_scores, reject_harder_targets
+from testbed.analysis.measures.energy import compute_energy
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
-from testbed.analysis.measures.phases import phase_shares
-from testbed.analysis.measures.replicas import Replicas, ScoreOutcome, compare_scores, replicas_at_the_end
-from testbed.analysis.measures.run_status import degraded_in_words, lost_in_words, unfinished
-from testbed.analysis.measures.sanity_checks import undelivered_in_words
-from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
-from testbed.analysis.measures.speedup import Speedup, compare, scale_resolution, slowest, times_less
+from testbed.analysis.measures.phases import compute_mean_phases
+from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome, compare_scores, summarise_replicas
+from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, list_unfinished
+from testbed.analysis.measures.sanity_checks import format_delivery_warning
+from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
+from testbed.analysis.measures.speedup import Speedup, compare_times, compute_ratio, find_slowest, scale_resolution
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded
 from testbed.record.results import Results
-from testbed.record.scale_error import ScaleError
+from testbed.record.scale_error import ScaleEstimate
 from testbed.record.tables import EXIT_CODE
 from testbed.spec.horizon import CONSENSUS, Horizon
 from testbed.spec.metric import METRICS, Metric
 
 
 @dataclass(frozen=True)
-class Spread:
+class Estimate:
     """A median or mean over seeds with its range or confidence interval (see `interval`). Infinite if censored."""
 
-    middle: float
+    value: float
     low: float
     high: float
 
 
 @dataclass(frozen=True)
-class EnergyUsed:
+class EnergyUsage:
     """Energy in joules, summed over all hosts with a power model."""
 
-    to_target: Spread
+    to_target: Estimate
     """Median energy to target, with its interval."""
     by_seed: dict[int, float]
     """Energy to target of each seed."""
-    whole: float
+    total: float
     """Median energy of a complete run."""
     resolution: float = 0.0
     """Joules used in one evaluation interval."""
@@ -66,7 +66,7 @@ class AlgorithmSummary:
     """Number of finished runs."""
     reached: int
     """Number of finished runs that reached the target."""
-    time: Spread
+    time: Estimate
     """Median time to target in seconds, with its interval."""
     times: dict[int, float]
     """Time to target of each seed."""
@@ -80,15 +80,15 @@ class AlgorithmSummary:
     """Median rounds to target, as counted by the algorithm. None if at least half of the runs missed the target."""
     samples: float | None
     """Median samples to target, summed over workers."""
-    final: Spread | None
+    final: Estimate | None
     """Mean final score, with its interval."""
-    replicas: Replicas | None
+    replicas: ReplicaStats | None
     """Final replica statistics of a decentralised algorithm."""
-    shares: dict[str, float] | None
+    phase_fractions: dict[str, float] | None
     """Mean fraction of worker time in each phase (see `testbed.analysis.measures.phases`). Sums to 1."""
-    energy: EnergyUsed | None = None
+    energy: EnergyUsage | None = None
     """Energy usage. None without a power model."""
-    epoch: Spread | None = None
+    epoch: Estimate | None = None
     """Median seconds per epoch, with its interval. None if the dataset size was not recorded."""
     epochs: Mapping[int, float] = field(default_factory=dict)
     """Seconds per epoch of each seed."""
@@ -121,31 +121,31 @@ class Summary:
     """Reference algorithm for speedups. Empty if no run has finished."""
     algorithms: tuple[AlgorithmSummary, ...]
     """Per-algorithm statistics, sorted by time to target and then by final score, with controls last."""
-    lost: tuple[str, ...]
+    excluded: tuple[str, ...]
     """Descriptions of excluded runs, such as "fedavg seed 2: failed: ..."."""
     degraded: tuple[str, ...]
     """Descriptions of degraded runs, which are included in the statistics."""
     runs: int
     """Total number of runs, including excluded ones."""
-    ends: Mapping[str, float] = field(default_factory=dict)
+    end_times: Mapping[str, float] = field(default_factory=dict)
     """End time in seconds of each algorithm's last run. Empty unless runs can stop early."""
-    finished: Mapping[str, float] = field(default_factory=dict)
+    completion_times: Mapping[str, float] = field(default_factory=dict)
     """Median completion time in seconds of each entry that runs programs, in ascending order."""
     unfinished: tuple[str, ...] = ()
     """Algorithms that have yet to run and may still change the ranking."""
-    truth: str = ""
+    sim_caveat: str = ""
     """Note on the accuracy of the simulation. Empty if no run was simulated."""
-    unlike: tuple[str, ...] = ()
+    version_warnings: tuple[str, ...] = ()
     """Warnings about runs produced by a different code version."""
-    undelivered: str = ""
+    delivery_warning: str = ""
     """Warning about algorithms that never delivered a model, or an empty string."""
-    left_out: tuple[str, ...] = ()
+    ignored_settings: tuple[str, ...] = ()
     """Network settings that the simulator ignored, as named in experiment files."""
     score: str = CONSENSUS
     """Scoring mode used to rank decentralised algorithms."""
     sustain: int = 1
     """The number of consecutive evaluations that must meet the target."""
-    scale_errors: Mapping[str, ScaleError] = field(default_factory=dict)
+    scale_errors: Mapping[str, ScaleEstimate] = field(default_factory=dict)
     """The estimated error of `workload.scale` for each scaled algorithm."""
     degraded_counts: Mapping[str, int] = field(default_factory=dict)
     """The number of degraded runs of each algorithm."""
@@ -165,8 +165,8 @@ class Summary:
             baseline=rename(self.baseline),
             algorithms=tuple(replace(result, algorithm=rename(result.algorithm)) for result in self.algorithms),
             unfinished=tuple(map(rename, self.unfinished)),
-            ends={rename(label): time for label, time in self.ends.items()},
-            finished={rename(label): time for label, time in self.finished.items()},
+            end_times={rename(label): time for label, time in self.end_times.items()},
+            completion_times={rename(label): time for label, time in self.completion_times.items()},
         )
 
     @property
@@ -182,12 +182,12 @@ class Summary:
     @property
     def goal(self) -> str:
         """The formatted target, such as "80 %" or "loss 0.5"."""
-        return self.metric.goal(self.target)
+        return self.metric.format_target(self.target)
 
     @property
     def short_goal(self) -> str:
         """The formatted target without the metric name, such as "80 %" or "0.5"."""
-        return self.metric.shown(self.target)
+        return self.metric.format_value(self.target)
 
 
 def summarise(results: Results, baseline: str | None = None) -> Summary:
@@ -204,8 +204,8 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
     settings = _get_common_horizon(results)
     metric, target, horizon = METRICS[settings.metric], settings.target, settings.time
     reject_harder_targets(results, [target])
-    steps = deciding_steps(results)
-    limits, sent = time_limits(results, horizon), crossing(results)
+    steps = compute_target_scores(results)
+    limits, sent = get_time_limits(results, horizon), get_network_messages(results)
     unranked = [
         _summarise_algorithm(results, str(label), steps, per_run, sent, limits[str(label)])
         for label, per_run in milestones(results, steps=steps).groupby("algorithm", sort=False)
@@ -217,58 +217,62 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         metric=metric,
         target=target,
         horizon=horizon,
-        resolution=max(time_resolution(results, label) for label, _ in results.specs),
+        resolution=max(get_time_resolution(results, label) for label, _ in results.specs),
         baseline="" if base is None else base.algorithm,
         algorithms=tuple(
-            replace(result, speedup=None if base is None or result.control else faster(result, base))
+            replace(result, speedup=None if base is None or result.control else compute_speedup(result, base))
             for result in ranked
         ),
-        lost=tuple(lost_in_words(results)),
-        unfinished=tuple(label for label in unfinished(results) if label not in results.controls),
-        degraded=tuple(degraded_in_words(results)),
+        excluded=tuple(describe_excluded_runs(results)),
+        unfinished=tuple(label for label in list_unfinished(results) if label not in results.controls),
+        degraded=tuple(describe_degraded_runs(results)),
         runs=len(results.runs),
-        ends=_get_end_times(results),
-        finished=_compute_completion_times(results),
-        truth=truth_in_words(results),
-        unlike=results.unlike,
+        end_times=_get_end_times(results),
+        completion_times=_compute_completion_times(results),
+        sim_caveat=format_sim_caveat(results),
+        version_warnings=results.unlike,
         scale_errors=collect_scale_errors(results),
         payload_warnings=tuple(list_payload_warnings(results)),
         degraded_counts=count_degraded(results),
-        undelivered=undelivered_in_words(results),
-        left_out=omissions(results),
+        delivery_warning=format_delivery_warning(results),
+        ignored_settings=list_ignored_settings(results),
         score=settings.score,
         sustain=settings.sustain,
         display_names=get_display_names(results),
     )
 
 
-def faster(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
+def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
     """Return the speedup of `result` over `base` in time to target, or None if it is undetermined.
 
     Runs are paired if both algorithms have the same seeds.
     """
-    speedup = compare(result.time.middle, base.time.middle, (result.limit, base.limit))
-    return speedup if speedup is None or speedup.bound else replace(speedup, interval=speedup_interval(result, base))
+    speedup = compare_times(result.time.value, base.time.value, (result.limit, base.limit))
+    return (
+        speedup
+        if speedup is None or speedup.bound
+        else replace(speedup, interval=compute_speedup_interval(result, base))
+    )
 
 
-def speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
+def compute_speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
     """Return the 95% confidence interval of the speedup of `result` over `base`, or None for a single seed."""
     censored_at = result.censored_at, base.censored_at
     return _compute_ci(result.times, base.times, censored_at, (result.resolution, base.resolution))
 
 
-def thriftier(result: EnergyUsed, base: EnergyUsed) -> Speedup:
+def compute_energy_ratio(result: EnergyUsage, base: EnergyUsage) -> Speedup:
     """Return the energy to target of `base` divided by that of `result`. Both medians must be finite."""
-    factor = times_less(result.to_target.middle, base.to_target.middle)
+    factor = compute_ratio(result.to_target.value, base.to_target.value)
     resolution = result.resolution, base.resolution
     return Speedup(factor, interval=_compute_ci(result.by_seed, base.by_seed, resolution=resolution))
 
 
-def quicker(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
+def compute_epoch_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
     """Return the speedup of `result` over `base` in time per epoch, or None if either time is unknown."""
     if result.epoch is None or base.epoch is None:
         return None
-    return Speedup(base.epoch.middle / result.epoch.middle, interval=_compute_ci(result.epochs, base.epochs))
+    return Speedup(base.epoch.value / result.epoch.value, interval=_compute_ci(result.epochs, base.epochs))
 
 
 def _compute_ci(
@@ -284,7 +288,7 @@ def _compute_ci(
         return 1.0, 1.0
     samples = [[by_seed[seed] for seed in sorted(by_seed)] for by_seed in (values, others)]
     paired = values.keys() == others.keys()
-    return ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
+    return compute_ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
 
 
 def _get_end_times(results: Results) -> dict[str, float]:
@@ -295,7 +299,7 @@ def _get_end_times(results: Results) -> dict[str, float]:
     return latest
 
 
-def time_limits(results: Results, horizon: float) -> dict[str, float]:
+def get_time_limits(results: Results, horizon: float) -> dict[str, float]:
     """Return each algorithm's time limit in seconds: the horizon, or the end of its last run if that is earlier."""
     ends = _get_end_times(results)
     return {
@@ -304,30 +308,30 @@ def time_limits(results: Results, horizon: float) -> dict[str, float]:
     }
 
 
-def time_resolution(results: Results, label: str) -> float:
+def get_time_resolution(results: Results, label: str) -> float:
     """Return an algorithm's evaluation interval in seconds; 0 for programs, which report their own times."""
     runs = (run for (name, _), run in results.specs.items() if name == label and not run.algorithm.programs)
     return max((run.horizon.evaluate_every for run in runs), default=0.0)
 
 
-def censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> float:
+def get_censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> float:
     """Return the earliest end, in seconds, among the `runs` (rows of `milestones`) that missed the target."""
-    missed = runs[runs["time"] == math.inf][RUN].itertuples(index=False, name=None)
+    missed = runs[runs["time"] == math.inf][RUN_KEY].itertuples(index=False, name=None)
     unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # a crossing may have begun by then
     return max(0.0, min([horizon, *(results.ends.get(run, horizon) for run in missed)]) - unconfirmed)
 
 
 def _compute_completion_times(results: Results) -> dict[str, float]:
     """Return the median exit time of the last program for each label, in ascending order."""
-    exit_times = results.notes[results.notes["name"] == EXIT_CODE].groupby(RUN)["time"].max()
+    exit_times = results.notes[results.notes["name"] == EXIT_CODE].groupby(RUN_KEY)["time"].max()
     medians = {str(label): sample_median(times) for label, times in exit_times.groupby("algorithm")}
     return dict(sorted(medians.items(), key=lambda item: item[1]))
 
 
-def spread(values: Sequence[float], kind: str = "median") -> Spread:
+def compute_estimate(values: Sequence[float], kind: str = "median") -> Estimate:
     """Compute the median or mean of `values` and its interval."""
     statistic = mean if kind == "mean" else median
-    return Spread(float(statistic(np.array([values], np.float64))[0]), *interval(values, statistic))
+    return Estimate(float(statistic(np.array([values], np.float64))[0]), *compute_interval(values, statistic))
 
 
 def _get_common_horizon(results: Results) -> Horizon:
@@ -340,8 +344,8 @@ def _get_common_horizon(results: Results) -> Horizon:
 
 
 def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, float, str]:
-    final = result.final.middle if result.final else metric.if_missing
-    return result.control, result.time.middle, -final if metric.rises else final, result.algorithm
+    final = result.final.value if result.final else metric.worst_value
+    return result.control, result.time.value, -final if metric.higher_is_better else final, result.algorithm
 
 
 def _summarise_algorithm(
@@ -360,24 +364,26 @@ def _summarise_algorithm(
         algorithm=label,
         seeds=len(times),
         reached=sum(map(math.isfinite, times.values())),
-        time=spread([*times.values()]),
+        time=compute_estimate([*times.values()]),
         times=times,
         speedup=None,
         payload=None if messages.empty else _finite_median(total),  # None means not recorded
         payload_to_target=_finite_median(per_run["bytes"]),
         rounds=_finite_median(per_run["rounds"]),
         samples=_finite_median(per_run["samples"]),
-        final=None if final.empty else spread([float(value) for value in final], "mean"),
-        replicas=replicas_at_the_end(evaluated, metric),
-        shares=phase_shares(results.spans[results.spans["algorithm"] == label], messages, horizon, results.ends),
+        final=None if final.empty else compute_estimate([float(value) for value in final], "mean"),
+        replicas=summarise_replicas(evaluated, metric),
+        phase_fractions=compute_mean_phases(
+            results.spans[results.spans["algorithm"] == label], messages, horizon, results.ends
+        ),
         energy=_summarise_energy(results, label, per_run, horizon),
-        epoch=None if epochs.empty else spread(epochs.tolist()),
+        epoch=None if epochs.empty else compute_estimate(epochs.tolist()),
         epochs=epochs.to_dict(),
         limit=limit,
         control=label in results.controls,
         scores=compare_scores(evaluated, results.horizon),
-        censored_at=censoring_time(results, per_run, horizon),
-        resolution=time_resolution(results, label),
+        censored_at=get_censoring_time(results, per_run, horizon),
+        resolution=get_time_resolution(results, label),
     )
 
 
@@ -387,16 +393,18 @@ def _finite_median(values: pd.Series[float]) -> float | None:
     return value if math.isfinite(value) else None
 
 
-def _summarise_energy(results: Results, label: str, per_run: pd.DataFrame, horizon: float) -> EnergyUsed | None:
+def _summarise_energy(results: Results, label: str, per_run: pd.DataFrame, horizon: float) -> EnergyUsage | None:
     """Summarise an algorithm's energy usage, or return None without a power model."""
     if ENERGY not in per_run:
         return None
     by_seed = dict(zip(per_run["seed"], per_run[ENERGY], strict=True))
     ends = results.ends
-    totals = [float(energy_until(results, label, seed, [ends.get((label, seed), horizon)])[0]) for seed in by_seed]
-    to_target = spread([*by_seed.values()])
-    resolution = scale_resolution(time_resolution(results, label), spread([*per_run["time"]]).middle, to_target.middle)
-    return EnergyUsed(to_target, by_seed, spread(totals).middle, resolution)
+    totals = [float(compute_energy(results, label, seed, [ends.get((label, seed), horizon)])[0]) for seed in by_seed]
+    to_target = compute_estimate([*by_seed.values()])
+    resolution = scale_resolution(
+        get_time_resolution(results, label), compute_estimate([*per_run["time"]]).value, to_target.value
+    )
+    return EnergyUsage(to_target, by_seed, compute_estimate(totals).value, resolution)
 
 
 def _select_baseline(ranked: Sequence[AlgorithmSummary], name: str | None) -> AlgorithmSummary | None:
@@ -404,8 +412,8 @@ def _select_baseline(ranked: Sequence[AlgorithmSummary], name: str | None) -> Al
     if not ranked:
         return None
     if name is None:
-        times = {result.algorithm: result.time.middle for result in reversed(ranked)}  # the lowest rank wins ties
-        name = slowest(times, {result.algorithm: result.limit for result in ranked})
+        times = {result.algorithm: result.time.value for result in reversed(ranked)}  # the lowest rank wins ties
+        name = find_slowest(times, {result.algorithm: result.limit for result in ranked})
     for result in ranked:
         if result.algorithm == name:
             return result

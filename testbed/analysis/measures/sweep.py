@@ -9,14 +9,14 @@ from dataclasses import astuple, dataclass, replace
 
 import pandas as pd
 
-from testbed.analysis.measures.link_speed import SpeedCurve, speed_curves
-from testbed.analysis.measures.sim_caveats import omissions_in_words
-from testbed.analysis.measures.speedup import times_less
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary, speedup_interval, summarise
+from testbed.analysis.measures.link_speed import BandwidthCurve, build_bandwidth_curves
+from testbed.analysis.measures.sim_caveats import format_ignored_settings
+from testbed.analysis.measures.speedup import compute_ratio
+from testbed.analysis.measures.summary import AlgorithmSummary, Summary, compute_speedup_interval, summarise
 from testbed.analysis.measures.timing_caveats import format_caveats
 from testbed.record.results import Results
 
-Values = Mapping[str, str]
+AxisValues = Mapping[str, str]
 """Value of each matrix axis, such as {"bandwidth": "5 Mbit/s"}."""
 
 
@@ -24,33 +24,35 @@ COLUMNS = (
     "algorithm", "runs", "reached", "time", "low", "high", "horizon", "faster", "final", "lr", "left_out", "epoch",
 )  # fmt: skip
 """Columns of the sweep frame that follow the matrix axes."""
-ENERGY = ("joules", "joules_low", "joules_high")
+ENERGY_COLUMNS = ("joules", "joules_low", "joules_high")
 """Additional columns for experiments with a power model."""
-SCORING = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
+SCORE_COLUMNS = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
 """Scoring columns. All but the first are empty unless the algorithm is decentralised."""
-DEGRADED = "degraded"
+DEGRADED_COLUMN = "degraded"
 """The column with the number of degraded runs."""
 
 
-def axis_column(axis: str, reserved: Collection[str] = (*COLUMNS, *ENERGY, *SCORING, DEGRADED)) -> str:
+def get_axis_column(
+    axis: str, reserved: Collection[str] = (*COLUMNS, *ENERGY_COLUMNS, *SCORE_COLUMNS, DEGRADED_COLUMN)
+) -> str:
     """Return the column name of a matrix axis, adding a suffix if it collides with a reserved name."""
     return f"{axis}_matrix" if axis in reserved else axis
 
 
-MANY = 10
+MAX_ALGORITHMS_SHOWN = 10
 """Maximum number of algorithms shown individually. Larger sweeps show only the winners."""
 
 
 @dataclass(frozen=True)
-class Swept:
+class SweepSummary:
     """Summaries of the combinations of a sweep, in matrix order."""
 
     name: str
-    parts: tuple[tuple[Values, Summary], ...]
+    parts: tuple[tuple[AxisValues, Summary], ...]
     """Axis values and summary of each combination that has a finished run."""
-    rates: tuple[Mapping[str, float], ...] = ()
+    learning_rates: tuple[Mapping[str, float], ...] = ()
     """Learning rate of each algorithm, per combination."""
-    speeds: tuple[SpeedCurve, ...] = ()
+    bandwidth_curves: tuple[BandwidthCurve, ...] = ()
     """Compute utilisation curves. Empty unless this is a bandwidth sweep over a fixed number of rounds."""
 
     @property
@@ -58,12 +60,14 @@ class Swept:
         """Display name of each algorithm label."""
         return {label: name for _, summary in self.parts for label, name in summary.display_names.items()}
 
-    def with_display_names(self) -> Swept:
+    def with_display_names(self) -> SweepSummary:
         """Return a copy for titles and captions, with labels replaced by display names in `parts` and `speeds`."""
         names = self.display_names
         parts = [(values, replace(summary, display_names=names).with_display_names()) for values, summary in self.parts]
-        curves = [replace(curve, algorithm=names.get(curve.algorithm, curve.algorithm)) for curve in self.speeds]
-        return replace(self, parts=tuple(parts), speeds=tuple(curves))
+        curves = [
+            replace(curve, algorithm=names.get(curve.algorithm, curve.algorithm)) for curve in self.bandwidth_curves
+        ]
+        return replace(self, parts=tuple(parts), bandwidth_curves=tuple(curves))
 
     @property
     def axes(self) -> dict[str, list[str]]:
@@ -77,15 +81,15 @@ class Swept:
         return goals.pop() if len(goals) == 1 else "the target"
 
     @property
-    def crowded(self) -> bool:
+    def winners_only(self) -> bool:
         """Whether there are too many algorithms to show, or tuning selected a different subset for each combination."""
         count = len(self.algorithms)
-        return count > MANY or all(len(summary.algorithms) < count for _, summary in self.parts)
+        return count > MAX_ALGORITHMS_SHOWN or all(len(summary.algorithms) < count for _, summary in self.parts)
 
     @property
     def algorithms(self) -> list[str]:
         """All algorithms, most wins first."""
-        wins = Counter(winner(summary) for _, summary in self.parts)
+        wins = Counter(find_winner(summary) for _, summary in self.parts)
         labels = sorted({result.algorithm for _, summary in self.parts for result in summary.algorithms})
         return sorted(labels, key=lambda label: (label in self.controls, -wins[label]))
 
@@ -95,11 +99,13 @@ class Swept:
         return {result.algorithm for _, summary in self.parts for result in summary.algorithms if result.control}
 
     @property
-    def truth(self) -> str:
+    def sim_caveat(self) -> str:
         """Note on the limitations of the simulation. Empty if no run was simulated."""
-        settings = dict.fromkeys(setting for _, summary in self.parts for setting in summary.left_out)
-        simulated = any(summary.truth for _, summary in self.parts)
-        return "; ".join(filter(None, ["Simulated times", omissions_in_words(list(settings))])) if simulated else ""
+        settings = dict.fromkeys(setting for _, summary in self.parts for setting in summary.ignored_settings)
+        simulated = any(summary.sim_caveat for _, summary in self.parts)
+        return (
+            "; ".join(filter(None, ["Simulated times", format_ignored_settings(list(settings))])) if simulated else ""
+        )
 
     @property
     def caveats(self) -> list[str]:
@@ -112,7 +118,7 @@ class Swept:
         payload = dict.fromkeys(line for _, summary in self.parts for line in summary.payload_warnings)
         return [*format_caveats(degraded, errors), *payload]
 
-    def frame(self) -> pd.DataFrame:
+    def to_frame(self) -> pd.DataFrame:
         """Return a frame with one row per combination and algorithm.
 
         `time` is the median time to target in seconds (infinite if censored), `faster` the speedup over the best other
@@ -120,82 +126,82 @@ class Swept:
         power model, `joules` is the energy to target.
         """
         rows = []
-        for (values, summary), rates in zip(self.parts, self.rates or ({},) * len(self.parts), strict=True):
-            times = {result.algorithm: result.time.middle for result in summary.ranked}
-            axes = {axis_column(axis): value for axis, value in values.items()}
+        for (values, summary), rates in zip(self.parts, self.learning_rates or ({},) * len(self.parts), strict=True):
+            times = {result.algorithm: result.time.value for result in summary.ranked}
+            axes = {get_axis_column(axis): value for axis, value in values.items()}
             for result in summary.algorithms:
                 others = [time for label, time in times.items() if label != result.algorithm and not result.control]
                 row = (
                     result.algorithm, result.seeds, result.reached, *astuple(result.time),
-                    summary.horizon, _finite_ratio(result.time.middle, min(others, default=math.inf)),
-                    None if result.final is None else result.final.middle, rates.get(result.algorithm),
-                    ", ".join(summary.left_out), result.epoch and result.epoch.middle,
+                    summary.horizon, _finite_ratio(result.time.value, min(others, default=math.inf)),
+                    None if result.final is None else result.final.value, rates.get(result.algorithm),
+                    ", ".join(summary.ignored_settings), result.epoch and result.epoch.value,
                 )  # fmt: skip
                 energy = result.energy and result.energy.to_target
-                joules = dict(zip(ENERGY, astuple(energy), strict=True)) if energy else {}
+                joules = dict(zip(ENERGY_COLUMNS, astuple(energy), strict=True)) if energy else {}
                 extra = _build_score_columns(result, summary)
-                extra[DEGRADED] = summary.degraded_counts.get(result.algorithm, 0)
+                extra[DEGRADED_COLUMN] = summary.degraded_counts.get(result.algorithm, 0)
                 rows.append(axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra)
         return pd.DataFrame(rows)
 
 
 def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str, object]:
-    columns: dict[str, object] = dict.fromkeys(SCORING, math.nan)
+    columns: dict[str, object] = dict.fromkeys(SCORE_COLUMNS, math.nan)
     for score, outcome in result.scores.items():
         columns |= {f"time_{score}": outcome.time, f"final_{score}": outcome.final}
     return columns | {"is_control": result.control, "deciding_score": summary.score if result.scores else ""}
 
 
-def clearly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
+def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
     """Return whether the 95% confidence interval of the speedup of `result` over `other` is entirely above 1.
 
     The medians must also differ by more than `resolution` seconds. With a single seed there is no interval, so the
     observed times are compared and the caller must report that the variance is unknown.
     """
-    if math.isinf(other.time.middle) and other.limit < result.time.middle:
+    if math.isinf(other.time.value) and other.limit < result.time.value:
         return False
-    interval = speedup_interval(result, other)
+    interval = compute_speedup_interval(result, other)
     significant = interval[0] > 1 if interval else result.time.high < other.time.low
-    return significant and other.time.middle - result.time.middle > resolution
+    return significant and other.time.value - result.time.value > resolution
 
 
-def leaders(summary: Summary) -> list[AlgorithmSummary]:
+def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
     """Return the fastest algorithm and those not significantly slower, or an empty list if all miss the target."""
     if not summary.ranked:
         return []
     first, *others = summary.ranked
-    if math.isinf(first.time.middle):
+    if math.isinf(first.time.value):
         return []
-    return [first, *(other for other in others if not clearly_faster(first, other, summary.resolution))]
+    return [first, *(other for other in others if not is_significantly_faster(first, other, summary.resolution))]
 
 
-def ahead_in(sweep: Swept) -> dict[str, list[Values]]:
+def group_by_leader(sweep: SweepSummary) -> dict[str, list[AxisValues]]:
     """Map each algorithm to the combinations in which it is a leader, sorted by descending count."""
-    leads: dict[str, list[Values]] = {}
+    leads: dict[str, list[AxisValues]] = {}
     for values, summary in sweep.parts:
-        for result in leaders(summary):
+        for result in find_leaders(summary):
             leads.setdefault(result.algorithm, []).append(values)
     return dict(sorted(leads.items(), key=lambda item: -len(item[1])))
 
 
-def winner(summary: Summary) -> str:
+def find_winner(summary: Summary) -> str:
     """Return the algorithm that is significantly faster than all others, or an empty string."""
-    best = leaders(summary)
+    best = find_leaders(summary)
     return best[0].algorithm if len(best) == 1 and not summary.unfinished else ""
 
 
 def _finite_ratio(time: float, other: float) -> float:
     """Return `other / time`, or NaN if either is infinite."""
-    return times_less(time, other) if math.isfinite(time) and math.isfinite(other) else math.nan
+    return compute_ratio(time, other) if math.isfinite(time) and math.isfinite(other) else math.nan
 
 
-def summarise_sweep(name: str, parts: Iterable[tuple[Values, Results]]) -> Swept:
+def summarise_sweep(name: str, parts: Iterable[tuple[AxisValues, Results]]) -> SweepSummary:
     """Summarise the combinations of a sweep, each of which has a finished run."""
-    return swept_of(name, [(values, results, summarise(results)) for values, results in parts])
+    return build_sweep_summary(name, [(values, results, summarise(results)) for values, results in parts])
 
 
-def swept_of(name: str, parts: Sequence[tuple[Values, Results, Summary]]) -> Swept:
+def build_sweep_summary(name: str, parts: Sequence[tuple[AxisValues, Results, Summary]]) -> SweepSummary:
     """Combine existing summaries into a sweep. A single experiment is a sweep with one combination."""
     rates = [{label: run.workload.lr for (label, _), run in results.specs.items()} for _, results, _ in parts]
-    speeds = speed_curves([(values, results) for values, results, _ in parts])
-    return Swept(name, tuple((values, summary) for values, _, summary in parts), tuple(rates), speeds)
+    speeds = build_bandwidth_curves([(values, results) for values, results, _ in parts])
+    return SweepSummary(name, tuple((values, summary) for values, _, summary in parts), tuple(rates), speeds)

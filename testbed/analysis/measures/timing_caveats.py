@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from testbed.record.results import Results
-from testbed.record.scale_error import ScaleError, format_scale_warning
+from testbed.record.scale_error import ScaleEstimate, format_scale_warning
 
-NOT_ESTIMATED = ScaleError(unknown="run testbed report with the experiment file to estimate it")
+NOT_ESTIMATED = ScaleEstimate(unknown="run testbed report with the experiment file to estimate it")
 
 
-def collect_scale_errors(results: Results) -> dict[str, ScaleError]:
+def collect_scale_errors(results: Results) -> dict[str, ScaleEstimate]:
     """Return the estimate for each scaled algorithm that has a finished run and communicates, by label."""
     done = set(results.done["algorithm"]) - set(results.controls)
     return {
@@ -26,7 +26,7 @@ def count_degraded(results: Results) -> dict[str, int]:
     return {str(label): sum(map(bool, reasons)) for label, reasons in groups}
 
 
-def format_caveats(degraded: Sequence[str], scale_errors: Mapping[str, ScaleError]) -> list[str]:
+def format_caveats(degraded: Sequence[str], scale_errors: Mapping[str, ScaleEstimate]) -> list[str]:
     """Format at most one warning for degraded runs and one for scaling errors."""
     others = f" (and {len(degraded) - 1} more)" if degraded[1:] else ""
     lines = [f"Degraded: {degraded[0]}{others}" if degraded else "", format_scale_warning(scale_errors)]

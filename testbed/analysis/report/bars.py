@@ -12,29 +12,29 @@ from testbed.analysis.exports import comparison_frame
 from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.phases import PHASES
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.report.plotly_helpers import Chart, chart, colours, escaped
-from testbed.analysis.text.explanation import without_messages
-from testbed.analysis.text.headline import factor_range
+from testbed.analysis.report.plotly_helpers import Chart, build_figure, escape, get_line_styles
+from testbed.analysis.text.explanation import drop_messages
+from testbed.analysis.text.headline import format_speedup_interval
 from testbed.record.results import Results
 
-STRENGTH = dict(zip(PHASES, (1.0, 0.5, 0.15), strict=True))
+PHASE_OPACITY = dict(zip(PHASES, (1.0, 0.5, 0.15), strict=True))
 """Bar opacity for the compute, transfer and wait phases."""
 
 
-def speedup_chart(results: Results, summary: Summary) -> Chart | None:
+def plot_speedups(results: Results, summary: Summary) -> Chart | None:
     """Plot speedups with confidence intervals, fastest first. Return None if there is nothing to compare."""
-    frame = comparison_frame(without_messages(results), summary.baseline)
+    frame = comparison_frame(drop_messages(results), summary.baseline)
     rows = frame[(frame["quantity"] == "time") & frame["factor"].notna() & (frame["factor"] > 0)]
     finite = [value for value in rows[["factor", "factor_high"]].to_numpy(float).ravel() if math.isfinite(value)]
     if len(rows) < 2 or not rows["factor"].map(math.isfinite).all():
         return None
     x_max = 1.05 * max(finite)
     order = [result.algorithm for result in summary.algorithms if result.algorithm in set(rows["algorithm"])]
-    names, styles, by_label = summary.display_names, colours(results), dict(list(rows.groupby("algorithm")))
+    names, styles, by_label = summary.display_names, get_line_styles(results), dict(list(rows.groupby("algorithm")))
     traces = [_build_bar(by_label[label].iloc[0], names[label], styles[label][0], x_max) for label in order]
-    figure = chart(
+    figure = build_figure(
         traces, 90 + 30 * len(order), margin={"l": 12, "r": 24, "t": 12, "b": 44},
-        xaxis={"title": {"text": f"speedup over {escaped(names[summary.baseline])}"}, "range": [0, x_max]},
+        xaxis={"title": {"text": f"speedup over {escape(names[summary.baseline])}"}, "range": [0, x_max]},
         yaxis={"automargin": True, "autorange": "reversed", "ticksuffix": " "},
         shapes=[{"type": "line", "yref": "paper", "y0": 0, "y1": 1, "x0": 1, "x1": 1, "line": {"width": 1}}],
     )  # fmt: skip
@@ -50,11 +50,11 @@ def speedup_chart(results: Results, summary: Summary) -> Chart | None:
 def _build_bar(row: pd.Series[Any], name: str, colour: str, x_max: float) -> go.Bar:
     factor, low, high = (float(row[key]) for key in ("factor", "factor_low", "factor_high"))
     error: dict[str, Any] = {"visible": False}
-    hover = f"{factor:.2f}x{factor_range(low, high)}"
+    hover = f"{factor:.2f}x{format_speedup_interval(low, high)}"
     if low != high and row["seeds"] > 1:
         upper = min(high, x_max)
         error = {"type": "data", "symmetric": False, "array": [upper - factor], "arrayminus": [factor - low]}
-    name = f"{escaped(name)}  {factor:.2f}x"
+    name = f"{escape(name)}  {factor:.2f}x"
     return go.Bar(
         x=[factor], y=[name], orientation="h", marker={"color": colour, "opacity": 0.75}, error_x=error,
         legendgroup=str(row["algorithm"]), name=name, customdata=[hover], hovertemplate="%{customdata}",
@@ -62,29 +62,29 @@ def _build_bar(row: pd.Series[Any], name: str, colour: str, x_max: float) -> go.
     )  # fmt: skip
 
 
-def time_chart(fractions: pd.DataFrame, results: Results, summary: Summary) -> Chart | None:
+def plot_time_breakdown(fractions: pd.DataFrame, results: Results, summary: Summary) -> Chart | None:
     """Plot a stacked bar per worker, grouped by algorithm. `fractions` is from `compute_worker_breakdown`."""
     order = [result.algorithm for result in summary.algorithms if result.algorithm in set(fractions["algorithm"])]
     if not order:
         return None
-    titles = {label: escaped(summary.display_names[label]) for label in order}
+    titles = {label: escape(summary.display_names[label]) for label in order}
     traces, max_workers = [], int(fractions["algorithm"].value_counts().max())
     for group, label in enumerate(order):
         rows = fractions[fractions["algorithm"] == label]
         thickness = 0.8 / len(rows)
         positions = [group - 0.4 + thickness * (rank + 0.5) for rank in range(len(rows))]
-        names = [escaped(str(name)) for name in rows["node"]]
+        names = [escape(str(name)) for name in rows["node"]]
         for phase in PHASES:
             traces.append(
                 go.Bar(
                     x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
-                    orientation="h", marker={"color": colours(results)[label][0], "opacity": STRENGTH[phase]},
+                    orientation="h", marker={"color": get_line_styles(results)[label][0], "opacity": PHASE_OPACITY[phase]},
                     customdata=names, legendgroup=label, name=titles[label],
                     hovertemplate=f"%{{customdata}}: {phase} %{{x:.1%}}",
                 )
             )  # fmt: skip
     axis = {"tickvals": list(range(len(order))), "ticktext": [f"{titles[label]} " for label in order]}
-    figure = chart(
+    figure = build_figure(
         traces, 60 + len(order) * min(64, max(26, 6 * max_workers)), barmode="stack",
         margin={"l": 12, "r": 24, "t": 12, "b": 44},
         xaxis={"tickformat": ".0%", "range": [0, 1], "title": {"text": "fraction of the run"}},

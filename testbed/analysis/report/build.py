@@ -19,34 +19,34 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 from plotly.offline import get_plotlyjs
 
-from testbed.analysis.exports import format_interval, readable
-from testbed.analysis.figures.run_selection import one_run
-from testbed.analysis.figures.traffic import utilisation
-from testbed.analysis.measures.bootstrap import interval_name
+from testbed.analysis.exports import format_comparison, format_interval
+from testbed.analysis.figures.run_selection import select_run
+from testbed.analysis.figures.traffic import compute_utilisation
+from testbed.analysis.measures.bootstrap import describe_interval
 from testbed.analysis.measures.phases import PHASES
-from testbed.analysis.measures.run_status import degraded_in_words, lost_in_words
-from testbed.analysis.measures.sim_caveats import truth_in_words
-from testbed.analysis.measures.stragglers import Waits, waits, waits_in_words
+from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs
+from testbed.analysis.measures.sim_caveats import format_sim_caveat
+from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers, describe_stragglers
 from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.report import provenance
-from testbed.analysis.report.bars import speedup_chart, time_chart
-from testbed.analysis.report.curves import score_charts
-from testbed.analysis.report.fidelity import fidelity_in_words, network_errors
-from testbed.analysis.report.heatmaps import holdings_chart, link_map, traffic_map
-from testbed.analysis.report.network_map import network_map
-from testbed.analysis.report.plotly_helpers import colours, figures_json
-from testbed.analysis.report.timelines import timelines
-from testbed.analysis.text.caption import subtitle, warnings
+from testbed.analysis.report.bars import plot_speedups, plot_time_breakdown
+from testbed.analysis.report.curves import plot_scores
+from testbed.analysis.report.fidelity import describe_fidelity, read_network_errors
+from testbed.analysis.report.heatmaps import plot_class_counts, plot_link_utilisation, plot_traffic_matrix
+from testbed.analysis.report.network_map import build_network_map
+from testbed.analysis.report.plotly_helpers import get_line_styles, serialise_figures
+from testbed.analysis.report.timelines import build_timelines
+from testbed.analysis.text.caption import format_subtitle, list_warnings
 from testbed.analysis.text.costs import describe_zero_costs
-from testbed.analysis.text.explanation import lead_in_words, pace_in_words, workers_time
-from testbed.analysis.text.headline import NOTHING, answer
+from testbed.analysis.text.explanation import compute_worker_breakdown, explain_speedup, explain_utilisation
+from testbed.analysis.text.headline import MISSING, format_headline
 from testbed.analysis.text.scores import format_score_note, format_score_table
-from testbed.analysis.text.workload import stand_in_in_words
-from testbed.atomic_write import write_whole
+from testbed.analysis.text.workload import describe_payload
+from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 
 
-def write_page(
+def write_report(
     results: Results, path: Path, summary: Summary | None = None, purposes: Mapping[str, str] = MappingProxyType({})
 ) -> Path:
     """Write a self-contained HTML report and return its path.
@@ -74,7 +74,7 @@ def write_page(
     text = templates.get_template("page.html.j2").render(
         **context, **assets, purposes=purposes, plotly=_compress_plotly()
     )
-    return write_whole(path, text)
+    return write_atomically(path, text)
 
 
 @cache
@@ -88,42 +88,42 @@ def _build_comparison(results: Results, summary: Summary | None) -> dict[str, An
     # Messages are repeatedly filtered by node, which is faster on categorical columns.
     results = replace(results, messages=results.messages.astype({"source": "category", "target": "category"}))
     summary = summary or summarise(results)
-    headline = answer(replace(summary, lost=(), undelivered=""))  # reported as warnings instead
-    reached = [result.algorithm for result in summary.ranked if math.isfinite(result.time.middle)]
+    headline = format_headline(replace(summary, excluded=(), delivery_warning=""))  # reported as warnings instead
+    reached = [result.algorithm for result in summary.ranked if math.isfinite(result.time.value)]
     summary = replace(summary, baseline=reached[-1] if reached else summary.baseline)
-    fractions = workers_time(results, summary.horizon)
-    scores = score_charts(results, summary)
+    fractions = compute_worker_breakdown(results, summary.horizon)
+    scores = plot_scores(results, summary)
     charts = {
-        "speedup": speedup_chart(results, summary),
-        "time": time_chart(fractions, results, summary),
-        "classes": holdings_chart(results),
+        "speedup": plot_speedups(results, summary),
+        "time": plot_time_breakdown(fractions, results, summary),
+        "classes": plot_class_counts(results),
     }
     labels = [result.algorithm for result in summary.algorithms]
     network = next(iter(results.specs.values())).network
-    runs = {label: run for label in labels if (run := one_run(results, label)) is not None}
-    loads = [utilisation(run) for run in runs.values()]
-    maps = {f"traffic-{index}": traffic_map(results, label) for index, label in enumerate(labels)}
-    maps |= {f"links-{index}": link_map(ports, network) for index, ports in enumerate(loads)}
+    runs = {label: run for label in labels if (run := select_run(results, label)) is not None}
+    loads = [compute_utilisation(run) for run in runs.values()]
+    maps = {f"traffic-{index}": plot_traffic_matrix(results, label) for index, label in enumerate(labels)}
+    maps |= {f"links-{index}": plot_link_utilisation(ports, network) for index, ports in enumerate(loads)}
     figures = {chart.name: chart.figure for chart in [*scores, *charts.values()] if chart}
     figures |= {name: figure for name, figure in maps.items() if figure is not None}
-    style = colours(results)
+    style = get_line_styles(results)
     return {
         **charts,
         "scores": scores,
         "names": summary.display_names,
         "headline": headline,
         "table": _build_table(results, summary),
-        "interval": interval_name(max((result.seeds for result in summary.algorithms), default=1)),
+        "interval": describe_interval(max((result.seeds for result in summary.algorithms), default=1)),
         "sustain": summary.sustain,
         "score_table": format_score_table(summary),
         "score_note": format_score_note(summary),
         "style": style,
         "legend": [(result.algorithm, *style[result.algorithm]) for result in summary.algorithms],
         "breakdown": _build_breakdown(results, summary, fractions),
-        "timelines": timelines(runs),
-        "map": network_map(network, loads),
+        "timelines": build_timelines(runs),
+        "map": build_network_map(network, loads),
         "has_heatmaps": any(figure is not None for figure in maps.values()),
-        "figures": Markup(figures_json(figures)),
+        "figures": Markup(serialise_figures(figures)),
     }
 
 
@@ -144,12 +144,12 @@ def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
         return None
 
     def format_value(score: float) -> str:
-        return summary.metric.shown(score, 1).rstrip(" %")
+        return summary.metric.format_value(score, 1).rstrip(" %")
 
-    table = readable(results, summary.baseline).set_index("algorithm")
+    table = format_comparison(results, summary.baseline).set_index("algorithm")
     table = table.loc[[result.algorithm for result in summary.algorithms]]
-    table[f"final {summary.metric.name}{' (%)' if summary.metric.rises else ''}"] = [
-        NOTHING if result.final is None else format_interval(astuple(result.final), format_value, NOTHING)
+    table[f"final {summary.metric.name}{' (%)' if summary.metric.higher_is_better else ''}"] = [
+        MISSING if result.final is None else format_interval(astuple(result.final), format_value, MISSING)
         for result in summary.algorithms
     ]
     table[f"seeds that reach {summary.short_goal}"] = [
@@ -169,8 +169,8 @@ def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame
     labels = [result.algorithm for result in summary.algorithms]
     others = dict.fromkeys([*(result.algorithm for result in summary.ranked[1:2]), summary.baseline])
     computing = {str(label): float(share) for label, share in fractions.groupby("algorithm")["compute"].mean().items()}
-    wait_times: dict[str, Waits] = {}
-    speedups = [text for other in others if other != labels[0] and (text := pace_in_words(results, labels[0], other))]
+    wait_times: dict[str, StragglerStats] = {}
+    speedups = [text for other in others if other != labels[0] and (text := explain_speedup(results, labels[0], other))]
     rows = []
     for label in labels:
         workers = fractions[fractions["algorithm"] == label]
@@ -178,36 +178,36 @@ def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame
             continue
         compute, transfer, wait = (f"{workers[phase].mean():.0%}" for phase in PHASES)
         spans, messages = (frame[frame["algorithm"] == label] for frame in (results.spans, results.messages))
-        wait_times[label] = waits(spans, messages, summary.horizon, results.ends)
+        wait_times[label] = analyse_stragglers(spans, messages, summary.horizon, results.ends)
         phases = f"Workers compute {compute} of the time"  # programs record no messages
         phases += "." if messages.empty else f", transfer {transfer} and wait {wait}."
-        rows.append({"algorithm": label, "phases": phases, "waits": waits_in_words(wait_times[label])})
-    baseline_waits = wait_times.get(summary.baseline, Waits({}))
-    lead = lead_in_words(labels[0], summary.baseline, computing, baseline_waits) if summary.ranked else ""
+        rows.append({"algorithm": label, "phases": phases, "waits": describe_stragglers(wait_times[label])})
+    baseline_waits = wait_times.get(summary.baseline, StragglerStats({}))
+    lead = explain_utilisation(labels[0], summary.baseline, computing, baseline_waits) if summary.ranked else ""
     return {"speedups": speedups, "rows": rows, "lead": lead}
 
 
 def _build_provenance(results: Results) -> dict[str, Any]:
     """Return the template variables for the setup, warnings and reproduction command."""
     run = next(iter(results.specs.values()), None)
-    caveats = [stand_in_in_words(run.workload)] if run else []
-    if sim_error := truth_in_words(results):
+    caveats = [describe_payload(run.workload)] if run else []
+    if sim_error := format_sim_caveat(results):
         caveats.append(f"Simulated times. {sim_error}.")
     if run and run.compute.measured:
         caveats.append("Compute times were measured on this machine, so these runs are not reproducible.")
-    errors = network_errors(results)
+    errors = read_network_errors(results)
     hyper = {label: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
     return {
         "experiment": results.experiment,
-        "subtitle": [line for line in subtitle(results) if line not in (*caveats, sim_error)]
+        "subtitle": [line for line in format_subtitle(results) if line not in (*caveats, sim_error)]
         + describe_zero_costs(results),
-        "warnings": [*filter(None, caveats), *warnings(results)],
-        "reasons": lost_in_words(results) + degraded_in_words(results),
-        "fidelity": fidelity_in_words(results, errors),
+        "warnings": [*filter(None, caveats), *list_warnings(results)],
+        "reasons": describe_excluded_runs(results) + describe_degraded_runs(results),
+        "fidelity": describe_fidelity(results, errors),
         "measured": errors,
-        "versions": provenance.versions(results),
-        "command": provenance.command(results),
-        "spec": provenance.frozen_run(results),
+        "versions": provenance.collect_versions(results),
+        "command": provenance.read_rerun_command(results),
+        "spec": provenance.read_example_spec(results),
         "hyper": {
             label: ", ".join(f"{key} {value}" for key, value in values.items()) for label, values in hyper.items()
         },

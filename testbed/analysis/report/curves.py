@@ -9,14 +9,14 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from testbed.analysis.figures.metric_axis import outside_in_words, score_limits
-from testbed.analysis.figures.styles import LOG_FROM
-from testbed.analysis.measures.curves import deciding_steps, mean_curve, with_payload, with_progress
-from testbed.analysis.measures.energy import with_energy
-from testbed.analysis.measures.network_bytes import crossing
+from testbed.analysis.figures.metric_axis import describe_off_scale, get_score_limits
+from testbed.analysis.figures.styles import LOG_SCALE_RATIO
+from testbed.analysis.measures.curves import add_bytes_sent, add_progress, compute_mean_curve, compute_target_scores
+from testbed.analysis.measures.energy import add_energy
+from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.report.plotly_helpers import Chart, chart, colours, escaped, thinned
-from testbed.analysis.text.energy import power_in_words
+from testbed.analysis.report.plotly_helpers import Chart, build_figure, downsample, escape, get_line_styles
+from testbed.analysis.text.energy import describe_power
 from testbed.analysis.text.formatting import capitalise
 from testbed.record.results import Results
 
@@ -29,16 +29,16 @@ AXES = {
 }
 
 
-def score_charts(results: Results, summary: Summary) -> list[Chart]:
+def plot_scores(results: Results, summary: Summary) -> list[Chart]:
     """Plot the score against each recorded quantity. Return no charts if no model was evaluated."""
-    steps = deciding_steps(results)
+    steps = compute_target_scores(results)
     if steps.empty:
         return []
-    steps = with_progress(with_payload(steps, crossing(results)), results.metrics)
+    steps = add_progress(add_bytes_sent(steps, get_network_messages(results)), results.metrics)
     steps["sent"] /= 1e6
     recorded = {"sent": len(results.messages) > 0, "energy": bool(results.power)}
     if recorded["energy"]:
-        steps = with_energy(steps, results)
+        steps = add_energy(steps, results)
         steps["energy"] /= 1e3
     return [_plot_score(steps, column, results, summary) for column in AXES if recorded.get(column, True)]
 
@@ -49,28 +49,28 @@ def _plot_score(steps: pd.DataFrame, column: str, results: Results, summary: Sum
     ends = []
     for label in results.algorithms:
         runs = steps[steps["algorithm"] == label]
-        curve = _compute_curve(runs, column, summary.ends.get(label, summary.horizon))
+        curve = _compute_curve(runs, column, summary.end_times.get(label, summary.horizon))
         if len(curve):
             ends.append(float(curve[column].iloc[-1]))
-            traces += _build_traces(curve, column, label, colours(results)[label], summary)
+            traces += _build_traces(curve, column, label, get_line_styles(results)[label], summary)
     if column == "time":
         traces += _build_target_markers(results, summary)
     metric, wide = summary.metric, column == "time"
-    y: dict[str, Any] = {"tickformat": ".0%"} if metric.rises else {}
-    if not metric.rises and steps["score"].replace(math.inf, 0).max() > LOG_FROM * summary.target:
+    y: dict[str, Any] = {"tickformat": ".0%"} if metric.higher_is_better else {}
+    if not metric.higher_is_better and steps["score"].replace(math.inf, 0).max() > LOG_SCALE_RATIO * summary.target:
         y["type"] = "log"
     else:
-        y["range"] = score_limits(steps, metric, summary.target)
+        y["range"] = get_score_limits(steps, metric, summary.target)
     x: dict[str, Any] = {"title": {"text": axis}, "rangemode": "tozero"}
-    if not wide and ends and max(ends) > LOG_FROM * min(ends):
+    if not wide and ends and max(ends) > LOG_SCALE_RATIO * min(ends):
         x |= {"type": "log", "dtick": 1}
-    above = not metric.rises or steps["score"].max() > summary.target
+    above = not metric.higher_is_better or steps["score"].max() > summary.target
     shapes = [_build_target_line(summary, above), *(_build_event_ticks(results) if wide else [])]
-    figure = chart(traces, 420 if wide else 300, xaxis=x, yaxis=y, shapes=shapes)
-    heading = f"{capitalise(metric.words)} {title}"
+    figure = build_figure(traces, 420 if wide else 300, xaxis=x, yaxis=y, shapes=shapes)
+    heading = f"{capitalise(metric.label)} {title}"
     if column == "energy":  # full width, like the time chart
-        return Chart(f"score-{column}", heading, figure, power_in_words(results))
-    clipped = outside_in_words(steps, y["range"], metric) if wide and "range" in y else ""
+        return Chart(f"score-{column}", heading, figure, describe_power(results))
+    clipped = describe_off_scale(steps, y["range"], metric) if wide and "range" in y else ""
     return Chart(f"score-{column}", heading, figure, f"{clipped}." if clipped else "", wide=wide)
 
 
@@ -78,18 +78,18 @@ def _compute_curve(runs: pd.DataFrame, column: str, horizon: float) -> pd.DataFr
     """Compute the downsampled mean and range over seeds, up to the horizon or the end of the shortest run."""
     if runs.empty:
         return runs
-    points = thinned(np.unique(runs[column].to_numpy(dtype=float)))
+    points = downsample(np.unique(runs[column].to_numpy(dtype=float)))
     if column == "time":
-        return mean_curve(runs, np.unique(np.append(points, horizon)))
+        return compute_mean_curve(runs, np.unique(np.append(points, horizon)))
     last = float(runs.groupby("seed")[column].max().min())
     points = np.unique(np.append(points[(points > 0) & (points < last)], last))
-    return mean_curve(runs, points[points > 0], over=column)
+    return compute_mean_curve(runs, points[points > 0], over=column)
 
 
 def _build_traces(curve: pd.DataFrame, column: str, label: str, style: tuple[str, str], summary: Summary) -> list[Any]:
     """Return the traces for the mean and, with multiple seeds, the range band."""
     colour, dash = style
-    x, title = curve[column].to_numpy(np.float32), escaped(summary.display_names[label])
+    x, title = curve[column].to_numpy(np.float32), escape(summary.display_names[label])
     common: dict[str, Any] = {"x": x, "mode": "lines", "legendgroup": label, "name": title}
     low, high, mean = (curve[name].to_numpy(np.float32) for name in ("low", "high", "mean"))
     band = []
@@ -100,7 +100,7 @@ def _build_traces(curve: pd.DataFrame, column: str, label: str, style: tuple[str
             go.Scatter(y=low, **edge),
             go.Scatter(y=high, fill="tonexty", fillcolor=f"rgba({red}, {green}, {blue}, 0.15)", **edge),
         ]
-    fmt = ":.1%" if summary.metric.rises else ":.4g"
+    fmt = ":.1%" if summary.metric.higher_is_better else ":.4g"
     spread = f" (%{{customdata[0]{fmt}}} to %{{customdata[1]{fmt}}})" if band else ""
     template = f"%{{y{fmt}}}{spread}<br>at %{{x:,.4~g}}"
     line = {"color": colour, "dash": dash, "width": 2, "shape": "hv"}
@@ -112,12 +112,12 @@ def _build_target_markers(results: Results, summary: Summary) -> list[Any]:
     """Return a marker at each algorithm's median time to target."""
     traces = []
     for result in summary.ranked:
-        if math.isfinite(result.time.middle):
-            colour, _ = colours(results)[result.algorithm]
+        if math.isfinite(result.time.value):
+            colour, _ = get_line_styles(results)[result.algorithm]
             marker = {"color": colour, "size": 10, "symbol": "circle-open", "line": {"width": 3}}
             hover = f"{summary.goal} after %{{x:,.1f}} s (median)"
-            position = {"x": [result.time.middle], "y": [summary.target], "cliponaxis": False}
-            group = {"legendgroup": result.algorithm, "name": escaped(summary.display_names[result.algorithm])}
+            position = {"x": [result.time.value], "y": [summary.target], "cliponaxis": False}
+            group = {"legendgroup": result.algorithm, "name": escape(summary.display_names[result.algorithm])}
             traces.append(go.Scatter(mode="markers", marker=marker, hovertemplate=hover, **position, **group))
     return traces
 
@@ -135,4 +135,4 @@ def _build_event_ticks(results: Results) -> list[dict[str, Any]]:
     """Return a tick for each time after the start at which a link changed in any run."""
     times = np.unique(results.changes["time"].round())
     tick = {"type": "line", "yref": "paper", "y0": 0.97, "y1": 1, "line": {"width": 1}}
-    return [{**tick, "x0": float(time), "x1": float(time)} for time in thinned(times[times > 0], 100)]
+    return [{**tick, "x0": float(time), "x1": float(time)} for time in downsample(times[times > 0], 100)]

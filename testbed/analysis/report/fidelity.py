@@ -13,7 +13,7 @@ from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import Fidelity
 
-WHY_NOT = (
+SKIP_REASON = (
     "as a single flow cannot saturate a link with packet loss, jitter or a queue discipline, or a path whose "
     "bandwidth-delay product exceeds the available memory"
 )
@@ -43,7 +43,7 @@ class NetworkErrors:
         return rtt, goodput
 
 
-def network_errors(results: Results) -> list[NetworkErrors]:
+def read_network_errors(results: Results) -> list[NetworkErrors]:
     """Read the errors of each finished run that measured its network. Simulated runs have none."""
     errors = []
     for run in results.done.itertuples():
@@ -76,7 +76,7 @@ def _max_or_nan(errors: Iterable[float]) -> float:
     return max(errors, default=math.nan)
 
 
-def fidelity_in_words(results: Results, errors: list[NetworkErrors]) -> str:
+def describe_fidelity(results: Results, errors: list[NetworkErrors]) -> str:
     """Compare the largest errors of all runs with the tolerances."""
     if not errors:
         simulated = any(ENGINES[run.engine].simulated for run in results.specs.values())
@@ -103,6 +103,6 @@ def _describe_goodput_errors(errors: list[NetworkErrors], tolerance: Fidelity) -
     worst = _max_or_nan(entry.transfer for entry in errors if not math.isnan(entry.transfer))
     not_compared = sum(entry.not_compared for entry in errors)
     if math.isnan(worst):
-        return f"Bulk transfers were not compared, {WHY_NOT}." if not_compared else ""
-    note = f"; {not_compared} more were not compared, {WHY_NOT}" if not_compared else ""
+        return f"Bulk transfers were not compared, {SKIP_REASON}." if not_compared else ""
+    note = f"; {not_compared} more were not compared, {SKIP_REASON}" if not_compared else ""
     return f"The maximum goodput error was {100 * worst:.2g}% ({100 * tolerance.goodput:g}% allowed){note}."

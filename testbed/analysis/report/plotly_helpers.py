@@ -14,16 +14,16 @@ import numpy as np
 import numpy.typing as npt
 import plotly.graph_objects as go
 
-from testbed.analysis.figures.styles import DASHES, styles_of
+from testbed.analysis.figures.styles import DASHES, assign_styles
 from testbed.record.results import Results
 
-Numbers = npt.NDArray[np.float64]
+FloatArray = npt.NDArray[np.float64]
 
-LINES = dict(zip(DASHES, ("solid", "dash", "dashdot", "dot"), strict=True))
+DASH_NAMES = dict(zip(DASHES, ("solid", "dash", "dashdot", "dot"), strict=True))
 """Plotly dash name for each Matplotlib line style."""
-MOST_POINTS = 400
+MAX_POINTS = 400
 """Maximum number of points per curve."""
-MOST_ROWS = 40
+MAX_ROWS = 40
 """Maximum number of heatmap rows before their labels overlap."""
 
 
@@ -46,26 +46,26 @@ class Chart:
         return int(self.figure.layout.height)
 
 
-def colours(results: Results) -> dict[str, tuple[str, str]]:
+def get_line_styles(results: Results) -> dict[str, tuple[str, str]]:
     """Return the colour and dash style of each algorithm, matching the Matplotlib figures."""
-    styles = styles_of(results.algorithms, results.controls)
-    return {label: (style.colour, LINES[style.dash]) for label, style in styles.items()}
+    styles = assign_styles(results.algorithms, results.controls)
+    return {label: (style.colour, DASH_NAMES[style.dash]) for label, style in styles.items()}
 
 
-def escaped(text: str) -> str:
+def escape(text: str) -> str:
     """Escape user-supplied text, since Plotly interprets a subset of HTML."""
     return html.escape(text, quote=False)
 
 
-def thinned(points: Numbers, max_points: int = MOST_POINTS) -> Numbers:
+def downsample(points: FloatArray, max_points: int = MAX_POINTS) -> FloatArray:
     """Select at most `max_points` evenly spaced points, including the first and last."""
     if len(points) <= max_points:
         return points
-    selected: Numbers = points[np.linspace(0, len(points) - 1, max_points).round().astype(int)]
+    selected: FloatArray = points[np.linspace(0, len(points) - 1, max_points).round().astype(int)]
     return selected
 
 
-def chart(traces: list[Any], height: int, **layout: Any) -> go.Figure:
+def build_figure(traces: list[Any], height: int, **layout: Any) -> go.Figure:
     """Create a figure without a legend. Text and grid colours are set by page.js."""
     base = {
         "template": "none", "height": height, "showlegend": False, "dragmode": "zoom",
@@ -74,7 +74,7 @@ def chart(traces: list[Any], height: int, **layout: Any) -> go.Figure:
     return go.Figure(traces, {**base, **layout})
 
 
-def figures_json(figures: dict[str, go.Figure]) -> str:
+def serialise_figures(figures: dict[str, go.Figure]) -> str:
     """Serialise figures as JSON that is safe inside a script element."""
     data = {name: json.loads(figure.to_json()) for name, figure in figures.items()}
     text = json.dumps(data, separators=(",", ":"))

@@ -10,7 +10,7 @@ from testbed.record.provenance.invocation import read_command
 from testbed.record.results import Results
 
 
-def versions(results: Results) -> dict[str, str]:
+def collect_versions(results: Results) -> dict[str, str]:
     """Collect the software versions and machine details of the finished runs, joining values that differ."""
     values_by_name: dict[str, dict[str, None]] = {}
     for path in results.done["path"]:
@@ -28,7 +28,7 @@ def _extract_versions(environment: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value}
 
 
-def command(results: Results) -> str:
+def read_rerun_command(results: Results) -> str:
     """Return the recorded command that reruns the experiment in another directory, or "" if there is none.
 
     For one combination of a sweep, the command runs the whole sweep.
@@ -40,7 +40,7 @@ def command(results: Results) -> str:
     return read_command(folder.parent if "/" in run.experiment else folder)
 
 
-def frozen_run(results: Results) -> tuple[str, str]:
+def read_example_spec(results: Results) -> tuple[str, str]:
     """Return the name and YAML spec of the first run that has one, or two empty strings."""
     for label, seed in results.specs:
         run = results.runs[(results.runs["algorithm"] == label) & (results.runs["seed"] == seed)]

@@ -12,30 +12,30 @@ import numpy as np
 import pandas as pd
 from matplotlib.ticker import MaxNLocator
 
-from testbed.analysis.figures.paper_layout import short_names
-from testbed.analysis.figures.run_selection import spec_of
-from testbed.analysis.measures.activity import extract_window, middle_rounds
-from testbed.analysis.measures.intervals import Numbers, Times, covered_shares
-from testbed.analysis.measures.stragglers import awaited_messages
+from testbed.analysis.figures.paper_layout import shorten_node_names
+from testbed.analysis.figures.run_selection import get_run_spec
+from testbed.analysis.measures.activity import extract_window, find_default_window
+from testbed.analysis.measures.intervals import FloatArray, Intervals, compute_bin_coverage
+from testbed.analysis.measures.stragglers import find_blocking_messages
 from testbed.record.results import Results
 
 Window = tuple[float, float]
 """Start and end time in seconds."""
 
-WIDE = 1000
+WIDTH = 1000
 """Width of the SVG view box."""
-ROOMY, TIGHT = 16, 8
+ROW_HEIGHT, COMPACT_ROW_HEIGHT = 16, 8
 """Row height in pixels, by default and with more than `COMPACT_THRESHOLD` nodes."""
-FEW = 24
-LETTERS = 14
+COMPACT_THRESHOLD = 24
+LABEL_HEIGHT = 14
 """Height of a node label in pixels."""
-MOST_LINES = 500
+MAX_MESSAGES = 500
 """Maximum number of messages drawn."""
-BINS = 250
+NUM_BINS = 250
 """Number of time bins when there are too many intervals to draw individually."""
-LEAST = 0.5
+MIN_STRETCH = 0.5
 """Minimum length of an aligned window, relative to the algorithm's default window."""
-QUICKER = 4
+MAX_STRETCH = 4
 """Maximum length of the common window, relative to the shortest default window."""
 
 
@@ -66,25 +66,27 @@ class Timeline:
     """Axis ticks as (position in percent of the width, label)."""
 
 
-def timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
+def build_timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
     """Build a timeline from one run per algorithm label, skipping runs without recorded spans."""
     runs = {label: run for label, run in runs.items() if len(run.spans)}
-    ends = {label: spec_of(run).horizon.time for label, run in runs.items()}
-    defaults = {label: middle_rounds(run.spans, run.messages, ends[label]) for label, run in runs.items()}
-    return {label: _build_timeline(label, runs[label], window) for label, window in alike(defaults, ends).items()}
+    ends = {label: get_run_spec(run).horizon.time for label, run in runs.items()}
+    defaults = {label: find_default_window(run.spans, run.messages, ends[label]) for label, run in runs.items()}
+    return {
+        label: _build_timeline(label, runs[label], window) for label, window in align_windows(defaults, ends).items()
+    }
 
 
-def alike(defaults: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str, Window]:
+def align_windows(defaults: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str, Window]:
     """Give the default windows the same length where possible, so that timelines are comparable.
 
     The common length is that of the longest window, capped at `MAX_STRETCH` times the shortest. No window shrinks below
     `MIN_STRETCH` times its default length or extends past its run's end time in `ends`.
     """
     lengths = [end - start for start, end in defaults.values()]
-    common = min(max(lengths, default=0.0), QUICKER * min(lengths, default=0.0))
+    common = min(max(lengths, default=0.0), MAX_STRETCH * min(lengths, default=0.0))
     windows = {}
     for label, (start, end) in defaults.items():
-        length = min(max(common, LEAST * (end - start)), ends[label])
+        length = min(max(common, MIN_STRETCH * (end - start)), ends[label])
         first = min(start, ends[label] - length)
         windows[label] = (first, first + length)
     return windows
@@ -92,10 +94,10 @@ def alike(defaults: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str
 
 def _build_timeline(label: str, run: Results, window: Window) -> Timeline:
     start, end = window
-    activity = extract_window(run, start, end, MOST_LINES)
+    activity = extract_window(run, start, end, MAX_MESSAGES)
     nodes, busy, lines = list(activity.busy), activity.busy.values(), activity.sampled
-    row = ROOMY if len(nodes) <= FEW else TIGHT
-    step = -(-LETTERS // row)
+    row = ROW_HEIGHT if len(nodes) <= COMPACT_THRESHOLD else COMPACT_ROW_HEIGHT
+    step = -(-LABEL_HEIGHT // row)
     draw = _draw_histogram if activity.dense else _draw_bars
     shapes = {
         phase: "".join(draw(phases[phase], index * row, row, window) for index, phases in enumerate(busy))
@@ -110,7 +112,7 @@ def _build_timeline(label: str, run: Results, window: Window) -> Timeline:
         seed=int(run.runs["seed"].iloc[0]),
         height=row * len(nodes),
         row=row,
-        names=short_names(nodes)[::step],
+        names=shorten_node_names(nodes)[::step],
         step=step,
         waiting="".join(_draw_bars(full, top, row, window) for top in range(0, row * len(nodes), row)),
         transferring=shapes["transfer"],
@@ -135,16 +137,16 @@ def _find_blocking_messages(run: Results, window: Window) -> pd.DataFrame:
     messages = run.messages[(run.messages["sent"] < after) & (run.messages["arrived"] > before)]
     if spans.empty or messages.empty:
         return pd.DataFrame(columns=["source", "target", "start", "end"])
-    blocking = awaited_messages(spans, messages).rename(columns={"sent": "start", "arrived": "end"})
+    blocking = find_blocking_messages(spans, messages).rename(columns={"sent": "start", "arrived": "end"})
     return blocking[(blocking["start"] < end) & (blocking["end"] > start)]
 
 
-def _scale_times(times: Numbers, window: Window) -> Numbers:
+def _scale_times(times: FloatArray, window: Window) -> FloatArray:
     start, end = window
-    return np.clip(WIDE * (times - start) / (end - start), 0, WIDE)
+    return np.clip(WIDTH * (times - start) / (end - start), 0, WIDTH)
 
 
-def _draw_bars(times: Times, top: int, row: int, window: Window) -> str:
+def _draw_bars(times: Intervals, top: int, row: int, window: Window) -> str:
     """Draw a rectangle for each interval, leaving a gap between rows."""
     thickness = row - max(1, row // 5)
     starts, ends = (_scale_times(np.asarray(edges, float), window) for edges in times)
@@ -154,10 +156,10 @@ def _draw_bars(times: Times, top: int, row: int, window: Window) -> str:
     )
 
 
-def _draw_histogram(times: Times, top: int, row: int, window: Window) -> str:
+def _draw_histogram(times: Intervals, top: int, row: int, window: Window) -> str:
     """Draw a histogram of the fraction of each bin covered by the intervals."""
-    thickness, bin_width = row - max(1, row // 5), WIDE / BINS
-    fractions = covered_shares(times, np.linspace(*window, BINS + 1))
+    thickness, bin_width = row - max(1, row // 5), WIDTH / NUM_BINS
+    fractions = compute_bin_coverage(times, np.linspace(*window, NUM_BINS + 1))
     steps = "".join(f"V{top + thickness * (1 - fraction):.1f}h{bin_width:g}" for fraction in fractions)
     return f"M0 {top + thickness}{steps}V{top + thickness}z"
 
@@ -170,6 +172,6 @@ def _draw_messages(messages: pd.DataFrame, centres: Mapping[str, float], row: in
         if source == target or source not in centres or target not in centres:
             continue
         edge = 0.4 * row * (1 if centres[target] > centres[source] else -1)
-        (x1, x2) = (WIDE * (time - start) / (end - start) for time in (sent, arrived))
+        (x1, x2) = (WIDTH * (time - start) / (end - start) for time in (sent, arrived))
         parts.append(f"M{x1:.1f} {centres[source] + edge:.1f}L{x2:.1f} {centres[target] - edge:.1f}")
     return "".join(parts)

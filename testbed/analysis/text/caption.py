@@ -8,18 +8,18 @@ from itertools import combinations
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
-from testbed.analysis.measures.run_status import outcome
-from testbed.analysis.measures.sanity_checks import undelivered_in_words
-from testbed.analysis.measures.sim_caveats import omissions, truth_in_words
+from testbed.analysis.measures.run_status import get_display_status
+from testbed.analysis.measures.sanity_checks import format_delivery_warning
+from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures.timing_caveats import collect_scale_errors
 from testbed.analysis.text.costs import format_throughputs
-from testbed.analysis.text.events import LOSS, events_in_words
+from testbed.analysis.text.events import LOSS, describe_events
 from testbed.analysis.text.formatting import format_count, join_truncated
-from testbed.analysis.text.tuning import tuned_in_words
-from testbed.analysis.text.workload import learning_in_words, stand_in_in_words
+from testbed.analysis.text.tuning import describe_tuning
+from testbed.analysis.text.workload import describe_payload, describe_training
 from testbed.network.model import Channel, Network, Tcp
-from testbed.network.routes import round_trip
-from testbed.network.scaling import scaled_event, scaled_network
+from testbed.network.routes import compute_rtt
+from testbed.network.scaling import scale_event, scale_network
 from testbed.record.results import Results
 from testbed.record.scale_error import format_scale_warning
 from testbed.record.tables import MEAN
@@ -32,10 +32,10 @@ ENGINE_CAPTIONS = {
     "sim": "SIMULATED: flow-level model of the network",
     "live": "wall-clock time: emulated network, Linux TCP",
 }
-UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
+RATE_UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
 
 
-def network_in_words(network: Network, ignored: Collection[str] = ()) -> str:
+def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
     """Describe a network, such as "8 workers, star, 10-100 Mbit/s, RTT to the server 20-200 ms".
 
     Bandwidths are per link. RTTs are between the server and the workers, or between workers if there is no server. A
@@ -52,10 +52,10 @@ def network_in_words(network: Network, ignored: Collection[str] = ()) -> str:
         rtts = [2 * site.lan.delay for site in network.sites]
     parts += _format_bandwidths(channels)
     if any(rtts):
-        parts.append(f"RTT{qualifier} {span(1e3 * rtt for rtt in rtts)} ms")
+        parts.append(f"RTT{qualifier} {format_range(1e3 * rtt for rtt in rtts)} ms")
     losses = [100 * channel.loss for channel in channels]
     if any(losses) and LOSS not in ignored:
-        parts.append(f"loss {span(losses)}%")
+        parts.append(f"loss {format_range(losses)}%")
     return ", ".join(parts)
 
 
@@ -66,7 +66,7 @@ def _compute_rtts(network: Network) -> list[float]:
         pairs = [(network.server, worker) for worker in site_workers.values()]
     else:
         pairs = list(combinations(site_workers.values(), 2))
-    return [round_trip(network, a, b) for a, b in pairs if network.site_of(a) != network.site_of(b)]
+    return [compute_rtt(network, a, b) for a, b in pairs if network.site_of(a) != network.site_of(b)]
 
 
 def _format_bandwidths(channels: Iterable[Channel]) -> list[str]:
@@ -74,16 +74,16 @@ def _format_bandwidths(channels: Iterable[Channel]) -> list[str]:
     rates = [channel.rate for channel in channels if channel.rate is not None]
     if not rates:
         return []
-    size, unit = unit_of(min(rates))
-    return [f"{span(rate / size for rate in rates)} {unit}"]
+    size, unit = choose_rate_unit(min(rates))
+    return [f"{format_range(rate / size for rate in rates)} {unit}"]
 
 
-def unit_of(rate: float) -> tuple[float, str]:
+def choose_rate_unit(rate: float) -> tuple[float, str]:
     """Return the size in bit/s and the name of the largest unit in which `rate` is at least 1."""
-    return next((size, unit) for size, unit in UNITS if round(rate) >= size or size == 1.0)
+    return next((size, unit) for size, unit in RATE_UNITS if round(rate) >= size or size == 1.0)
 
 
-def span(values: Iterable[float]) -> str:
+def format_range(values: Iterable[float]) -> str:
     """Format the range of `values` to three significant digits: "10-100", or "10" if they are all equal."""
     numbers = list(values)
     low, high = _format_number(min(numbers)), _format_number(max(numbers))
@@ -95,7 +95,7 @@ def _format_number(value: float) -> str:
     return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
-def compute_in_words(compute: Compute) -> str:
+def describe_compute(compute: Compute) -> str:
     """Describe a compute model, such as "modelled compute 40 ms/step, slowdown 1-3x, stragglers 5x"."""
     if compute.measured:
         text = "compute time MEASURED during the run, so not reproducible"
@@ -108,7 +108,7 @@ def compute_in_words(compute: Compute) -> str:
     if notes:
         text += f" ({'; '.join(notes)})"
     if any(factor != 1 for factor in compute.slowdown):
-        text += f", slowdown {span(compute.slowdown)}x"
+        text += f", slowdown {format_range(compute.slowdown)}x"
     if compute.jitter.kind != "none":
         text += f", {compute.jitter.kind.replace('trace', 'traced')} jitter"
     if compute.stragglers:
@@ -118,7 +118,7 @@ def compute_in_words(compute: Compute) -> str:
     return ", ".join([text, *format_throughputs(compute)])
 
 
-def tcp_in_words(tcp: Tcp) -> str:
+def describe_tcp(tcp: Tcp) -> str:
     """Describe TCP settings, such as "cubic, slow start after idle, 4 streams"."""
     streams = f", {tcp.streams} streams" if tcp.streams > 1 else ""
     return f"{tcp.congestion}, {'' if tcp.slow_start_after_idle else 'no '}slow start after idle{streams}"
@@ -135,7 +135,7 @@ def format_buffers(run: RunSpec) -> str:
     return f"{_format_number(run.tcp.buffer / run.workload.scale / 1e6)} MB buffers"
 
 
-def seeds_in_words(seeds: Iterable[int]) -> str:
+def format_seeds(seeds: Iterable[int]) -> str:
     """Format seeds as "seed 1", "seeds 1-3" or "seeds 1, 4, 9"."""
     distinct = sorted(set(seeds))
     if len(distinct) == 1:
@@ -145,7 +145,7 @@ def seeds_in_words(seeds: Iterable[int]) -> str:
     return "seeds " + ", ".join(str(seed) for seed in distinct)
 
 
-def subtitle(results: Results) -> list[str]:
+def format_subtitle(results: Results) -> list[str]:
     """Return the subtitle lines of a figure: the setup, the engine and any caveats.
 
     Uses the spec of the first run, since all runs of an experiment share the network, workload and engine.
@@ -153,30 +153,30 @@ def subtitle(results: Results) -> list[str]:
     if not results.specs or results.done.empty:
         return [results.experiment]
     run: RunSpec = next(iter(results.specs.values()))
-    ignored = omissions(results)
+    ignored = list_ignored_settings(results)
     inverse_scale = 1 / run.workload.scale  # restores the configured bandwidths
-    network = scaled_network(run.network, inverse_scale)
-    events = events_in_words([scaled_event(event, inverse_scale) for event in run.events], run.traffic, ignored)
+    network = scale_network(run.network, inverse_scale)
+    events = describe_events([scale_event(event, inverse_scale) for event in run.events], run.traffic, ignored)
     names, specs = get_display_names(results), results.specs
     rates = {names[label]: spec.workload.lr for (label, _), spec in specs.items() if not spec.algorithm.programs}
-    training = f"{learning_in_words(run.workload, rates)}, " if rates else ""  # unknown for programs
-    tcp = f"{tcp_in_words(run.tcp)}, {format_buffers(run)}"
-    setup = f"{results.experiment}: {network_in_words(network, ignored)}{f', {events}' if events else ''}"
-    engine = f"{ENGINE_CAPTIONS.get(run.engine, run.engine)} ({tcp}), {compute_in_words(run.compute)}"
+    training = f"{describe_training(run.workload, rates)}, " if rates else ""  # unknown for programs
+    tcp = f"{describe_tcp(run.tcp)}, {format_buffers(run)}"
+    setup = f"{results.experiment}: {describe_network(network, ignored)}{f', {events}' if events else ''}"
+    engine = f"{ENGINE_CAPTIONS.get(run.engine, run.engine)} ({tcp}), {describe_compute(run.compute)}"
     gpu = "gradients from a GPU: repeated runs may differ in the last digits" if run.torch.device != "cpu" else ""
     stopping = "runs stop at the target" if run.ends_at_target else ""
     if run.horizon.sustain > 1:
         suffix = "; runs then stop" if stopping else ""
         stopping = f"the target must hold for {run.horizon.sustain} consecutive evaluations{suffix}"
     rounds = f"runs end after round {run.last_round}" if run.last_round else ""
-    notes = (stand_in_in_words(run.workload), tuned_in_words(results), replicas_in_words(results))
+    notes = (describe_payload(run.workload), describe_tuning(results), describe_replica_scores(results))
     containers = "each worker runs in a container" if run.container and not results.done["degraded"].any() else ""
     samples = f"runs end after {run.last_sample:,} samples" if run.last_sample else ""
-    optional = (*notes, gpu, containers, stopping, rounds, samples, truth_in_words(results))
-    return [f"{setup}; {training}{seeds_in_words(results.done['seed'])}", engine, *filter(None, optional)]
+    optional = (*notes, gpu, containers, stopping, rounds, samples, format_sim_caveat(results))
+    return [f"{setup}; {training}{format_seeds(results.done['seed'])}", engine, *filter(None, optional)]
 
 
-def replicas_in_words(results: Results) -> str:
+def describe_replica_scores(results: Results) -> str:
     """Describe how algorithms without a global model are scored, or return "" if there are none."""
     trained = results.metrics[results.metrics["version"] > 0]
     replicas = [str(label) for label in trained["algorithm"][trained["node"] == MEAN].unique()]
@@ -188,12 +188,12 @@ def replicas_in_words(results: Results) -> str:
     return "; ".join(f"{', '.join(names[label] for label in labels)}: {note}" for labels, note in groups if labels)
 
 
-def warnings(results: Results) -> list[str]:
+def list_warnings(results: Results) -> list[str]:
     """Return one warning per problem, such as failed or degraded runs."""
     lines = []
     if len(results.lost):
         failed = [
-            f"{run.algorithm} seed {run.seed} ({outcome(str(run.state), str(run.reason))[0]})"
+            f"{run.algorithm} seed {run.seed} ({get_display_status(str(run.state), str(run.reason))[0]})"
             for run in results.lost.itertuples()
         ]
         lines.append(f"Not shown: {len(failed)} of {len(results.runs)} runs: {join_truncated(failed)}")
@@ -201,7 +201,7 @@ def warnings(results: Results) -> list[str]:
     unevaluated = sorted(set(results.done["algorithm"]) - set(results.metrics["algorithm"]))
     if unevaluated:
         lines.append(f"No evaluated model: {join_truncated(unevaluated)}")
-    if undelivered := undelivered_in_words(results):
+    if undelivered := format_delivery_warning(results):
         lines.append(undelivered)
     if degraded:
         lines.append(f"Degraded, but shown: {join_truncated(degraded)}")
@@ -211,12 +211,12 @@ def warnings(results: Results) -> list[str]:
     return [*lines, *results.unlike]
 
 
-def paper_caption(results: Results, finding: str, notes: Iterable[str] = ()) -> str:
+def format_paper_caption(results: Results, finding: str, notes: Iterable[str] = ()) -> str:
     """Format a caption for a paper: the finding, notes, setup and warnings.
 
     Figures that show a score must explain in `notes` how replicas are evaluated.
     """
     without_models = replace(results, metrics=results.metrics.iloc[:0])
-    setup = "; ".join(line.rstrip(".") for line in subtitle(without_models))
-    sentences = [finding, *notes, f"Experiment {setup}", *warnings(results)]
+    setup = "; ".join(line.rstrip(".") for line in format_subtitle(without_models))
+    sentences = [finding, *notes, f"Experiment {setup}", *list_warnings(results)]
     return " ".join(f"{sentence.strip().rstrip('.')}." for sentence in sentences if sentence.strip())

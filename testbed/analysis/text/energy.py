@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from testbed.analysis.text.caption import span
+from testbed.analysis.text.caption import format_range
 from testbed.record.results import Results
 from testbed.spec.sections.power import Power
 
@@ -16,7 +16,7 @@ _QUANTITIES: tuple[tuple[str, Callable[[Power], float]], ...] = (
 )
 
 
-def power_in_words(results: Results) -> str:
+def describe_power(results: Results) -> str:
     """Describe the power model, such as "Each worker: 7.2-12 W computing, 1.6 W idle"; "" if there is none."""
     if not results.power or not results.specs:
         return ""
@@ -30,4 +30,4 @@ def power_in_words(results: Results) -> str:
 def _format_powers(powers: Sequence[Power]) -> str:
     """Format the non-zero quantities, as ranges where devices differ."""
     ranges = {unit: [getter(power) for power in powers] for unit, getter in _QUANTITIES}
-    return ", ".join(f"{span(values)} {unit}" for unit, values in ranges.items() if any(values)) or "0 W"
+    return ", ".join(f"{format_range(values)} {unit}" for unit, values in ranges.items() if any(values)) or "0 W"

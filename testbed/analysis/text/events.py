@@ -8,21 +8,21 @@ from dataclasses import replace
 from testbed.network.dynamics import Event
 from testbed.network.traffic import Traffic
 
-MOST = 3
+MAX_EVENTS = 3
 """Maximum number of events described in a caption; the rest are only counted."""
 LOSS = "loss"
 """Name of the packet loss setting, in network files and in lists of settings that the simulator ignores."""
 
 
-def events_in_words(events: Sequence[Event], traffic: Sequence[Traffic] = (), left_out: Collection[str] = ()) -> str:
+def describe_events(events: Sequence[Event], traffic: Sequence[Traffic] = (), ignored: Collection[str] = ()) -> str:
     """Describe events, such as "every 300 s another link 2-100x slower; cross traffic".
 
     Packet loss is omitted if it is among the `ignored` settings.
     """
-    if LOSS in left_out:
+    if LOSS in ignored:
         events = [event for event in map(_strip_loss, events) if event]
-    parts = [_describe_event(event) for event in events[:MOST]]
-    if num_omitted := len(events[MOST:]):
+    parts = [_describe_event(event) for event in events[:MAX_EVENTS]]
+    if num_omitted := len(events[MAX_EVENTS:]):
         parts.append(f"{num_omitted} more event{'s' if num_omitted > 1 else ''}")
     return "; ".join([*parts, *(["cross traffic"] if traffic else [])])
 

@@ -8,15 +8,15 @@ from dataclasses import replace
 import pandas as pd
 
 from testbed.analysis.measures.milestones import milestones
-from testbed.analysis.measures.phases import PHASES, worker_shares
-from testbed.analysis.measures.stragglers import Waits
+from testbed.analysis.measures.phases import PHASES, compute_worker_phases
+from testbed.analysis.measures.stragglers import StragglerStats
 from testbed.record.results import Results
 
-APART = 0.05
+MIN_COMPUTE_GAP = 0.05
 """Minimum difference in compute fraction that is reported as the cause of a speedup."""
 
 
-def lead_in_words(leader: str, other: str, fractions: Mapping[str, float], waits: Waits) -> str:
+def explain_utilisation(leader: str, other: str, fractions: Mapping[str, float], waits: StragglerStats) -> str:
     """Compare the compute fractions of two algorithms, or return "" unless that of `leader` is clearly higher.
 
     Args:
@@ -26,41 +26,43 @@ def lead_in_words(leader: str, other: str, fractions: Mapping[str, float], waits
         waits: Waiting time of `other`, attributed to workers.
     """
     fraction, other_fraction = (fractions.get(label, 0.0) for label in (leader, other))
-    if fraction < other_fraction + APART:
+    if fraction < other_fraction + MIN_COMPUTE_GAP:
         return ""
-    straggler = waits.culprit
+    straggler = waits.straggler
     # Blame a straggler only if it accounts for most of the non-compute time.
     cause = (
-        f", as its rounds wait for {straggler}" if waits.shares.get(straggler, 0.0) > 0.5 * (1 - other_fraction) else ""
+        f", as its rounds wait for {straggler}"
+        if waits.fractions.get(straggler, 0.0) > 0.5 * (1 - other_fraction)
+        else ""
     )
     return f"{leader}'s workers compute {fraction:.0%} of the time, {other}'s {other_fraction:.0%}{cause}."
 
 
-def workers_time(results: Results, horizon: float) -> pd.DataFrame:
+def compute_worker_breakdown(results: Results, horizon: float) -> pd.DataFrame:
     """Compute the fraction of time that each worker spends in each phase, averaged over seeds.
 
     Returns:
         A frame with the columns algorithm, node and `PHASES`, sorted by worker rank.
     """
-    fractions = worker_shares(results.spans, results.messages, horizon, results.ends)
+    fractions = compute_worker_phases(results.spans, results.messages, horizon, results.ends)
     fractions = fractions.groupby(["algorithm", "node"])[list(PHASES)].mean()
     ranks = {worker: rank for run in results.specs.values() for rank, worker in enumerate(run.network.workers)}
     fractions = fractions.reset_index()
     return fractions.sort_values("node", key=lambda names: names.map(ranks), kind="stable", ignore_index=True)
 
 
-def without_messages(results: Results) -> Results:
+def drop_messages(results: Results) -> Results:
     """Drop the messages table, which can have millions of rows, for callers that need neither bytes nor energy."""
     return replace(results, messages=results.messages.iloc[:0], power={})
 
 
-def pace_in_words(results: Results, leader: str, other: str) -> str:
+def explain_speedup(results: Results, leader: str, other: str) -> str:
     """Decompose the speedup of `leader` over `other` into throughput and sample efficiency.
 
     Since time = samples / throughput, the two ratios explain the speedup exactly. Returns "" if either median time to
     target is zero or infinite.
     """
-    medians = milestones(without_messages(results)).groupby("algorithm")[["time", "samples"]].median()
+    medians = milestones(drop_messages(results)).groupby("algorithm")[["time", "samples"]].median()
     if not {leader, other} <= set(medians.index):
         return ""
     (time, samples), (other_time, other_samples) = (medians.loc[label].to_numpy(float) for label in (leader, other))

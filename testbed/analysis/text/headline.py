@@ -6,131 +6,135 @@ import math
 from dataclasses import replace
 
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary, faster, thriftier
-from testbed.analysis.measures.sweep import clearly_faster
+from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary, compute_energy_ratio, compute_speedup
+from testbed.analysis.measures.sweep import is_significantly_faster
 from testbed.analysis.text.formatting import join_names
 from testbed.spec.metric import Metric
 
-NOTHING = "-"
-CANNOT_RANK = "this task cannot rank communication methods; use a harder target or non-IID data"
+MISSING = "-"
+CONTROL_WARNING = "this task cannot rank communication methods; use a harder target or non-IID data"
 
 
-def seconds(time: float, horizon: float) -> str:
+def format_seconds(time: float, horizon: float) -> str:
     """Format seconds, with one decimal below 1000; an infinite time is "> horizon"."""
     if math.isinf(time):
         return f"> {horizon:g} s"
     return f"{time:.0f} s" if time >= 1000 else f"{time:.1f} s"
 
 
-def three_digits(value: float) -> str:
+def format_number(value: float) -> str:
     """Format a number to at least three significant digits: "0.448", "12.3", "1,234"."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
-def megabytes(size: float | None) -> str:
+def format_megabytes(size: float | None) -> str:
     """Format a number of bytes as megabytes, without the unit: "1,234.5", "0.037"."""
     if size is None:
-        return NOTHING
+        return MISSING
     if 0 < size < 1000:
         return "< 0.001"
     return f"{size / 1e6:,.1f}" if size >= 1e6 or size == 0 else f"{size / 1e6:.2g}"
 
 
-def unit_of_bytes(max_bytes: float) -> tuple[float, str]:
+def choose_byte_unit(max_bytes: float) -> tuple[float, str]:
     """Return the size and name of a byte unit that keeps tick labels up to `max_bytes` short."""
     return (1e9, "GB") if max_bytes >= 1e10 else (1e6, "MB")
 
 
-def kilojoules(energy: float) -> str:
+def format_kilojoules(energy: float) -> str:
     """Format joules as kilojoules, without the unit: "1,234", "12.3", "0.052"."""
     if 0 < energy < 1:
         return "< 0.001"
     return f"{energy / 1e3:,.0f}" if energy >= 1e5 else f"{energy / 1e3:.3g}"
 
 
-def joules(energy: float) -> str:
+def format_joules(energy: float) -> str:
     """Format joules with a unit: "52.3 J", "1.23 kJ", "90 MJ"; an infinite energy is "-"."""
     if math.isinf(energy):
-        return NOTHING
-    size, unit = energy_unit(energy)
+        return MISSING
+    size, unit = choose_energy_unit(energy)
     return f"{energy / size:.3g} {unit}"
 
 
-def energy_unit(energy: float) -> tuple[float, str]:
+def choose_energy_unit(energy: float) -> tuple[float, str]:
     """Return the size in joules and the name of the largest unit in which `energy` is at least 1."""
     return next((size, unit) for size, unit in ((1e6, "MJ"), (1e3, "kJ"), (1.0, "J")) if energy >= size or size == 1.0)
 
 
-def time_in_words(result: AlgorithmSummary) -> str:
+def format_time_to_target(result: AlgorithmSummary) -> str:
     """Format the median time to target and its range: "23.4 s (22.9 to 24.1)", "> 120 s"."""
-    notes = time_notes(result)
-    return seconds(result.time.middle, result.limit) + (f" ({'; '.join(notes)})" if notes else "")
+    notes = format_time_range(result)
+    return format_seconds(result.time.value, result.limit) + (f" ({'; '.join(notes)})" if notes else "")
 
 
-def time_notes(result: AlgorithmSummary) -> list[str]:
+def format_time_range(result: AlgorithmSummary) -> list[str]:
     """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
     notes = []
     if result.seeds > 1 and result.reached:
-        low, high = (seconds(end, result.limit).removesuffix(" s") for end in (result.time.low, result.time.high))
+        low, high = (
+            format_seconds(end, result.limit).removesuffix(" s") for end in (result.time.low, result.time.high)
+        )
         notes.append(f"{low} to {high}")
     if 0 < result.reached < result.seeds:
         notes.append(f"{result.reached} of {result.seeds} seeds")
     return notes
 
 
-def score_in_words(metric: Metric, final: Spread | None, seeds: int) -> str:
+def format_score(metric: Metric, final: Estimate | None, seeds: int) -> str:
     """Format the mean score and, for multiple seeds, its range: "81.2% (80.9 to 81.6)"."""
     if final is None:
-        return NOTHING
-    notes = score_notes(metric, final, seeds)
-    return metric.shown(final.middle, 1) + (f" ({notes[0]})" if notes else "")
+        return MISSING
+    notes = format_score_range(metric, final, seeds)
+    return metric.format_value(final.value, 1) + (f" ({notes[0]})" if notes else "")
 
 
-def score_notes(metric: Metric, final: Spread, seeds: int) -> list[str]:
+def format_score_range(metric: Metric, final: Estimate, seeds: int) -> list[str]:
     """Format the range of a score over seeds; empty for a single seed."""
-    low, high = (metric.shown(end, 1).rstrip(" %") for end in (final.low, final.high))
+    low, high = (metric.format_value(end, 1).rstrip(" %") for end in (final.low, final.high))
     return [f"{low} to {high}"] if seeds > 1 else []
 
 
-def answer(summary: Summary) -> str:
+def format_headline(summary: Summary) -> str:
     """Report which algorithm reaches the target first, with its time, speedup and statistical caveats.
 
     Further sentences cover energy use, the control, and algorithms that never delivered a model.
     """
-    undelivered = f"{summary.undelivered}." if summary.undelivered else ""
+    undelivered = f"{summary.delivery_warning}." if summary.delivery_warning else ""
     ranked = replace(summary, algorithms=summary.ranked)
     only_controls = summary.algorithms and not summary.ranked
     ranking = (
         "Only the control has finished runs, and it is not ranked." if only_controls else _describe_ranking(ranked)
     )
-    return " ".join(filter(None, (ranking, least_energy(ranked), control_warning(summary), undelivered)))
+    return " ".join(
+        filter(None, (ranking, format_energy_headline(ranked), format_control_warning(summary), undelivered))
+    )
 
 
-def control_warning(summary: Summary) -> str:
+def format_control_warning(summary: Summary) -> str:
     """Return the warning that a control reached the target; empty if none did."""
     for result in summary.algorithms:
         if result.control and result.reached:
-            time = seconds(result.time.middle, result.limit)
+            time = format_seconds(result.time.value, result.limit)
             time = time if result.reached == result.seeds else f"{result.reached} of {result.seeds} seeds"
             return (
                 f"The control ({result.algorithm}) reaches {summary.goal} in {time} without communicating, "
-                f"so {CANNOT_RANK}."
+                f"so {CONTROL_WARNING}."
             )
     return ""
 
 
 def _describe_ranking(summary: Summary) -> str:
-    failures = f"; {len(summary.lost)} of {summary.runs} runs failed or are missing" if summary.lost else ""
+    failures = f"; {len(summary.excluded)} of {summary.runs} runs failed or are missing" if summary.excluded else ""
     if not summary.algorithms:
         return f"No run of {summary.experiment} has finished{failures}."
     first = summary.algorithms[0]
-    if math.isinf(first.time.middle):
+    if math.isinf(first.time.value):
         return _describe_missed_target(summary) + failures + "."
-    target, time = summary.goal, time_in_words(first)
+    target, time = summary.goal, format_time_to_target(first)
     suffix = _format_caveats(summary) + failures
     if len(summary.algorithms) == 1:
         return f"{first.algorithm} reaches {target} in {time}{suffix}."
-    tied = [result.algorithm for result in summary.algorithms if result.time.middle == first.time.middle]
+    tied = [result.algorithm for result in summary.algorithms if result.time.value == first.time.value]
     if len(tied) > 1:
         names = join_names(tied)
         return f"{names} reach {target} first, at the same time: {time}{suffix}."
@@ -146,13 +150,15 @@ def _describe_missed_target(summary: Summary) -> str:
         counts = join_names([f"{result.algorithm} in {result.reached} of {result.seeds} seeds" for result in partial])
         return f"No algorithm reaches {target} within {limit} in most seeds, only {counts}"
     evaluated = [result for result in summary.algorithms if result.final is not None]
-    if not evaluated and summary.finished:
-        ends = [f"{label} after {seconds(time, summary.horizon)}" for label, time in summary.finished.items()]
+    if not evaluated and summary.completion_times:
+        ends = [
+            f"{label} after {format_seconds(time, summary.horizon)}" for label, time in summary.completion_times.items()
+        ]
         return f"No program reported a metric. Order of completion: {', '.join(ends)}"
     if not evaluated:
         return f"No algorithm has an evaluated model within {limit}"
     best = evaluated[0]  # sorted by rank
-    final = score_in_words(summary.metric, best.final, best.seeds)
+    final = format_score(summary.metric, best.final, best.seeds)
     if len(summary.algorithms) == 1:
         return f"{best.algorithm} does not reach {target} within {limit}; it ends at {final}"
     return f"No algorithm reaches {target} within {limit}; {best.algorithm} comes closest with {final}"
@@ -163,19 +169,19 @@ def _describe_lead(summary: Summary) -> str:
     first, second = summary.algorithms[:2]
     baselines = [result for result in summary.algorithms[2:] if result.algorithm == summary.baseline]
     rivals = [second, *(result for result in baselines if result.speedup is not None)]
-    speedups = [(rival, faster(first, rival)) for rival in rivals]
+    speedups = [(rival, compute_speedup(first, rival)) for rival in rivals]
     sentence = " and ".join(
-        f"{factor_in_words(ratio)} faster than {rival.algorithm}" for rival, ratio in speedups if ratio
+        f"{format_speedup(ratio)} faster than {rival.algorithm}" for rival, ratio in speedups if ratio
     )
     if speedups[0][1] is None:
         others = f", and {sentence}" if sentence else ""
         return f"while {second.algorithm} stops short of the target after {second.limit:g} s{others}"
-    if math.isinf(rivals[-1].time.middle):
+    if math.isinf(rivals[-1].time.value):
         sentence += f" (not reached within {rivals[-1].limit:g} s)"
     return sentence
 
 
-def least_energy(summary: Summary) -> str:
+def format_energy_headline(summary: Summary) -> str:
     """Report the algorithm with the lowest energy to target, compared with the fastest or else the runner-up.
 
     Returns "" if there is no power model, or if no algorithm reaches the target in most seeds.
@@ -183,32 +189,32 @@ def least_energy(summary: Summary) -> str:
     energy = {
         result.algorithm: result.energy
         for result in summary.ranked
-        if result.energy and math.isfinite(result.time.middle)
+        if result.energy and math.isfinite(result.time.value)
     }
     if not energy:
         return ""
-    best, *others = sorted(energy, key=lambda label: energy[label].to_target.middle)
-    amount = joules(energy[best].to_target.middle)
+    best, *others = sorted(energy, key=lambda label: energy[label].to_target.value)
+    amount = format_joules(energy[best].to_target.value)
     if not others:
         return f"{best} uses {amount} to reach {summary.goal}."
     fastest = next(iter(energy))
     rival = others[0] if best == fastest else fastest
-    ratio = thriftier(energy[best], energy[rival])
-    saving = f"{factor_in_words(ratio)} less than {rival}"
+    ratio = compute_energy_ratio(energy[best], energy[rival])
+    saving = f"{format_speedup(ratio)} less than {rival}"
     caveat = " (not significant)" if ratio.interval and ratio.interval[0] <= 1 else ""
     return f"{best} uses the least energy to reach {summary.goal}: {amount}, {saving}{caveat}."
 
 
-def factor_in_words(ratio: Speedup | None) -> str:
+def format_speedup(ratio: Speedup | None) -> str:
     """Format a speedup: "2.31x", "2.31x [2.10, 2.42]", "more than 5.13x", "less than 0.25x"."""
     if ratio is None:
         return "unknown"
     if ratio.interval:
-        return f"{ratio.factor:.2f}x{factor_range(*ratio.interval)}"
+        return f"{ratio.factor:.2f}x{format_speedup_interval(*ratio.interval)}"
     return {">": "more than ", "<": "less than "}.get(ratio.bound, "") + f"{ratio.factor:.2f}x"
 
 
-def factor_range(low: float, high: float) -> str:
+def format_speedup_interval(low: float, high: float) -> str:
     """Format a confidence interval as a suffix: " [2.10, 2.75]", " [< 1.06]", or "" if it is unbounded."""
     if f"{low:.2f}" == f"{high:.2f}" or not (low > 0 or math.isfinite(high)):
         return ""
@@ -217,9 +223,9 @@ def factor_range(low: float, high: float) -> str:
     return f" [{low:.2f}, {high:.2f}]" if low else f" [< {high:.2f}]"
 
 
-def short_factor(ratio: Speedup | None) -> str:
+def format_short_speedup(ratio: Speedup | None) -> str:
     """Format a speedup without its interval, for tables: "2.31x", "> 5.13x", "-"."""
-    return NOTHING if ratio is None else f"{ratio.bound} {ratio.factor:.2f}x".strip()
+    return MISSING if ratio is None else f"{ratio.bound} {ratio.factor:.2f}x".strip()
 
 
 def _format_caveats(summary: Summary) -> str:
@@ -230,11 +236,11 @@ def _format_caveats(summary: Summary) -> str:
         caveats.append("one seed, so the spread is unknown")
     elif single := [result.algorithm for result in summary.algorithms if result.seeds == 1]:
         caveats.append(f"one seed of {join_names(single)}, so the spread is unknown")
-    slower = [result for result in summary.algorithms if result.time.middle > first.time.middle]
-    rivals = [result for result in slower if not clearly_faster(first, result, resolution=0)]
+    slower = [result for result in summary.algorithms if result.time.value > first.time.value]
+    rivals = [result for result in slower if not is_significantly_faster(first, result, resolution=0)]
     if rivals and any(result.seeds > 1 for result in (first, *rivals)):
         names = join_names([result.algorithm for result in rivals])
         caveats.append(f"the lead over {names} is not significant")
-    if slower and slower[0].time.middle - first.time.middle <= summary.resolution:
+    if slower and slower[0].time.value - first.time.value <= summary.resolution:
         caveats.append(f"the gap is below the {summary.resolution:g} s between evaluations")
     return "; " + "; ".join(caveats) if caveats else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.text.headline import seconds
+from testbed.analysis.text.headline import format_seconds
 from testbed.spec.horizon import CONSENSUS, WORKERS
 
 NAMES = {CONSENSUS: "consensus model", WORKERS: "workers' models"}
@@ -19,7 +19,7 @@ def format_score_table(summary: Summary) -> list[list[str]]:
         if result.scores:
             rows.append([result.algorithm])
             for outcome in (result.scores[score] for score in NAMES):
-                rows[-1] += [seconds(outcome.time, result.limit), summary.metric.shown(outcome.final, 1)]
+                rows[-1] += [format_seconds(outcome.time, result.limit), summary.metric.format_value(outcome.final, 1)]
     return rows if len(rows) > 1 else []
 
 

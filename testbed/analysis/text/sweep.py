@@ -6,42 +6,42 @@ import math
 from collections import Counter
 
 from testbed.analysis.measures.leaderboard import Standing
-from testbed.analysis.measures.speedup import times_less
+from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.measures.sweep import Swept, ahead_in, leaders, winner
+from testbed.analysis.measures.sweep import SweepSummary, find_leaders, find_winner, group_by_leader
 from testbed.analysis.text.formatting import join_truncated
-from testbed.analysis.text.headline import CANNOT_RANK, NOTHING, answer
-from testbed.analysis.text.link_speed import speeds_in_words
+from testbed.analysis.text.headline import CONTROL_WARNING, MISSING, format_headline
+from testbed.analysis.text.link_speed import format_bandwidth_headline
 
-NAMED = 3
+MAX_NAMED = 3
 """Maximum number of algorithms named in the headline of a sweep with many algorithms."""
 MAX_TIED = 2
 """Maximum number of algorithms named as tied with the fastest."""
 
 
-def verdict(sweep: Swept) -> str:
+def format_sweep_headline(sweep: SweepSummary) -> str:
     """Summarise a sweep, as in "nbsync reaches 80% first in 7 of 12 combinations, fedavg in 3; 2 are undecided."
 
     With many algorithms, most combinations end in a tie, so ties count as wins.
     """
-    if sweep.speeds:
-        return speeds_in_words(sweep.speeds)
+    if sweep.bandwidth_curves:
+        return format_bandwidth_headline(sweep.bandwidth_curves)
     if len(sweep.parts) == 1:
-        return answer(sweep.parts[0][1])
+        return format_headline(sweep.parts[0][1])
     ranking = _describe_wins(sweep)
     if any(result.seeds == 1 for _, summary in sweep.parts for result in summary.algorithms):
         ranking += " With one seed, the spread is unknown."
     if num_solved := sum(summary.control_reached for _, summary in sweep.parts):
         scope = f"in {num_solved} of {len(sweep.parts)} combinations"
-        return f"{ranking} The control reaches {sweep.goal} without communicating {scope}, where {CANNOT_RANK}."
+        return f"{ranking} The control reaches {sweep.goal} without communicating {scope}, where {CONTROL_WARNING}."
     return ranking
 
 
-def _describe_wins(sweep: Swept) -> str:
-    wins = Counter(winner(summary) for _, summary in sweep.parts)
+def _describe_wins(sweep: SweepSummary) -> str:
+    wins = Counter(find_winner(summary) for _, summary in sweep.parts)
     undecided, total = wins.pop("", 0), len(sweep.parts)
-    if sweep.crowded and (leading := ahead_in(sweep)):
-        counts = [(label, len(combinations)) for label, combinations in leading.items()][:NAMED]
+    if sweep.winners_only and (leading := group_by_leader(sweep)):
+        counts = [(label, len(combinations)) for label, combinations in leading.items()][:MAX_NAMED]
         rank = "first or ties for first"
         suffix = f". {wins.total() or 'None'} {'has' if wins.total() < 2 else 'have'} a clear winner"
     elif wins:
@@ -54,18 +54,18 @@ def _describe_wins(sweep: Swept) -> str:
     return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} combinations{others}{suffix}."
 
 
-def first_in_words(summary: Summary) -> str:
+def format_fastest(summary: Summary) -> str:
     """Return the label of the fastest algorithm, or "-" if none reaches the target."""
-    return next((result.algorithm for result in leaders(summary)), NOTHING)
+    return next((result.algorithm for result in find_leaders(summary)), MISSING)
 
 
-def factor_between(first: AlgorithmSummary, other: AlgorithmSummary) -> str:
+def format_time_ratio(first: AlgorithmSummary, other: AlgorithmSummary) -> str:
     """Format the speedup of `first` over `other` as "1.4x", or "" if the initial model already meets the target."""
-    factor = times_less(first.time.middle, other.time.middle)
+    factor = compute_ratio(first.time.value, other.time.value)
     return f"{factor:.2g}x" if math.isfinite(factor) else ""
 
 
-def lead_in_words(summary: Summary, width: float = math.inf) -> str:
+def describe_lead(summary: Summary, width: float = math.inf) -> str:
     """Describe the lead of the fastest algorithm: "1.4x ahead of fedavg", or "or ssgd, asgd and 3 more" for a tie.
 
     Returns:
@@ -76,18 +76,18 @@ def lead_in_words(summary: Summary, width: float = math.inf) -> str:
 
 def _list_lead_variants(summary: Summary) -> list[str]:
     """Return descriptions of the lead, longest first."""
-    if not (fastest := leaders(summary)):
+    if not (fastest := find_leaders(summary)):
         return [f"{summary.goal} not reached"]
     if tied := [result.algorithm for result in fastest[1:]]:
         return [*(f"or {join_truncated(tied, limit)}" for limit in range(MAX_TIED, 0, -1)), f"or {len(tied)} more"]
     slower = [result for result in summary.ranked[1:] if result.reached]
-    if not slower or math.isinf(slower[0].time.middle):
+    if not slower or math.isinf(slower[0].time.value):
         return ["others rarely reach it" if slower else "others miss the target"]
-    lead = f"{factor_between(fastest[0], slower[0])} ahead".lstrip()
+    lead = f"{format_time_ratio(fastest[0], slower[0])} ahead".lstrip()
     return [f"{lead} of {slower[0].algorithm}", lead]
 
 
-def standing_in_words(entry: Standing) -> str:
+def describe_standing(entry: Standing) -> str:
     """Describe a leaderboard entry, such as "2nd, 1.3x behind nbsync (41 s vs 31.5 s)"."""
     if math.isinf(entry.time):
         if not entry.rival:
@@ -97,10 +97,10 @@ def standing_in_words(entry: Standing) -> str:
     if not entry.rival:
         return f"1st, after {entry.time:.3g} s; others miss the target"
     times = f"({entry.time:.3g} s vs {entry.rival_time:.3g} s)"
-    if not entry.apart:
+    if not entry.significant:
         return f"no significant difference from {entry.rival} {times}"
-    if entry.place == 1:
+    if entry.rank == 1:
         return f"1st, {entry.rival_time / entry.time:.2g}x ahead of {entry.rival} {times}"
-    suffix = "th" if entry.place % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(entry.place % 10, "th")
-    rank = "behind all ranked algorithms" if entry.place > entry.others else f"{entry.place}{suffix}"
+    suffix = "th" if entry.rank % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(entry.rank % 10, "th")
+    rank = "behind all ranked algorithms" if entry.rank > entry.num_others else f"{entry.rank}{suffix}"
     return f"{rank}, {entry.time / entry.rival_time:.2g}x behind {entry.rival} {times}"

@@ -5,21 +5,21 @@ from __future__ import annotations
 from pathlib import Path
 
 from testbed.record.json_file import read_json
-from testbed.record.learning_rates import HOW, RATES
+from testbed.record.learning_rates import RATES_FILE, TUNING_FILE
 from testbed.record.results import Results
 
 
-def tuned_in_words(results: Results) -> str:
+def describe_tuning(results: Results) -> str:
     """Describe the data on which the learning rates were tuned, or return "" if they were not tuned."""
     if results.runs.empty or not results.specs:
         return ""
     name = next(iter(results.specs.values())).experiment  # `results.experiment` may name a copy or the whole sweep
     root = Path(str(results.runs["path"].iloc[0])).parent.parent
     for folder in [root, root.parent] if "/" in name else [root]:
-        rates = read_json(folder / RATES).get(name, {})
+        rates = read_json(folder / RATES_FILE).get(name, {})
         if rates and all(rates.get(label) == run.workload.lr for (label, _), run in results.specs.items()):
             # Version 0.1.0 did not record the validation fraction.
-            fraction = read_json(folder / HOW).get(name, {}).get("validation", 0.0)
+            fraction = read_json(folder / TUNING_FILE).get(name, {}).get("validation", 0.0)
             if not fraction:
                 return "LEARNING RATES TUNED ON THE TEST SET (version 0.1.0)"
             return f"learning rates tuned on a held-out {100 * fraction:g}% of the training data"

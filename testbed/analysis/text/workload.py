@@ -13,11 +13,11 @@ PARTITIONS = {
     "classes": "{:g} classes per worker",
     "quantity": "lognormal sizes, sigma {:g}",
 }
-MOST_NAMED = 3
+MAX_NAMED = 3
 """Maximum number of algorithms listed with the most common learning rate."""
 
 
-def partition_in_words(partition: Partition, by: str = "worker") -> str:
+def describe_partition(partition: Partition, by: str = "worker") -> str:
     """Describe a data partition, such as "iid", "Dirichlet 0.1" or "2 classes per worker"."""
     if isinstance(partition, str):
         text = {"natural": "natural split", "contiguous": "contiguous chunks"}.get(partition, partition)
@@ -30,12 +30,12 @@ def partition_in_words(partition: Partition, by: str = "worker") -> str:
     return text.replace("per worker", "per site") if "per worker" in text else f"{text}, by site"
 
 
-def shown_name(name: str) -> str:
+def strip_directory(name: str) -> str:
     """Strip the directory from the name of a custom dataset or model."""
     return name.rpartition("/")[2]
 
 
-def rates_in_words(workload: Workload, rates: Mapping[str, float]) -> str:
+def format_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str:
     """Format learning rates, such as "lr 0.1" or "lr 0.1 (ssgd, fedavg), 0.05 (nbsync)".
 
     If more than `MAX_NAMED` algorithms share the most common rate, they are listed as "others".
@@ -46,21 +46,21 @@ def rates_in_words(workload: Workload, rates: Mapping[str, float]) -> str:
     for label, rate in rates.items():
         by_rate.setdefault(rate, []).append(label)
     most_common = max(by_rate, key=lambda rate: len(by_rate[rate]))
-    if len(by_rate[most_common]) > MOST_NAMED:
+    if len(by_rate[most_common]) > MAX_NAMED:
         del by_rate[most_common]  # reinsert at the end
         by_rate[most_common] = ["others"]
     return "lr " + ", ".join(f"{rate:g} ({', '.join(labels)})" for rate, labels in by_rate.items())
 
 
-def task_in_words(workload: Workload) -> str:
+def describe_task(workload: Workload) -> str:
     """Describe the task, such as "digits (iid), mlp, batch 32"."""
-    split = partition_in_words(workload.partition, workload.partition_by)
-    return f"{shown_name(workload.data)} ({split}), {shown_name(workload.model)}, batch {workload.batch}"
+    split = describe_partition(workload.partition, workload.partition_by)
+    return f"{strip_directory(workload.data)} ({split}), {strip_directory(workload.model)}, batch {workload.batch}"
 
 
-def learning_in_words(workload: Workload, rates: Mapping[str, float] = MappingProxyType({})) -> str:
+def describe_training(workload: Workload, rates: Mapping[str, float] = MappingProxyType({})) -> str:
     """Describe the task and optimiser settings. `rates` holds the learning rate of each algorithm."""
-    text = f"{task_in_words(workload)}, {rates_in_words(workload, rates)}"
+    text = f"{describe_task(workload)}, {format_learning_rates(workload, rates)}"
     if workload.lr_warm_up:
         text += f", warm-up over {workload.lr_warm_up:,} samples"
     if workload.lr_cosine:
@@ -74,11 +74,11 @@ def learning_in_words(workload: Workload, rates: Mapping[str, float] = MappingPr
     return text + (f"; evaluated on a held-out {percent} of the training data" if workload.validation else "")
 
 
-def stand_in_in_words(workload: Workload) -> str:
+def describe_payload(workload: Workload) -> str:
     """Describe the payload size that replaces the model size on the network, or return "" if none is set."""
     if workload.payload is None:
         return ""
-    text = f"STAND-IN: {shown_name(workload.model)} is trained with a {workload.payload / 1e6:.4g} MB payload"
+    text = f"STAND-IN: {strip_directory(workload.model)} is trained with a {workload.payload / 1e6:.4g} MB payload"
     if workload.scale != 1:
         text += f"; for speed, the payload and all bandwidths were divided by {1 / workload.scale:.4g}"
     return text

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 
-def event(kind: str, name: str, pid: int, **fields: Any) -> str:
+def format_event(kind: str, name: str, pid: int, **fields: Any) -> str:
     """Serialise an event as JSON, dropping None, NaN and infinite values from `args`.
 
     `kind` is the event phase: X (slice), i (instant), C (counter) or M (metadata).
@@ -25,18 +25,18 @@ class Tracks:
     """Allocator of process and thread IDs that collects the corresponding metadata events."""
 
     def __init__(self) -> None:
-        self.names: list[str] = []
+        self.metadata: list[str] = []
         self._ids = count(1)
         self._processes: dict[str, int] = {}
 
-    def process(self, name: str) -> int:
+    def get_pid(self, name: str) -> int:
         """Return the ID of a process, creating it if necessary. Processes are displayed in creation order."""
         if name not in self._processes:
             pid = self._processes[name] = next(self._ids)
             self._add_metadata("process", name, pid)
         return self._processes[name]
 
-    def thread(self, pid: int, name: str) -> int:
+    def add_thread(self, pid: int, name: str) -> int:
         """Add a thread to a process and return its ID."""
         tid = next(self._ids)
         self._add_metadata("thread", name, pid, tid=tid)
@@ -44,5 +44,5 @@ class Tracks:
 
     def _add_metadata(self, kind: str, name: str, pid: int, **thread: int) -> None:
         position = thread.get("tid", pid)
-        self.names.append(event("M", f"{kind}_name", pid, **thread, args={"name": name}))
-        self.names.append(event("M", f"{kind}_sort_index", pid, **thread, args={"sort_index": position}))
+        self.metadata.append(format_event("M", f"{kind}_name", pid, **thread, args={"name": name}))
+        self.metadata.append(format_event("M", f"{kind}_sort_index", pid, **thread, args={"sort_index": position}))

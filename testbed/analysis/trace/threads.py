@@ -13,31 +13,31 @@ from typing import TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-Ints: TypeAlias = NDArray[np.int64]
-Flags: TypeAlias = NDArray[np.bool_]
+IntArray: TypeAlias = NDArray[np.int64]
+BoolArray: TypeAlias = NDArray[np.bool_]
 
 
 @dataclass(frozen=True)
 class Slices:
     """Slices of a node, sorted by start."""
 
-    starts: Ints
-    ends: Ints
-    computes: Flags
+    starts: IntArray
+    ends: IntArray
+    is_compute: BoolArray
     """Mask of the compute slices."""
-    sends: Flags
+    is_send: BoolArray
     """Mask of the send slices."""
 
-    def select(self, mask: Flags) -> Slices:
+    def select(self, mask: BoolArray) -> Slices:
         """Return the slices selected by `mask`."""
-        return Slices(self.starts[mask], self.ends[mask], self.computes[mask], self.sends[mask])
+        return Slices(self.starts[mask], self.ends[mask], self.is_compute[mask], self.is_send[mask])
 
     @property
     def disjoint(self) -> bool:
         return bool((self.starts[1:] >= self.ends[:-1]).all())
 
 
-def threads(slices: Slices) -> Ints:
+def assign_threads(slices: Slices) -> IntArray:
     """Return a thread index for each slice, using only thread 0 if none overlap.
 
     If computation and communication overlap, compute slices get the lowest indices.
@@ -46,14 +46,14 @@ def threads(slices: Slices) -> Ints:
     if slices.disjoint:
         return assigned
     first = 0
-    for mask in (slices.computes, ~slices.computes):
+    for mask in (slices.is_compute, ~slices.is_compute):
         if mask.any():
             assigned[mask] = first + _assign_first_fit(slices.select(mask))
             first = int(assigned[mask].max()) + 1
     return assigned
 
 
-def _assign_first_fit(slices: Slices) -> Ints:
+def _assign_first_fit(slices: Slices) -> IntArray:
     """Assign each slice to the first free thread, which minimises the number of threads."""
     if slices.disjoint:
         return np.zeros(len(slices.starts), np.int64)
@@ -68,7 +68,7 @@ def _assign_first_fit(slices: Slices) -> Ints:
     return np.array(assigned, np.int64)
 
 
-def bind_arrows(by_thread: Sequence[Slices], times: Ints, leaving: bool) -> tuple[Ints, Ints]:
+def bind_arrows(by_thread: Sequence[Slices], times: IntArray, outgoing: bool) -> tuple[IntArray, IntArray]:
     """Bind message endpoints to slices, because viewers only draw arrows that start and end inside one.
 
     An outgoing message binds to its send slice, or else to the slice that ends at its send time. An incoming message
@@ -86,8 +86,8 @@ def bind_arrows(by_thread: Sequence[Slices], times: Ints, leaving: bool) -> tupl
         current = np.searchsorted(slices.starts, times, "right") - 1
         ending = (previous >= 0) & (times <= slices.ends[previous])
         inside = (current >= 0) & (times < slices.ends[current])
-        if leaving:
-            ending &= ~(inside & slices.sends[current])
+        if outgoing:
+            ending &= ~(inside & slices.is_send[current])
         matches = (thread < 0) & (ending | inside)
         adjusted[matches] = np.where(ending, np.minimum(times, slices.ends[previous] - 1), times)[matches]
         thread[matches] = index

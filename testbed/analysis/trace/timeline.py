@@ -17,9 +17,9 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.trace.format import Tracks, event
-from testbed.analysis.trace.nodes import nodes
-from testbed.atomic_write import replacing
+from testbed.analysis.trace.format import Tracks, format_event
+from testbed.analysis.trace.nodes import emit_node_events
+from testbed.atomic_write import replace_atomically
 from testbed.record.json_file import read_json
 from testbed.record.results import read_table
 from testbed.record.run_dir import RunFolder
@@ -28,7 +28,7 @@ from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 
-MICRO = 1e6
+USEC_PER_SEC = 1e6
 
 
 def write_trace(folder: RunFolder, path: Path) -> int:
@@ -45,7 +45,7 @@ def write_trace(folder: RunFolder, path: Path) -> int:
     if degraded := read_json(folder.path / "fidelity.json").get("degraded"):
         metadata["degraded"] = degraded
     num_events = 0
-    with replacing(path) as temp_path, temp_path.open("w") as file:
+    with replace_atomically(path) as temp_path, temp_path.open("w") as file:
         file.write(f'{{"displayTimeUnit":"ms","otherData":{json.dumps(metadata)},"traceEvents":[')
         for line in _emit_events(folder, run):
             file.write(",\n" if num_events else "\n")
@@ -65,8 +65,8 @@ def _emit_events(folder: RunFolder, run: RunSpec) -> Iterator[str]:
     yield from _emit_evaluations(load("metrics"), METRICS[run.horizon.metric], tracks)
     yield from _emit_port_counters(load("links"), tracks)
     yield from _emit_link_changes(load("changes"), tracks)
-    yield from nodes(run.network, load("spans"), load("messages"), tracks)
-    yield from tracks.names
+    yield from emit_node_events(run.network, load("spans"), load("messages"), tracks)
+    yield from tracks.metadata
 
 
 def _to_microseconds(frame: pd.DataFrame, horizon: float) -> pd.DataFrame:
@@ -76,42 +76,42 @@ def _to_microseconds(frame: pd.DataFrame, horizon: float) -> pd.DataFrame:
     if "arrived" in frame:
         frame = frame[frame["arrived"].notna()]
     times = [name for name in ("time", "start", "end", "sent", "arrived") if name in frame]
-    return frame.assign(**{name: (frame[name] * MICRO).round().astype("int64") for name in times})
+    return frame.assign(**{name: (frame[name] * USEC_PER_SEC).round().astype("int64") for name in times})
 
 
 def _emit_evaluations(metrics: pd.DataFrame, metric: Metric, tracks: Tracks) -> Iterator[str]:
     """Yield an instant event per evaluation, and a score counter that excludes individual replicas."""
-    pid = tracks.process("evaluated models")
-    tid = tracks.thread(pid, "evaluations")
+    pid = tracks.get_pid("evaluated models")
+    tid = tracks.add_thread(pid, "evaluations")
     for row in metrics.to_dict("records"):
-        time, score = row.pop("time"), float(metric.of(row))
-        name = f"{row['node']}: {metric.name} {metric.shown(score, 1)}"
-        yield event("i", name, pid, tid=tid, ts=time, s="t", cat="model", args=row)
+        time, score = row.pop("time"), float(metric.extract(row))
+        name = f"{row['node']}: {metric.name} {metric.format_value(score, 1)}"
+        yield format_event("i", name, pid, tid=tid, ts=time, s="t", cat="model", args=row)
         is_replica = not math.isnan(row["distance"]) and row["node"] != MEAN
         if math.isfinite(score) and not is_replica:
-            yield event("C", "model", pid, ts=time, args={metric.name: score})
+            yield format_event("C", "model", pid, ts=time, args={metric.name: score})
 
 
 def _emit_port_counters(links: pd.DataFrame, tracks: Tracks) -> Iterator[str]:
     """Yield throughput and queue length counters for each port."""
-    pid = tracks.process("link ports")
+    pid = tracks.get_pid("link ports")
     for port, rows in links.groupby("port"):
         rates = 8 * np.diff(rows["bytes"]) / np.diff(rows["time"])  # bits per microsecond, which is Mbit/s
         columns = rows["time"].tolist(), [*rates.tolist(), 0.0], rows["queue"].tolist()
         for time, rate, queue in zip(*columns, strict=True):
-            yield event("C", str(port), pid, ts=time, args={"Mbit/s": round(rate, 6)})
+            yield format_event("C", str(port), pid, ts=time, args={"Mbit/s": round(rate, 6)})
             if not math.isnan(queue):
-                yield event("C", f"{port} queue", pid, ts=time, args={"kB": queue / 1e3})
+                yield format_event("C", f"{port} queue", pid, ts=time, args={"kB": queue / 1e3})
 
 
 def _emit_link_changes(changes: pd.DataFrame, tracks: Tracks) -> Iterator[str]:
     """Yield an instant event per link change. No thread is created if there are none."""
     if changes.empty:
         return
-    pid = tracks.process("link ports")
-    tid = tracks.thread(pid, "changes")
+    pid = tracks.get_pid("link ports")
+    tid = tracks.add_thread(pid, "changes")
     for row in changes.to_dict("records"):
         time = row.pop("time")
         rate = "" if math.isnan(row["rate"]) else f"{row['rate'] / 1e6:.4g} Mbit/s, "
         name = f"{row['port']}: {rate}{1e3 * row['delay']:.4g} ms, loss {100 * row['loss']:.4g}%"
-        yield event("i", name, pid, tid=tid, ts=time, s="t", cat="link", args=row)
+        yield format_event("i", name, pid, tid=tid, ts=time, s="t", cat="link", args=row)

@@ -22,7 +22,7 @@ class Hyper:
     """Whether to pull models instead of pushing them."""
 
 
-class BothWays(Algorithm[Hyper]):
+class Bidirectional(Algorithm[Hyper]):
     """Simultaneous bulk transfers between `left` and `right`."""
 
     Hyper = Hyper

@@ -18,7 +18,7 @@ class Hyper:
     """Worker co-located with the sink, if any. It does not send, since its traffic would bypass the network."""
 
 
-class IntoOne(Algorithm[Hyper]):
+class Incast(Algorithm[Hyper]):
     """Bulk transfers from all workers to `sink`."""
 
     Hyper = Hyper

@@ -22,7 +22,7 @@ class Hyper:
     """Idle time between messages, in seconds."""
 
 
-class OneByOne(Algorithm[Hyper]):
+class StopAndWait(Algorithm[Hyper]):
     """Sequential transfers from the server to each worker."""
 
     Hyper = Hyper

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from testbed.emulation.sdn.flows import Flow, Table, to_hosts, to_sites
+from testbed.emulation.sdn.flows import Flow, FlowTable, build_host_flows, build_site_flows
 from testbed.emulation.sdn.openflow import (
     CONFIG_DISPATCHER,
     MAIN_DISPATCHER,
@@ -51,7 +51,7 @@ class ShortestPaths(Application):  # type: ignore[misc]
         """Output port by (site, neighbouring site), regardless of port state."""
         self._down: set[tuple[str, int]] = set()
         """Ports that are down: site and port number."""
-        self._installed: dict[int, Table] = {}
+        self._installed: dict[int, FlowTable] = {}
         self._pending_barriers: set[tuple[int, int]] = set()
         self._num_changed = 0
         self._discovery_started = False
@@ -107,7 +107,7 @@ class ShortestPaths(Application):  # type: ignore[misc]
         if not self._discovery_started or len(self._adjacency) < 2 * len(self._network.links):
             return
         up = {pair: port for pair, port in self._adjacency.items() if (pair[0], port) not in self._down}
-        hosts, sites = to_hosts(self._plan, self.ports), to_sites(self._plan, self._network, up)
+        hosts, sites = build_host_flows(self._plan, self.ports), build_site_flows(self._plan, self._network, up)
         for dpid, switch in self.switches.items():
             name = self._routers[dpid].name
             installed, table = self._installed[dpid], hosts[name] | sites[name]
@@ -145,8 +145,8 @@ def _build_add(switch: Any, target: tuple[str, int], flow: Flow) -> Any:
     parser = switch.ofproto_parser
     # Decrement the TTL, so that packets expire in transient loops during rerouting.
     actions = [parser.OFPActionDecNwTtl()]
-    if flow.host:
-        actions.append(parser.OFPActionSetField(eth_dst=flow.host))
+    if flow.host_mac:
+        actions.append(parser.OFPActionSetField(eth_dst=flow.host_mac))
     return _build_flow(switch, target[1], _build_match(target), [*actions, parser.OFPActionOutput(flow.port)])
 
 

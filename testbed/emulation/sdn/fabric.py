@@ -48,11 +48,11 @@ class Fabric:
         self._plan = plan
         self.namespace = namespaces.create()
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(netlink.NEWLINK, 0, netlink.link(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
+        self.netlink.post(netlink.NEWLINK, 0, netlink.pack_ifinfomsg(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
         self.netlink.flush()
         self._switches = OpenVSwitch(self.namespace)
         log = (self._switches.folder / "controller.log").open("wb")
-        with log, namespaces.inside(self.namespace):
+        with log, namespaces.use_netns(self.namespace):
             self._controller = subprocess.Popen(
                 [sys.executable, *(["-S"] if sys.flags.no_site else []), "-m", "testbed.emulation.sdn.launcher"],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
@@ -69,10 +69,10 @@ class Fabric:
     def set_port_state(self, port: Port, up: bool) -> None:
         """Bring a port up or down; its switch reports this to the controller."""
         label = f"{port.node} {port.interface}: {'up' if up else 'down'}"
-        self.netlink.post(netlink.NEWLINK, 0, netlink.link(port.index, _IFF_UP * up, _IFF_UP), label)
+        self.netlink.post(netlink.NEWLINK, 0, netlink.pack_ifinfomsg(port.index, _IFF_UP * up, _IFF_UP), label)
         self.netlink.flush()
 
-    def count(self, records: Path, start: float, times: Sequence[float]) -> None:
+    def schedule_sampling(self, records: Path, start: float, times: Sequence[float]) -> None:
         """Schedule port counter samples at `times`, in seconds after `start` on the monotonic clock."""
         self._send({"records": str(records), "start": start, "times": list(times)})
 

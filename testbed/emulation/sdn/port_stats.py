@@ -13,7 +13,7 @@ from testbed.node.journal import Journal
 
 Counts: TypeAlias = tuple[int, int, int]
 """Port counters: (tx_bytes, tx_packets, tx_dropped)."""
-MARK = " (openflow)"
+OPENFLOW_SUFFIX = " (openflow)"
 """Suffix of port names in the `links` table for switch counters. These count a GSO packet as one packet with one header
 and exclude the qdiscs. Rows without the suffix are exact.
 """
@@ -35,7 +35,9 @@ class PortCounters(Application):  # type: ignore[misc]
             for port, counts in self._read().items():
                 baseline = baselines.setdefault(port, counts)
                 size, packets, drops = (new - old for new, old in zip(counts, baseline, strict=True))
-                journal.write("links", time=offset, port=port + MARK, bytes=size, packets=packets, drops=drops)
+                journal.write(
+                    "links", time=offset, port=port + OPENFLOW_SUFFIX, bytes=size, packets=packets, drops=drops
+                )
 
     def _read(self) -> dict[str, Counts]:
         """Return the current counters of all switches, by port name."""

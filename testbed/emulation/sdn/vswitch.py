@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from testbed.emulation.namespaces import inside
+from testbed.emulation.namespaces import use_netns
 from testbed.network.plan import Plan
 
 PORT = 6653
@@ -51,7 +51,7 @@ class OpenVSwitch:
             # No keepalives: a dead peer closes its local connection. Retry often: the first attempt may come too early.
             args += ["--", "set", "controller", bridge, "inactivity_probe=0", "max_backoff=1000"]
             args += ["connection_mode=out-of-band"]
-            ends = [end for veth in plan.wires for end in (veth.a, veth.b) if end.node == router.name]
+            ends = [end for veth in plan.veth_pairs for end in (veth.a, veth.b) if end.node == router.name]
             for ofport, end in enumerate(ends, 1):
                 args += ["--", "add-port", bridge, end.interface]
                 args += ["--", "set", "interface", end.interface, f"ofport_request={ofport}"]
@@ -65,7 +65,7 @@ class OpenVSwitch:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def _run(self, *command: str) -> None:
-        with inside(self._namespace):
+        with use_netns(self._namespace):
             result = subprocess.run(command, capture_output=True, text=True, check=False)
         if result.returncode:
             reason = result.stderr.strip() or f"exit status {result.returncode}"
@@ -73,7 +73,7 @@ class OpenVSwitch:
 
     def _spawn(self, program: str, *arguments: str) -> None:
         options = ["--no-chdir", "--pidfile", "-vsyslog:off", "-vconsole:warn"]
-        with inside(self._namespace), (self.folder / f"{program}.log").open("wb") as log:
+        with use_netns(self._namespace), (self.folder / f"{program}.log").open("wb") as log:
             daemon = subprocess.Popen([program, *arguments, *options], stdout=log, stderr=log, start_new_session=True)
         self._daemons.append(daemon)
 

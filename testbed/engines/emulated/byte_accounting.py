@@ -11,18 +11,18 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import Any
 
-from testbed.network.routes import site_paths
+from testbed.network.routes import find_site_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
-HEADERS = 66
+HEADER_BYTES = 66
 """Bytes of Ethernet, IPv4 and TCP headers per segment, including timestamps."""
-SEGMENT = 1448
+MSS = 1448
 """Payload bytes in a full frame."""
-SHARE, BYTES = 0.005, 10_000
+REL_TOL, ABS_TOL = 0.005, 10_000
 """Allowed mismatch as a fraction and in bytes, in addition to in-flight data and retransmissions after queue drops."""
 
-READING_GAP = 0.1
+MAX_READ_SKEW = 0.1
 """Maximum seconds between the final node and port readings of a real-time run."""
 
 Row = Mapping[str, Any]
@@ -37,23 +37,23 @@ def reconcile(
     port's count. Ports are not compared if links have packet loss or an SDN controller may have rerouted flows.
     """
     network = run.network
-    paths, sites = site_paths(network), {host: site.name for site in network.sites for host in site.hosts}
+    paths, sites = find_site_paths(network), {host: site.name for site in network.sites for host in site.hosts}
     channels = {port: channel for link in network.links for port, channel in link.ports.items()}
     expected, dropped, sent, retransmitted = dict.fromkeys(channels, 0), dict.fromkeys(channels, 0), 0, 0
     for row in connections:
         sent, retransmitted = sent + row["bytes"], retransmitted + row["again"]
         for site, next_site in pairwise(paths[sites[hosts[row["node"]]]][sites[hosts[row["peer"]]]]):
-            expected[f"{site}>{next_site}"] += row["bytes"] + HEADERS * row["segments"]
-            dropped[f"{site}>{next_site}"] += math.ceil(row["again"] * (1 + HEADERS / SEGMENT))
+            expected[f"{site}>{next_site}"] += row["bytes"] + HEADER_BYTES * row["segments"]
+            dropped[f"{site}>{next_site}"] += math.ceil(row["again"] * (1 + HEADER_BYTES / MSS))
     states = [*network.links, *(change.link for change in run.changes)]
     rerouted = network.forwarding == "sdn" and bool(run.changes)
     comparable = not rerouted and not any(link.forward.loss or link.backward.loss for link in states)
     last = {row["port"]: row for row in sorted(links, key=lambda row: float(row["time"]))}
-    gap = READING_GAP if ENGINES[run.engine].real_time else 0.0
+    gap = MAX_READ_SKEW if ENGINES[run.engine].real_time else 0.0
     ports = []
     for port, size in expected.items():
         wire, channel = last[port]["bytes"], channels[port]
-        slack = last[port]["queue"] + (channel.rate or 0.0) * (channel.delay + gap) / 8 + BYTES + SHARE * size
+        slack = last[port]["queue"] + (channel.rate or 0.0) * (channel.delay + gap) / 8 + ABS_TOL + REL_TOL * size
         matches = size - slack - dropped[port] <= wire and (bool(run.traffic) or wire <= size + slack)
         ports.append({"port": port, "tcp": size, "wire": wire, "agree": matches if comparable else None})
     return {"messages": sum(row["bytes"] for row in messages), "tcp": sent, "sent_again": retransmitted, "ports": ports}

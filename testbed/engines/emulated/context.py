@@ -9,47 +9,51 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from testbed.api import Tensor
-from testbed.compute.backend import Computer
-from testbed.compute.shared_memory import Slot, Slots
+from testbed.compute.backend import ComputeBackend
+from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.network.plan import Plan
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
 from testbed.node.loop import ExactLoop
 from testbed.node.participant import RunContext
-from testbed.node.placement import Place, places
-from testbed.node.tcp_transport import PORT
+from testbed.node.placement import NodePlacement, place_nodes
+from testbed.node.tcp_transport import BASE_PORT
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
-from testbed.workload.partition.iid import node_stream
+from testbed.workload.partition.iid import make_node_rng
 
 
-class Computing(ABC):
+class ComputeProvider(ABC):
     """Provider of the compute backend and event loop of participants."""
 
     loop: ClassVar[type[ExactLoop]] = ExactLoop
 
     @abstractmethod
-    def slots(self, layout: Slots) -> list[Slot]:
+    def map_slots(self, layout: SlotLayout) -> list[Slot]:
         """Map the memory shared by the participants and the host process."""
 
     @abstractmethod
-    def computer(self, slots: list[Slot], tensors: tuple[Tensor, ...]) -> Callable[[Place], Computer]:
+    def make_backend_factory(
+        self, slots: list[Slot], tensors: tuple[Tensor, ...]
+    ) -> Callable[[NodePlacement], ComputeBackend]:
         """Return a compute backend factory, to be called in each participant's process."""
 
 
-def run_context(config: dict[str, Any], records: Path, provider: Computing) -> RunContext:
+def build_run_context(config: dict[str, Any], records: Path, provider: ComputeProvider) -> RunContext:
     """Build the shared context of a run from its launch config."""
     run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
-    participants = places(run, find_algorithm(run.algorithm))
+    participants = place_nodes(run, find_algorithm(run.algorithm))
     tensors = from_plain(tuple[Tensor, ...], config["tensors"])
-    slots = provider.slots(Slots(len(participants), tensors[-1].stop, run.workload.has_state))
+    slots = provider.map_slots(SlotLayout(len(participants), tensors[-1].stop, run.workload.has_state))
     hosts = {host.name: host.address for host in plan.hosts}
-    addresses = {node.name: (hosts[node.host], PORT + node.number) for node in participants}
-    return RunContext(run, participants, addresses, slots, provider.computer(slots, tensors), provider.loop, records)
+    addresses = {node.name: (hosts[node.host], BASE_PORT + node.index) for node in participants}
+    return RunContext(
+        run, participants, addresses, slots, provider.make_backend_factory(slots, tensors), provider.loop, records
+    )
 
 
 def warm_up(run: RunSpec) -> None:
     """Preload modules and freeze the heap, so that forked participants share them."""
     make_algorithm(run.algorithm)
-    node_stream(run.seed, 0).random()  # numpy loads its generators on first use
+    make_node_rng(run.seed, 0).random()  # numpy loads its generators on first use
     gc.collect()
     gc.freeze()

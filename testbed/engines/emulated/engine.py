@@ -10,7 +10,7 @@ from functools import partial
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.emulated.supervisor import SupervisedRun
-from testbed.engines.host.cleanup import Leftover, without_leftovers
+from testbed.engines.host.cleanup import Orphan, clean_up_orphans
 from testbed.engines.scheduler import ProgressCallback, Work, schedule_runs, wait_for_runs
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
@@ -20,8 +20,8 @@ from testbed.spec.run import RunSpec
 class Limits:
     """Wall-clock timeouts of a run, in seconds."""
 
-    whole: float = 3600.0
-    silence: float = 600.0
+    total: float = 3600.0
+    idle: float = 600.0
     """Maximum time without output. A guest prints nothing during local steps, which can take minutes."""
 
 
@@ -41,14 +41,14 @@ class EmulatingEngine(ABC):
         """Return the maximum number of parallel runs."""
 
     @abstractmethod
-    def _service(self, runs: Sequence[RunSpec]) -> ComputeService:
+    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
         """Start the compute service for these runs."""
 
     @abstractmethod
     def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
         """Create the process of a new run, given those of the active runs."""
 
-    def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Leftover]:
+    def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Orphan]:
         """Yield engine-specific orphaned resources, other than processes and directories."""
         return iter(())
 
@@ -56,13 +56,13 @@ class EmulatingEngine(ABC):
         """Execute the runs and return the number of failures."""
         runs = [run for run, _ in work]
         jobs = self._count_jobs(runs)
-        with without_leftovers(partial(self._find_orphans, runs)), self._service(runs) as service:
+        with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs) as service:
 
             def create(run: RunSpec, folder: RunFolder, running: Sequence[SupervisedRun]) -> SupervisedRun:
                 process = self._create_process(f"{run.title}-{run.seed}", [handle.process for handle in running])
-                return SupervisedRun(process, run, folder, service, self._limits.silence, self._keep_going)
+                return SupervisedRun(process, run, folder, service, self._limits.idle, self._keep_going)
 
-            return schedule_runs(work, create, self._on_progress, jobs, self._limits.whole, partial(_wait, service))
+            return schedule_runs(work, create, self._on_progress, jobs, self._limits.total, partial(_wait, service))
 
 
 def _wait(service: ComputeService, running: Sequence[SupervisedRun]) -> Sequence[object]:

@@ -13,11 +13,11 @@ from typing import Any
 
 from testbed.node.participant import Pipes
 
-STAGE_LIMIT = 120.0
+STAGE_TIMEOUT = 120.0
 """Seconds for all participants to reach the next stage."""
 
 
-class RunFailed(Exception):
+class RunError(Exception):
     """A fatal error in a run."""
 
 
@@ -26,11 +26,11 @@ class Child:
     """A participant's process, and the pipes to and from it."""
 
     name: str
-    down: int
-    up: int
-    cause: Callable[[], str]
+    command_fd: int
+    report_fd: int
+    wait: Callable[[], str]
     """Function that waits for the process and describes its exit status."""
-    rest: bytes = b""
+    buffer: bytes = b""
     ended: bool = False
 
 
@@ -44,10 +44,10 @@ def fork(name: str, main: Callable[[Pipes], None]) -> Child:
     os.close(down_read)
     os.close(up_write)  # the child holds the only write end, so its death causes EOF
 
-    return Child(name, down_write, up_read, ended_by(pid))
+    return Child(name, down_write, up_read, make_waiter(pid))
 
 
-def ended_by(pid: int) -> Callable[[], str]:
+def make_waiter(pid: int) -> Callable[[], str]:
     """Return a function that waits for a child process and describes its exit status."""
 
     def wait() -> str:
@@ -67,15 +67,15 @@ class Participants:
     def add(self, child: Child) -> None:
         """Add a participant that was just forked."""
         self.children.append(child)
-        self._selector.register(child.up, selectors.EVENT_READ, child)
+        self._selector.register(child.report_fd, selectors.EVENT_READ, child)
 
     def broadcast(self, line: str) -> None:
         """Send a line to every running participant."""
         for child in self.children:
             if not child.ended:
-                os.write(child.down, line.encode() + b"\n")
+                os.write(child.command_fd, line.encode() + b"\n")
 
-    def expect(self, state: str, timeout: float = STAGE_LIMIT) -> None:
+    def wait_for(self, state: str, timeout: float = STAGE_TIMEOUT) -> None:
         """Wait until every participant has reported `state`.
 
         Raises:
@@ -84,11 +84,11 @@ class Participants:
         pending = {child.name for child in self.children}
         deadline = time.monotonic() + timeout
         while pending:
-            pending -= {report["node"] for report in self.reports(deadline) if report["state"] == state}
+            pending -= {report["node"] for report in self.read_reports(deadline) if report["state"] == state}
             if pending and time.monotonic() >= deadline:
-                raise RunFailed(f"not {state} after {timeout:g} s: {', '.join(sorted(pending))}")
+                raise RunError(f"not {state} after {timeout:g} s: {', '.join(sorted(pending))}")
 
-    def reports(self, deadline: float) -> list[dict[str, Any]]:
+    def read_reports(self, deadline: float) -> list[dict[str, Any]]:
         """Wait for reports until the monotonic time `deadline`, and return any that arrive.
 
         Raises:
@@ -97,22 +97,22 @@ class Participants:
         reports: list[dict[str, Any]] = []
         for key, _ in self._selector.select(max(deadline - time.monotonic(), 0)):
             child: Child = key.data
-            data = os.read(child.up, 1 << 16)
+            data = os.read(child.report_fd, 1 << 16)
             if not data:
-                self._selector.unregister(child.up)
+                self._selector.unregister(child.report_fd)
                 self._reap(child)
                 continue
-            *lines, child.rest = (child.rest + data).split(b"\n")
+            *lines, child.buffer = (child.buffer + data).split(b"\n")
             reports += [json.loads(line) for line in lines]
         for report in reports:
             if report["state"] == "failed":
-                raise RunFailed(f"{report['node']}: {report['reason']}\n{report.get('trace', '')}")
+                raise RunError(f"{report['node']}: {report['reason']}\n{report.get('trace', '')}")
             if report["state"] == "ended":
                 next(child for child in self.children if child.name == report["node"]).ended = True
         return reports
 
     def _reap(self, child: Child) -> None:
         """Reap a process that closed its pipe, and fail the run if the exit was unexpected."""
-        cause = child.cause()
+        cause = child.wait()
         if not child.ended:
-            raise RunFailed(f"{child.name} exited unexpectedly ({cause})")
+            raise RunError(f"{child.name} exited unexpectedly ({cause})")

@@ -7,36 +7,36 @@ from collections.abc import Callable
 from dataclasses import asdict
 from typing import Any
 
-from testbed.emulation.shaping import change_link, port_counters
+from testbed.emulation.shaping import change_link, read_port_counters
 from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.spec.horizon import Horizon
 
-LEAST_SAMPLES = 40
+MIN_SAMPLES = 40
 """Minimum number of sampling intervals in a run."""
 
 
-def sample_times(horizon: Horizon) -> list[float]:
+def get_sample_times(horizon: Horizon) -> list[float]:
     """Return evenly spaced sampling times from 0 to the horizon, at most one second apart."""
-    count = max(LEAST_SAMPLES, math.ceil(horizon.time))
+    count = max(MIN_SAMPLES, math.ceil(horizon.time))
     return [horizon.time * i / count for i in range(count + 1)]
 
 
-class Utilisation:
+class UtilisationMeter:
     """Utilisation meter for a port whose bandwidth may change between samples."""
 
     def __init__(self, rate: float | None) -> None:
         self._rate, self._last_time, self._capacity_bits, self._last_bytes = rate, 0.0, 0.0, 0
 
-    def change(self, now: float, rate: float | None) -> None:
+    def set_rate(self, now: float, rate: float | None) -> None:
         """Set the bandwidth in bit/s, effective from `now`."""
         self._capacity_bits += (self._rate or 0.0) * (now - self._last_time)
         self._rate, self._last_time = rate, now
 
-    def used(self, now: float, total_bytes: int) -> float | None:
+    def sample(self, now: float, total_bytes: int) -> float | None:
         """Return the utilisation since the last sample, or None for an empty interval or an unlimited port."""
-        self.change(now, self._rate)
+        self.set_rate(now, self._rate)
         bits, size = self._capacity_bits, total_bytes - self._last_bytes
         self._capacity_bits, self._last_bytes = 0.0, total_bytes
         return 8 * size / bits if bits > 0 and self._rate is not None else None
@@ -48,25 +48,25 @@ class PortRecorder:
     def __init__(self, net: Any, plan: Plan, journal: Journal, now: Callable[[], float]) -> None:
         self._net, self._plan, self._journal, self._now = net, plan, journal, now
         self._wan = {port.name for port in plan.ports if port.wan}
-        self._baseline = port_counters(net, plan)  # exclude probe and handshake traffic
-        self._meters = {port.name: Utilisation(port.channel.rate) for port in plan.ports}
+        self._baseline = read_port_counters(net, plan)  # exclude probe and handshake traffic
+        self._meters = {port.name: UtilisationMeter(port.channel.rate) for port in plan.ports}
         self.sent_bytes = 0
         """Total bytes sent by the WAN ports."""
 
-    def change(self, link: Link) -> None:
+    def change_link(self, link: Link) -> None:
         """Apply and record a link change."""
         for port, channel in change_link(self._net, self._plan, link):
             self._journal.write("changes", time=self._now(), port=port.name, **asdict(channel))
-            self._meters[port.name].change(self._now(), channel.rate)
+            self._meters[port.name].set_rate(self._now(), channel.rate)
 
     def read(self, timestamp: float) -> list[float | None]:
         """Record all port counters at `timestamp`, and return each port's utilisation since the last reading."""
         sent, utilisations = 0, []
-        for port, count in port_counters(self._net, self._plan).items():
+        for port, count in read_port_counters(self._net, self._plan).items():
             baseline = self._baseline[port]
             size = count.bytes - baseline.bytes
             sent += size if port in self._wan else 0
-            utilisations.append(self._meters[port].used(timestamp, size))
+            utilisations.append(self._meters[port].sample(timestamp, size))
             self._journal.write(
                 "links", time=timestamp, port=port, bytes=size, packets=count.packets - baseline.packets,
                 drops=count.drops - baseline.drops, queue=count.backlog, utilisation=utilisations[-1],

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.emulation.shared_resources import ResourceMonitor
-from testbed.engines.emulated.participants import RunFailed
+from testbed.engines.emulated.participants import RunError
 
 
 @contextmanager
@@ -37,7 +37,7 @@ def guard_resources(net: Any, record: Path | None, *, in_guest: bool, keep_going
         def sample() -> None:
             monitor.sample()
             if strict and monitor.describe_exhaustion():
-                raise RunFailed("stopped early")
+                raise RunError("stopped early")
 
         try:
             yield sample
@@ -52,7 +52,7 @@ def guard_resources(net: Any, record: Path | None, *, in_guest: bool, keep_going
         record.write_text(json.dumps(fidelity, indent=1) + "\n")
     if exhaustion and (strict or failure):
         hint = _suggest_memory() if in_guest else "use a smaller experiment, or --engine virtual"
-        raise RunFailed(f"{exhaustion}; {hint}\n{failure or ''}".rstrip()) from failure
+        raise RunError(f"{exhaustion}; {hint}\n{failure or ''}".rstrip()) from failure
     if failure:
         raise failure
 

@@ -14,19 +14,19 @@ from pathlib import Path
 from typing import Any
 
 from testbed.compute.service import ServiceHandles
-from testbed.compute.shared_memory import Slots
-from testbed.engines.emulated.status import MARK
-from testbed.engines.emulated.workdirs import PrivateFolder
+from testbed.compute.shared_memory import SlotLayout
+from testbed.engines.emulated.status import STATUS_PREFIX
+from testbed.engines.emulated.workdirs import WorkDir
 from testbed.engines.host.pidfd import pidfd_open
 from testbed.network.plan import Plan
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.spec.run import RunSpec
 
 
 class RunProcess(ABC):
     """A guest, or a session on the host kernel. `close` removes all of its processes and temporary files."""
 
-    known_as = "the guest"
+    display_name = "the guest"
     """Name used in messages."""
     kernel: Path | None = None
     """Path of the guest kernel executable, if any."""
@@ -35,18 +35,18 @@ class RunProcess(ABC):
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self._workdir = PrivateFolder()
+        self._workdir = WorkDir()
         self.folder = self._workdir.path
         self.console = self.folder / "console"
         self._offset = 0
         self._process: subprocess.Popen[bytes] | None = None
 
-    def plan(self, run: RunSpec) -> Plan:
+    def plan_network(self, run: RunSpec) -> Plan:
         """Return the network plan of a run on this kernel."""
-        return plan(run.network, run.tcp, run.changes)
+        return plan_network(run.network, run.tcp, run.changes)
 
     @abstractmethod
-    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
+    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
         """Start the process. `config` holds the run spec, the network plan and the results directory."""
 
     def _write_config(self, config: dict[str, Any]) -> str:
@@ -62,7 +62,7 @@ class RunProcess(ABC):
                 process_group=0, env=env,
             )  # fmt: skip
 
-    def pidfd(self) -> int:
+    def open_pidfd(self) -> int:
         """Open a descriptor that becomes readable when the process exits. The caller must close it."""
         return pidfd_open(self.pid)
 
@@ -71,24 +71,24 @@ class RunProcess(ABC):
         assert self._process is not None
         return self._process.pid
 
-    def lines(self) -> list[dict[str, Any]]:
+    def read_status(self) -> list[dict[str, Any]]:
         """Parse the complete status lines printed since the last call."""
         with self.console.open("rb") as file:
             file.seek(self._offset)
             *complete, partial = file.read().split(b"\n")
             self._offset = file.tell() - len(partial)
-        prefix = MARK.encode()
+        prefix = STATUS_PREFIX.encode()
         return [json.loads(line.removeprefix(prefix)) for line in complete if line.startswith(prefix)]
 
     def tail(self, count: int = 20) -> str:
         """Return the last console lines, excluding heartbeats."""
         text = self.console.read_text(errors="replace") if self.console.exists() else ""
-        heartbeat = MARK + '{"state": "pro'
+        heartbeat = STATUS_PREFIX + '{"state": "pro'
         return "\n".join([line for line in text.splitlines() if not line.startswith(heartbeat)][-count:])
 
-    def exit_reason(self) -> str:
+    def describe_exit(self) -> str:
         """Describe a premature exit."""
-        return f"{self.known_as} exited without reporting a result"
+        return f"{self.display_name} exited without reporting a result"
 
     def kill(self) -> None:
         """Kill the whole process group."""

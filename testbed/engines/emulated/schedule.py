@@ -11,31 +11,31 @@ from itertools import repeat
 from operator import itemgetter
 from typing import Any
 
-from testbed.compute.client import Spectator
-from testbed.engines.emulated.participants import STAGE_LIMIT, Participants, RunFailed
-from testbed.engines.emulated.port_monitor import PortRecorder, sample_times
-from testbed.engines.emulated.status import say
+from testbed.compute.client import RunObserver
+from testbed.engines.emulated.participants import STAGE_TIMEOUT, Participants, RunError
+from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
+from testbed.engines.emulated.status import report_status
 from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
-from testbed.node.participant import ENOUGH
+from testbed.node.participant import LIMIT_REACHED
 from testbed.spec.engines import ENGINES
-from testbed.spec.horizon import NOTICE
+from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.run import RunSpec
 
 HEARTBEATS_PER_RUN = 200
 """Minimum number of heartbeats, which distinguish a slow run from a hung one."""
-END_NOTICE = 1.0
+STOP_DELAY = 1.0
 """Seconds between announcing an early stop and stopping."""
 HEARTBEAT_INTERVAL = 30.0
 """Maximum seconds between heartbeats of a real-time run."""
 
 
-class Watch:
+class RunSchedule:
     """Executor of a run's timed actions. `start` is the monotonic time at which training begins."""
 
     def __init__(
-        self, run: RunSpec, plan: Plan, net: Any, monitor: Spectator, start: float, journal: Journal,
+        self, run: RunSpec, plan: Plan, net: Any, monitor: RunObserver, start: float, journal: Journal,
         tick: Callable[[float], None],
     ) -> None:  # fmt: skip
         self._run, self._monitor = run, monitor
@@ -53,7 +53,7 @@ class Watch:
         """Total bytes sent by the WAN ports."""
         return self._ports.sent_bytes
 
-    def follow_to_end(self, participants: Participants) -> None:
+    def execute(self, participants: Participants) -> None:
         """Execute the schedule and wait for all participants to finish.
 
         Raises:
@@ -65,9 +65,9 @@ class Watch:
                 self._sample(self._end)
                 break
             action(due)
-        self._poll_until(participants, math.inf, STAGE_LIMIT)
+        self._poll_until(participants, math.inf, STAGE_TIMEOUT)
         if running := [child.name for child in participants.children if not child.ended]:
-            raise RunFailed(f"still running after the horizon: {', '.join(running)}")
+            raise RunError(f"still running after the horizon: {', '.join(running)}")
         if not math.isclose(self._last_capture_time, self._end):
             self._monitor.capture_replicas(self._end, final=True)
         self._journal.close()
@@ -78,7 +78,7 @@ class Watch:
         changes = ((event.time, partial(self._change_link, event.link)) for event in self._run.changes)
         snapshots = zip(horizon.instants(), repeat(self._capture))
         checks = zip(horizon.instants() if self._run.ends_at_target else (), repeat(partial(self._check, participants)))
-        samples = zip(sample_times(horizon), repeat(self._sample))
+        samples = zip(get_sample_times(horizon), repeat(self._sample))
         min_count = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
         count = max(HEARTBEATS_PER_RUN, min_count)
         heartbeats = ((horizon.time * i / count, self._send_heartbeat) for i in range(count + 1))
@@ -90,8 +90,8 @@ class Watch:
 
     def _check(self, participants: Participants, due: float) -> None:
         """If the target is reached, schedule a stop late enough for every participant to be notified."""
-        end = max(due, self.now() - END_NOTICE / 2) + END_NOTICE  # in real time, the snapshot may have been slow
-        if self._can_end(end) and self._monitor.target_reached():
+        end = max(due, self.now() - STOP_DELAY / 2) + STOP_DELAY  # in real time, the snapshot may have been slow
+        if self._can_end(end) and self._monitor.is_target_reached():
             self._end_at(end, participants)
 
     def _can_end(self, end: float) -> bool:
@@ -111,19 +111,19 @@ class Watch:
             ended = all(child.ended for child in participants.children)
             if ended and deadline > self._end:
                 return
-            reports = participants.reports(self._start + deadline)
-            if any(report["state"] == ENOUGH for report in reports):
-                end = self.now() + (END_NOTICE if self._real_time else NOTICE)
+            reports = participants.read_reports(self._start + deadline)
+            if any(report["state"] == LIMIT_REACHED for report in reports):
+                end = self.now() + (STOP_DELAY if self._real_time else STOP_GRACE_PERIOD)
                 if self._can_end(end):
                     self._end_at(end, participants)
 
     def _send_heartbeat(self, due: float) -> None:
-        say("progress", time=due, sent_bytes=self.sent_bytes)
+        report_status("progress", time=due, sent_bytes=self.sent_bytes)
 
     def _change_link(self, link: Link, _: float) -> None:
-        self._ports.change(link)
+        self._ports.change_link(link)
 
     def _sample(self, due: float) -> None:
         lag = self.now() - due
-        self._monitor.report_fullest_ports(self._ports.read(due))
+        self._monitor.report_busiest_ports(self._ports.read(due))
         self._tick(lag)

@@ -9,23 +9,23 @@ from typing import Any
 
 from testbed.compute.live_status import LiveStatus
 from testbed.compute.service import ComputeService
-from testbed.compute.shared_memory import Slots
+from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.byte_accounting import reconcile
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.suspension import beyond_limit
+from testbed.engines.host.suspension import format_timeout
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import RunHandle
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.node.placement import Place, places
+from testbed.node.placement import NodePlacement, place_nodes
 from testbed.record.evaluations import Evaluations
 from testbed.record.progress import Progress, State
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_rows
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
-from testbed.workload.layout import tensors
-from testbed.workload.partition.class_counts import holdings
+from testbed.workload.layout import get_layout
+from testbed.workload.partition.class_counts import count_classes
 
 _STATES: dict[str, State] = {
     "booted": "booting", "built": "probing", "probing": "probing", "probed": "probing", "ready": "probing",
@@ -60,15 +60,15 @@ class SupervisedRun(RunHandle):
         self._done_reported = False
 
     @cached_property
-    def _placements(self) -> list[Place]:
-        return places(self.run, find_algorithm(self.run.algorithm))
+    def _placements(self) -> list[NodePlacement]:
+        return place_nodes(self.run, find_algorithm(self.run.algorithm))
 
     def start(self) -> None:
         run, folder = self.run, self.folder
-        folder.begin(run, {**environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
-        layout = tensors(run.workload.model, run.workload.data)
-        slots = Slots(len(self._placements), layout[-1].stop, run.workload.has_state)
-        memory, plan = self.process.folder / "slots", self.process.plan(run)
+        folder.begin(run, {**collect_environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
+        layout = get_layout(run.workload.model, run.workload.data)
+        slots = SlotLayout(len(self._placements), layout[-1].stop, run.workload.has_state)
+        memory, plan = self.process.folder / "slots", self.process.plan_network(run)
         handles = self._service.add_guest(self.process.name, run, memory, slots, self.process.spool)
         try:
             self._live_status = LiveStatus(memory, slots, run.network.workers, [port.name for port in plan.ports])
@@ -78,9 +78,9 @@ class SupervisedRun(RunHandle):
             }  # fmt: skip
             self.process.start(run, config, handles, slots)
         finally:
-            os.close(handles.ring)
-            os.close(handles.answer)
-        self.fd = self.process.pidfd()
+            os.close(handles.request_fd)
+            os.close(handles.response_fd)
+        self.fd = self.process.open_pidfd()
         self._show_progress()
 
     def _handle_message(self, message: dict[str, Any]) -> None:
@@ -102,17 +102,17 @@ class SupervisedRun(RunHandle):
             self._close_pidfd()
         while self.inbox:
             self._handle_message(self.inbox.pop(0))
-        for line in self.process.lines():
+        for line in self.process.read_status():
             self._handle_line(line)
         if self.fd < 0:
             self._handle_exit()
         elif self.elapsed - self._last_output > self._idle_timeout:
-            self.fail(f"no output from {self.process.known_as} for {self._idle_timeout:g} s; killed as hung")
+            self.fail(f"no output from {self.process.display_name} for {self._idle_timeout:g} s; killed as hung")
 
     def time_out(self, timeout: float) -> None:
         self.process.kill()
         self._write_tables()
-        self.fail(beyond_limit(timeout))
+        self.fail(format_timeout(timeout))
 
     def _handle_line(self, line: dict[str, Any]) -> None:
         state, self._last_output = line["state"], self.elapsed
@@ -128,13 +128,13 @@ class SupervisedRun(RunHandle):
         self._sent_bytes = line.get("sent_bytes", self._sent_bytes)
         self._state = _STATES[state]
         if state == "progress" and self._live_status is not None:
-            self._activity = self._live_status.at(self._time)
+            self._activity = self._live_status.read_progress(self._time)
         self._show_progress()
 
     def _handle_exit(self) -> None:
         """Fail the run if its process exited prematurely; otherwise finish it once evaluation is complete."""
         if not self._done_reported:
-            self.fail(self.process.exit_reason())
+            self.fail(self.process.describe_exit())
         elif self._num_evaluators == 0 and not self.finished:
             self._write_results()
             self.folder.finish()
@@ -143,7 +143,7 @@ class SupervisedRun(RunHandle):
 
     def _write_tables(self) -> list[str]:
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
-        for name, rows in {**self._evaluations.tables, "classes": holdings(self.run)}.items():
+        for name, rows in {**self._evaluations.tables, "classes": count_classes(self.run)}.items():
             write_rows(self.folder.table(name), name, rows)
         return [table for table in TABLES if jsonl_to_parquet(self.folder.path, table).dropped]
 
@@ -151,7 +151,7 @@ class SupervisedRun(RunHandle):
         """Write the results of a completed run."""
         if truncated := self._write_tables():
             raise ValueError(f"a line of {truncated[0]} is truncated although the run ended normally")
-        self.folder.drop_lines()
+        self.folder.remove_records()
         self._write_profile()
         self._reconcile()
 
@@ -192,6 +192,6 @@ class SupervisedRun(RunHandle):
             Progress(
                 self.run.title, self.run.seed, self._state, self._time, self._evaluations.score,
                 self._sent_bytes, self.elapsed, detail,
-                dead=sorted(self.run.failed_hosts(self._time)), scored=self._evaluations.scored, **self._activity,
+                dead=sorted(self.run.failed_hosts(self._time)), scored=self._evaluations.score_time, **self._activity,
             )
         )  # fmt: skip

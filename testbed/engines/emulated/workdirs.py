@@ -21,18 +21,18 @@ from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.locks import lock_file
-from testbed.paths import IMPORTED_FROM
+from testbed.paths import IMPORT_ROOT
 
-PREFIX = "wan-testbed-run-"
+WORKDIR_PREFIX = "wan-testbed-run-"
 """Name prefix of working directories. It is preceded by a dot until the directory is locked."""
-OWNER = "owner"
-YOUNG = 60.0
+LOCK_FILE = "owner"
+LOCK_GRACE_PERIOD = 60.0
 """Seconds for which a new directory may remain unlocked."""
-ATTEMPTS, PAUSE = 5, 0.05
+MAX_ATTEMPTS, RETRY_DELAY = 5, 0.05
 """Number of deletion attempts, and seconds between them."""
 
 
-class NoPlaceForGuests(UserError):
+class GuestPathError(UserError):
     """A path is unsuitable for booting guests."""
 
     def __init__(self, cause: str, hint: str) -> None:
@@ -43,59 +43,59 @@ class NoPlaceForGuests(UserError):
         return f"{self.cause}; {self.hint}"
 
 
-def temporary_roots() -> list[Path]:
+def list_temp_roots() -> list[Path]:
     """Return the candidate parents of working directories, in order of preference."""
     folders = (os.environ.get("TMPDIR"), "/dev/shm", tempfile.gettempdir(), os.path.expanduser("~/.cache"))
     return [Path(folder).absolute() for folder in dict.fromkeys(folders) if folder]
 
 
-def temporary_root() -> Path:
+def find_temp_root() -> Path:
     """Return the first writable temporary directory that allows executable mappings, which guest memory requires."""
-    for folder in temporary_roots():
+    for folder in list_temp_roots():
         if os.access(folder, os.W_OK) and not os.statvfs(folder).f_flag & os.ST_NOEXEC:
             return folder
-    raise NoPlaceForGuests("every temporary directory is mounted noexec", "set TMPDIR to one that is not")
+    raise GuestPathError("every temporary directory is mounted noexec", "set TMPDIR to one that is not")
 
 
-def refuse_spaces(kernel: Path) -> None:
+def validate_guest_paths(kernel: Path) -> None:
     """Raise GuestPathError if a path on the guest kernel command line contains whitespace."""
-    for path in (kernel, IMPORTED_FROM, Path(sys.executable), temporary_root()):
+    for path in (kernel, IMPORT_ROOT, Path(sys.executable), find_temp_root()):
         if any(char.isspace() for char in str(path)):
-            raise NoPlaceForGuests(f"{path} contains a space, which the kernel command line forbids", "move it")
+            raise GuestPathError(f"{path} contains a space, which the kernel command line forbids", "move it")
 
 
-class PrivateFolder:
+class WorkDir:
     """A temporary directory that stays locked by this process until it is removed."""
 
     def __init__(self) -> None:
-        folder = Path(tempfile.mkdtemp(prefix=f".{PREFIX}", dir=temporary_root()))
-        self._owner = lock_file(folder / OWNER)
+        folder = Path(tempfile.mkdtemp(prefix=f".{WORKDIR_PREFIX}", dir=find_temp_root()))
+        self._owner = lock_file(folder / LOCK_FILE)
         self.path = folder.rename(folder.with_name(folder.name[1:]))
 
     def remove(self) -> None:
         """Delete the directory and release its lock."""
         with suppress(OSError):  # the next command removes any remains
-            erase(self.path)
+            remove_workdir(self.path)
         self._owner.close()
 
 
-def erase(folder: Path) -> None:
+def remove_workdir(folder: Path) -> None:
     """Delete a working directory.
 
     Raises:
         OSError: If it contains a mount point or cannot be deleted.
     """
-    for attempt in range(ATTEMPTS):
+    for attempt in range(MAX_ATTEMPTS):
         if not folder.exists():
             return
-        if mounts := mounts_below(folder):
+        if mounts := find_mounts(folder):
             raise OSError(errno.EBUSY, f"{mounts[0]} is mounted in it")
         try:
             _delete(folder)
         except OSError:  # an exiting process may still be adding files
-            if attempt == ATTEMPTS - 1:
+            if attempt == MAX_ATTEMPTS - 1:
                 raise
-            time.sleep(PAUSE)
+            time.sleep(RETRY_DELAY)
 
 
 def _delete(folder: Path) -> None:
@@ -103,23 +103,23 @@ def _delete(folder: Path) -> None:
     for entry in folder.iterdir():
         if entry.is_dir() and not entry.is_symlink():
             shutil.rmtree(entry)
-        elif entry.name != OWNER:
+        elif entry.name != LOCK_FILE:
             entry.unlink()
-    (folder / OWNER).unlink(missing_ok=True)
+    (folder / LOCK_FILE).unlink(missing_ok=True)
     folder.rmdir()
 
 
-def mounts_below(folder: Path) -> list[str]:
+def find_mounts(folder: Path) -> list[str]:
     """Return the mount points below a directory, deepest first."""
     escaped = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
     paths = [re.sub(r"\\(\d{3})", lambda octal: chr(int(octal[1], 8)), path) for path in escaped]
     return sorted((path for path in paths if path.startswith(f"{folder.resolve()}/")), reverse=True)
 
 
-def is_held(folder: Path) -> bool:
+def is_locked(folder: Path) -> bool:
     """Return whether the owner of a working directory is alive. Those of other users always count as locked."""
     try:
-        with (folder / OWNER).open("rb") as owner:
+        with (folder / LOCK_FILE).open("rb") as owner:
             fcntl.flock(owner, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except FileNotFoundError:
         return False
@@ -128,16 +128,16 @@ def is_held(folder: Path) -> bool:
     return False
 
 
-def abandoned() -> list[Path]:
+def find_orphaned_workdirs() -> list[Path]:
     """Return the current user's working directories whose owner has died."""
-    return [path for root in temporary_roots() for path in _list_workdirs(root) if not is_held(path)]
+    return [path for root in list_temp_roots() for path in _list_workdirs(root) if not is_locked(path)]
 
 
 def _list_workdirs(root: Path) -> Iterator[Path]:
     """Yield the current user's working directories in `root`, except those still being created."""
-    for path in [*root.glob(f"{PREFIX}*"), *root.glob(f".{PREFIX}*")]:
+    for path in [*root.glob(f"{WORKDIR_PREFIX}*"), *root.glob(f".{WORKDIR_PREFIX}*")]:
         with suppress(FileNotFoundError):  # deleted concurrently
             status = path.lstat()  # do not follow symlinks, which any user can create
             owned = stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid()
-            if owned and (path.name[0] != "." or time.time() - status.st_mtime > YOUNG):
+            if owned and (path.name[0] != "." or time.time() - status.st_mtime > LOCK_GRACE_PERIOD):
                 yield path

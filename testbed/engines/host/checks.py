@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True)
-class Need:
+class Check:
     """The result of checking one requirement. The field names are the keys of `testbed doctor --json`."""
 
     what: str
@@ -27,14 +27,14 @@ class Need:
         return self.what.partition(",")[0]
 
 
-def unmet_needs(checks: Iterable[Need]) -> list[Need]:
+def get_failed_checks(checks: Iterable[Check]) -> list[Check]:
     """Return the mandatory checks that failed."""
     return [check for check in checks if not check.met and not check.optional]
 
 
-def format_needs(checks: Iterable[Need]) -> str:
+def format_checks(checks: Iterable[Check]) -> str:
     """Format failed checks, grouping those that have the same fix."""
-    by_hint: dict[str, list[Need]] = {}
+    by_hint: dict[str, list[Check]] = {}
     for check in checks:
         by_hint.setdefault(check.remedy, []).append(check)
     lines = []
@@ -44,6 +44,6 @@ def format_needs(checks: Iterable[Need]) -> str:
     return "\n".join(lines)
 
 
-def as_root(command: str) -> str:
+def add_sudo(command: str) -> str:
     """Prefix `command` with `sudo` unless the current user is root."""
     return command if os.geteuid() == 0 else f"sudo {command}"

@@ -17,24 +17,35 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from testbed.engines.emulated.workdirs import OWNER, PREFIX, abandoned, erase, is_held, mounts_below
-from testbed.engines.host.checks import as_root
+from testbed.engines.emulated.workdirs import (
+    LOCK_FILE,
+    WORKDIR_PREFIX,
+    find_mounts,
+    find_orphaned_workdirs,
+    is_locked,
+    remove_workdir,
+)
+from testbed.engines.host.checks import add_sudo
 from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
-from testbed.images.cache import half_unpacked
+from testbed.images.cache import find_partial_images
 
-SESSIONS = ("testbed.engines.virtual.init", "testbed.engines.live.session", "testbed.engines.programs.live_session")
+SESSION_MODULES = (
+    "testbed.engines.virtual.init",
+    "testbed.engines.live.session",
+    "testbed.engines.programs.live_session",
+)
 """Modules whose command line contains the path of a launch config in the working directory."""
-COMPUTING = "testbed.compute.process"
+COMPUTE_MODULE = "testbed.compute.process"
 """Module whose processes map the shared memory file in the working directory."""
 KILL_TIMEOUT = 5.0
 """Seconds to wait for a killed process to exit."""
 
 
 @dataclass(frozen=True)
-class Leftover:
+class Orphan:
     """An orphaned process, directory or container."""
 
-    what: str
+    description: str
     """Text for messages, such as "directory /dev/shm/wan-testbed-run-1a2b3c4d"."""
     remove: Callable[[], None]
     """Idempotent removal function, which raises OSError on failure."""
@@ -42,38 +53,38 @@ class Leftover:
     """Equivalent shell command."""
 
 
-def leftovers() -> Iterator[Leftover]:
+def find_orphans() -> Iterator[Orphan]:
     """Yield orphaned processes, then orphaned directories, to which those processes may still have been writing."""
     if _is_guest():
         return  # a guest sees the host's files but not their locks
     for proc in Path("/proc").glob("[0-9]*"):
         if module := _identify_orphan(proc):
             pid = proc.name
-            yield Leftover(f"process {pid} ({module})", partial(_kill, proc), f"kill -KILL {pid}")
-    for folder in abandoned():
-        rm = as_root(f"rm -r {shlex.quote(str(folder))}")
-        umounts = [as_root(f"umount {shlex.quote(mount)}") for mount in mounts_below(folder)]
-        yield Leftover(f"directory {folder}", partial(erase, folder), " && ".join([*umounts, rm]))
-    for folder in half_unpacked():
-        yield Leftover(f"directory {folder}", partial(shutil.rmtree, folder), f"rm -r {shlex.quote(str(folder))}")
+            yield Orphan(f"process {pid} ({module})", partial(_kill, proc), f"kill -KILL {pid}")
+    for folder in find_orphaned_workdirs():
+        rm = add_sudo(f"rm -r {shlex.quote(str(folder))}")
+        umounts = [add_sudo(f"umount {shlex.quote(mount)}") for mount in find_mounts(folder)]
+        yield Orphan(f"directory {folder}", partial(remove_workdir, folder), " && ".join([*umounts, rm]))
+    for folder in find_partial_images():
+        yield Orphan(f"directory {folder}", partial(shutil.rmtree, folder), f"rm -r {shlex.quote(str(folder))}")
 
 
 @contextmanager
-def without_leftovers(find_extra: Callable[[], Iterator[Leftover]] = lambda: iter(())) -> Iterator[None]:
+def clean_up_orphans(find_extra: Callable[[], Iterator[Orphan]] = lambda: iter(())) -> Iterator[None]:
     """Remove all orphans before the body, and those from `find_extra` again after it, ignoring errors.
 
     The second pass is needed because a session that is killed while Docker creates a container leaves one that never
     starts and is therefore never removed automatically.
     """
     _remove_all(find_extra())
-    _remove_all(leftovers())
+    _remove_all(find_orphans())
     try:
         yield
     finally:
         _remove_all(find_extra())
 
 
-def _remove_all(orphans: Iterator[Leftover]) -> None:
+def _remove_all(orphans: Iterator[Orphan]) -> None:
     for orphan in orphans:
         with suppress(OSError):
             orphan.remove()
@@ -92,13 +103,15 @@ def _identify_orphan(proc: Path) -> str:
         if proc.stat().st_uid != os.getuid():
             return ""
         argv = (proc / "cmdline").read_bytes().decode(errors="replace").split("\0")
-        if COMPUTING in argv:
+        if COMPUTE_MODULE in argv:
             # Require the lock file, because a running command deletes the directories of its finished runs.
-            mapped = [folder for folder in _find_mapped(proc) if not is_held(folder) and (folder / OWNER).exists()]
-            return COMPUTING if mapped else ""
-        module = next((arg for arg in argv if arg in SESSIONS), "")
-        configs = [Path(arg) for arg in argv if PREFIX in arg and arg.endswith("/order.json")]
-        orphaned = any(not is_held(_resolve(proc, config.parent)) for config in configs)
+            mapped = [
+                folder for folder in _find_mapped(proc) if not is_locked(folder) and (folder / LOCK_FILE).exists()
+            ]
+            return COMPUTE_MODULE if mapped else ""
+        module = next((arg for arg in argv if arg in SESSION_MODULES), "")
+        configs = [Path(arg) for arg in argv if WORKDIR_PREFIX in arg and arg.endswith("/order.json")]
+        orphaned = any(not is_locked(_resolve(proc, config.parent)) for config in configs)
         return module if orphaned and (proc / "root").exists() else ""  # `root` vanishes when the process exits
     except OSError:
         return ""
@@ -107,7 +120,7 @@ def _identify_orphan(proc: Path) -> str:
 def _find_mapped(proc: Path) -> list[Path]:
     """Return the working directories whose shared memory a process has mapped."""
     lines = (proc / "maps").read_text(errors="replace").splitlines()
-    files = [line.split(maxsplit=5)[-1] for line in lines if PREFIX in line and line.endswith("/slots")]
+    files = [line.split(maxsplit=5)[-1] for line in lines if WORKDIR_PREFIX in line and line.endswith("/slots")]
     return [_resolve(proc, Path(file).parent) for file in files]
 
 

@@ -13,12 +13,12 @@ _INIT_PID_NS_INODE = 0xEFFFFFFC
 """Inode of Linux's initial PID namespace."""
 
 
-def cores() -> int:
+def count_cpus() -> int:
     """Return the number of CPUs available to this process."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-def free_memory() -> int | None:
+def get_free_memory() -> int | None:
     """Return the available memory in bytes, respecting cgroup limits, or None if it is unknown."""
     try:
         fields = dict(line.split(":", 1) for line in Path("/proc/meminfo").read_text().splitlines())

@@ -8,35 +8,35 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-LONGEST_SLEEP = 10.0
+MAX_SLEEP = 10.0
 """Seconds of sleep in one event loop iteration above which the process is assumed to have been suspended."""
-OWN_TIMES = Path("/proc/thread-self/schedstat")
+SCHEDSTAT = Path("/proc/thread-self/schedstat")
 """Scheduler statistics: nanoseconds on a CPU, nanoseconds on a run queue, and number of time slices."""
 
 
-def beyond_limit(seconds: float) -> str:
+def format_timeout(seconds: float) -> str:
     """Return the failure message for a run that exceeded its timeout."""
     return f"timed out after {seconds:g} s of wall-clock time; increase --timeout"
 
 
-class Pauses:
+class SuspensionDetector:
     """Detector of process suspension, to be polled in every event loop iteration."""
 
     def __init__(self) -> None:
         self._last, self._runnable = time.monotonic(), _read_runnable_time()
 
-    def since_last_turn(self) -> float:
+    def poll(self) -> float:
         """Return the seconds spent suspended since the last call."""
         now, runnable = time.monotonic(), _read_runnable_time()
         sleep_time = now - self._last - (runnable - self._runnable)
         self._last, self._runnable = now, runnable
-        return sleep_time if sleep_time > LONGEST_SLEEP else 0.0
+        return sleep_time if sleep_time > MAX_SLEEP else 0.0
 
 
 def _read_runnable_time() -> float:
     """Return the seconds that this thread has spent running or waiting for a CPU."""
     try:
-        running, waiting, _ = OWN_TIMES.read_text().split()
+        running, waiting, _ = SCHEDSTAT.read_text().split()
     except OSError:  # kernel without scheduler statistics
         return 0.0
     return (int(running) + int(waiting)) / 1e9

@@ -10,24 +10,24 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.workdirs import is_held
-from testbed.engines.host.cleanup import Leftover
+from testbed.engines.emulated.workdirs import is_locked
+from testbed.engines.host.cleanup import Orphan
 from testbed.engines.host.resources import is_container
-from testbed.engines.live.docker_checks import TIMEOUT, docker_needs
+from testbed.engines.live.docker_checks import TIMEOUT, check_docker
 
 SOCKET = Path("/var/run/docker.sock")
 """Default address of the Docker daemon."""
-GONE_WITHIN = 10.0
+REMOVE_TIMEOUT = 10.0
 """Seconds to wait for a container to be removed."""
 _CONFLICT = 409
 """HTTP status returned if removal is already in progress."""
 
 
-class NoDocker(Exception):
+class DockerUnavailableError(Exception):
     """The Docker daemon is unreachable."""
 
 
-def left_containers() -> Iterator[Leftover]:
+def find_orphaned_containers() -> Iterator[Orphan]:
     """Yield the containers whose working directory is orphaned.
 
     Raises:
@@ -35,8 +35,8 @@ def left_containers() -> Iterator[Leftover]:
     """
     if "DOCKER_HOST" not in os.environ and not SOCKET.exists():
         return  # without a daemon there are no containers
-    if failed := [check for check in docker_needs(()) if not check.met]:
-        raise NoDocker(f"{failed[0].name} is unavailable ({failed[0].found})")
+    if failed := [check for check in check_docker(()) if not check.met]:
+        raise DockerUnavailableError(f"{failed[0].name} is unavailable ({failed[0].found})")
     import docker
 
     from testbed.engines.live.containers import LABEL
@@ -46,12 +46,12 @@ def left_containers() -> Iterator[Leftover]:
         for container in client.containers.list(all=True, filters={"label": LABEL}, ignore_removed=True):
             folder = Path(container.labels[LABEL])
             # If this process is in a container, a missing directory may still exist on the host.
-            if not is_held(folder) and (folder.exists() or not is_container()):
+            if not is_locked(folder) and (folder.exists() or not is_container()):
                 name = container.id[:12]
                 description = f"container {name} of {folder}"
-                yield Leftover(description, partial(_remove, container), f"docker rm --force {name}")
+                yield Orphan(description, partial(_remove, container), f"docker rm --force {name}")
     except (docker.errors.DockerException, OSError) as error:
-        raise NoDocker(str(error)) from None
+        raise DockerUnavailableError(str(error)) from None
     finally:
         client.close()
 
@@ -59,7 +59,7 @@ def left_containers() -> Iterator[Leftover]:
 def _remove(container: Any) -> None:
     import docker
 
-    deadline = time.monotonic() + GONE_WITHIN
+    deadline = time.monotonic() + REMOVE_TIMEOUT
     with suppress(docker.errors.NotFound):
         try:
             container.remove(force=True)
@@ -69,4 +69,4 @@ def _remove(container: Any) -> None:
         while time.monotonic() < deadline:
             container.reload()
             time.sleep(0.1)
-        raise TimeoutError(f"the daemon has not removed it after {GONE_WITHIN:g} s")
+        raise TimeoutError(f"the daemon has not removed it after {REMOVE_TIMEOUT:g} s")

@@ -45,16 +45,16 @@ def main(name: str, folder: Path, records: Path) -> int:
 def _run_worker(name: str, folder: Path, records: Path, report_fd: int, command_fd: int) -> NoReturn:
     """Run the worker and exit."""
     try:
-        from testbed.engines.emulated.context import run_context
+        from testbed.engines.emulated.context import build_run_context
         from testbed.engines.live.platform import HostPlatform
-        from testbed.node.participant import Pipes, live
+        from testbed.node.participant import Pipes, run_participant
 
         config = json.loads((folder / "order.json").read_text())
-        context = run_context(config, records, HostPlatform(folder, config))
+        context = build_run_context(config, records, HostPlatform(folder, config))
         placement = next(placement for placement in context.participants if placement.name == name)
         os.write(report_fd, json.dumps({"node": name, "state": "warm"}).encode() + b"\n")
         os.read(command_fd, 4096)  # returns once the network is built
-        live(context, placement, Pipes(report_fd, command_fd), enter=lambda: None)
+        run_participant(context, placement, Pipes(report_fd, command_fd), enter=lambda: None)
     except Exception as error:  # report through the pipe, as container output is not collected
         report = {"node": name, "state": "failed", "reason": f"{type(error).__name__}: {error}"}
         os.write(report_fd, json.dumps({**report, "trace": traceback.format_exc()[-3000:]}).encode() + b"\n")

@@ -15,33 +15,33 @@ from typing import Any
 
 import docker
 
-from testbed.compute.determinism import SETTINGS
-from testbed.engines.emulated.participants import Child, Participants, RunFailed
-from testbed.engines.emulated.status import say
-from testbed.engines.host.resources import cores
-from testbed.images.docker_export import handed_in
-from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE, cache_folder
-from testbed.record.provenance.user_code import own_files
+from testbed.compute.determinism import DETERMINISTIC_ENV
+from testbed.engines.emulated.participants import Child, Participants, RunError
+from testbed.engines.emulated.status import report_status
+from testbed.engines.host.resources import count_cpus
+from testbed.images.docker_export import import_image
+from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE, get_cache_dir
+from testbed.record.provenance.user_code import find_user_files
 from testbed.spec.run import Container, RunSpec
 
 LABEL = "wan-testbed.folder"
 """Container label that holds the run's working directory."""
 PROJECT, CACHE = "/run/testbed/project", "/run/testbed/cache"
 """Mount points of the project and the dataset cache."""
-FOLDER, RECORDS = "/run/testbed/session", "/run/testbed/records"
+WORKDIR, RECORDS = "/run/testbed/session", "/run/testbed/records"
 """Mount points of the working directory and the run's records."""
 TIMEOUT = 30
 """Timeout of Docker API calls, in seconds."""
-SHORT_PERIOD, LONG_PERIOD, LEAST_QUOTA = 10_000, 100_000, 1000
+SHORT_PERIOD, LONG_PERIOD, MIN_QUOTA = 10_000, 100_000, 1000
 """CFS periods and the kernel's minimum quota, in microseconds. A shorter period means shorter throttling pauses."""
-WARM_WITHIN = 100.0
+WARMUP_TIMEOUT = 100.0
 """Seconds for one batch of containers to load PyTorch and the dataset."""
 ENVIRONMENT = {
-    **SETTINGS, "PYTHONPATH": PROJECT, "XDG_CACHE_HOME": CACHE, "HOME": "/tmp", "PYTHONDONTWRITEBYTECODE": "1",
+    **DETERMINISTIC_ENV, "PYTHONPATH": PROJECT, "XDG_CACHE_HOME": CACHE, "HOME": "/tmp", "PYTHONDONTWRITEBYTECODE": "1",
     "PYTHONHASHSEED": "0",
     "PYTHONSAFEPATH": "1",  # keep the image's working directory from shadowing the project
 }  # fmt: skip
-VERSIONS = """
+VERSION_SCRIPT = """
 import json, platform, sys
 from importlib.metadata import PackageNotFoundError, version
 if sys.version_info < (3, 11):
@@ -51,7 +51,7 @@ try:
 except PackageNotFoundError as error:
     sys.exit(f"{error.name} is not installed")
 """
-ALLOWED = Path("/proc/sys/net/ipv4/tcp_allowed_congestion_control")
+ALLOWED_CONGESTION = Path("/proc/sys/net/ipv4/tcp_allowed_congestion_control")
 
 
 class Containers:
@@ -72,7 +72,7 @@ class Containers:
             RunError: If a container exits before it is ready.
         """
         self._check_image()
-        workers, batch_size = self._run.network.workers, cores()
+        workers, batch_size = self._run.network.workers, count_cpus()
         namespaces = {}
         for offset in range(0, len(workers), batch_size):
             participants = Participants()
@@ -80,17 +80,17 @@ class Containers:
                 self.children[name] = self._create_pipes(name)
                 namespaces[name] = self._start(name)
                 participants.add(self.children[name])
-            participants.expect("warm", WARM_WITHIN)
-            say("booted")
+            participants.wait_for("warm", WARMUP_TIMEOUT)
+            report_status("booted")
         return namespaces
 
     def start_worker(self, name: str) -> Child:
         """Apply the worker's CPU quota and let it proceed. The network must already be built."""
         child, spec = self.children[name], self._run.container
         if spec is not None and spec.cpus is not None:
-            period = SHORT_PERIOD if spec.cpus * SHORT_PERIOD >= LEAST_QUOTA else LONG_PERIOD
+            period = SHORT_PERIOD if spec.cpus * SHORT_PERIOD >= MIN_QUOTA else LONG_PERIOD
             self._containers[name].update(cpu_period=period, cpu_quota=round(spec.cpus * period))
-        os.write(child.down, b"begin\n")
+        os.write(child.command_fd, b"begin\n")
         return child
 
     def remove(self) -> None:
@@ -104,14 +104,14 @@ class Containers:
         """Verify that the image can run workers, and add its package versions to `env.json`."""
         name = self._image
         if name.startswith("/"):
-            self._image = handed_in(name)
+            self._image = import_image(name)
         try:
             image = self._docker.images.get(self._image)
             code, output = self._query_versions(self._image)
         except (docker.errors.DockerException, OSError) as error:
-            raise RunFailed(f"workers cannot run in {name}: {error}") from None
+            raise RunError(f"workers cannot run in {name}: {error}") from None
         if code:
-            raise RunFailed(f"workers cannot run in {name}: {output.strip()}")
+            raise RunError(f"workers cannot run in {name}: {output.strip()}")
         path = self._results / "env.json"
         info = {"name": name, "id": image.id, **json.loads(output.splitlines()[-1])}
         path.write_text(json.dumps({**json.loads(path.read_text()), "image": info}, indent=1) + "\n")
@@ -122,7 +122,7 @@ class Containers:
         The output is streamed, because not all logging drivers support reading logs afterwards.
         """
         container = self._docker.containers.create(
-            image, ["-c", VERSIONS], entrypoint=["python"], network_mode="none", labels={LABEL: str(self._folder)}
+            image, ["-c", VERSION_SCRIPT], entrypoint=["python"], network_mode="none", labels={LABEL: str(self._folder)}
         )  # fmt: skip
         try:
             stream = container.attach(stream=True)
@@ -146,7 +146,7 @@ class Containers:
         assert spec is not None
         try:
             container = self._docker.containers.run(
-                self._image, ["-m", "testbed.engines.live.container_main", name, FOLDER, RECORDS],
+                self._image, ["-m", "testbed.engines.live.container_main", name, WORKDIR, RECORDS],
                 entrypoint=["python"], detach=True, auto_remove=True, labels={LABEL: str(self._folder)},
                 network_mode="none", user=f"{os.getuid()}:{os.getgid()}", read_only=True, cap_drop=["ALL"],
                 cap_add=self._get_capabilities(), security_opt=["no-new-privileges"], mounts=self._build_mounts(),
@@ -156,17 +156,17 @@ class Containers:
             pid = self._docker.api.inspect_container(container.id)["State"]["Pid"]
             return os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         except (docker.errors.DockerException, OSError) as error:
-            raise RunFailed(f"the container of {name} failed to start: {error}") from None
+            raise RunError(f"the container of {name} failed to start: {error}") from None
 
     def _get_capabilities(self) -> list[str]:
         """Return NET_ADMIN if the host restricts the run's congestion control algorithm to privileged processes."""
-        return [] if self._run.tcp.congestion in ALLOWED.read_text().split() else ["NET_ADMIN"]
+        return [] if self._run.tcp.congestion in ALLOWED_CONGESTION.read_text().split() else ["NET_ADMIN"]
 
     def _build_mounts(self) -> Sequence[Any]:
-        readonly = {f"{PROJECT}/{folder.relative_to(IMPORTED_FROM)}": folder for folder in (PACKAGE, ALGORITHMS)}
-        readonly |= {f"{CACHE}/{cache_folder().name}": cache_folder()}
-        readonly |= {str(file): file for file in own_files(self._run).values()}
-        writable = {FOLDER: self._folder, RECORDS: self._results / "records"}
+        readonly = {f"{PROJECT}/{folder.relative_to(IMPORT_ROOT)}": folder for folder in (PACKAGE, ALGORITHMS)}
+        readonly |= {f"{CACHE}/{get_cache_dir().name}": get_cache_dir()}
+        readonly |= {str(file): file for file in find_user_files(self._run).values()}
+        writable = {WORKDIR: self._folder, RECORDS: self._results / "records"}
         return [
             docker.types.Mount("/tmp", None, type="tmpfs"),  # listed here so that it does not hide mounts below /tmp
             *(

@@ -10,28 +10,30 @@ from contextlib import contextmanager, suppress
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import EmulatingEngine
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.cleanup import Leftover
-from testbed.engines.live.cleanup import NoDocker, left_containers
+from testbed.engines.host.cleanup import Orphan
+from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
 from testbed.engines.live.run_process import Session
 from testbed.engines.scheduler import Work
-from testbed.record.run_dir import InUse
+from testbed.record.run_dir import DirectoryLockedError
 from testbed.spec.run import RunSpec
-from testbed.workload.backends.base import slow_imports
+from testbed.workload.backends.base import list_slow_imports
 
-LOADED_WITHIN = 60.0
+LOAD_TIMEOUT = 60.0
 """Seconds to wait for the evaluator to load before starting anyway."""
-LOCK = "\0wan-testbed.live"
+LOCK_ADDRESS = "\0wan-testbed.live"
 """Abstract socket address that serves as a host-wide lock. It is released when its owner exits."""
 
 
 @contextmanager
-def alone_in_real_time() -> Iterator[None]:
+def lock_host() -> Iterator[None]:
     """Hold the host-wide lock on real-time runs, which would slow each other down. Fail if it is already held."""
     with socket.socket(socket.AF_UNIX) as lock:
         try:
-            lock.bind(LOCK)
+            lock.bind(LOCK_ADDRESS)
         except OSError:
-            raise InUse("another command is running in real time on this machine; wait for it to finish") from None
+            raise DirectoryLockedError(
+                "another command is running in real time on this machine; wait for it to finish"
+            ) from None
         yield
 
 
@@ -39,21 +41,21 @@ class LiveEngine(EmulatingEngine):
     """Engine that executes runs on the host kernel."""
 
     def run(self, work: Sequence[Work]) -> int:
-        with alone_in_real_time():
+        with lock_host():
             return super().run(work)
 
-    def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Leftover]:
+    def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Orphan]:
         if any(run.container is not None for run in runs):
-            with suppress(NoDocker):  # reported when the run starts
-                yield from left_containers()
+            with suppress(DockerUnavailableError):  # reported when the run starts
+                yield from find_orphaned_containers()
 
     def _count_jobs(self, runs: Sequence[RunSpec]) -> int:
         return 1  # parallel runs would distort each other's timing
 
-    def _service(self, runs: Sequence[RunSpec]) -> ComputeService:
+    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
         """Start an evaluation-only service at idle priority, and let it load before any timing is measured."""
-        service = ComputeService(1, slow_imports(runs), idle=True)
-        select.select(service.sockets, [], [], LOADED_WITHIN)
+        service = ComputeService(1, list_slow_imports(runs), idle=True)
+        select.select(service.sockets, [], [], LOAD_TIMEOUT)
         return service
 
     def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:

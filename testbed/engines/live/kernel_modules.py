@@ -7,15 +7,15 @@ import platform
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.engines.host.checks import as_root
+from testbed.engines.host.checks import add_sudo
 from testbed.engines.host.resources import is_container
 
 RED_HAT = {"fedora", "rhel", "centos", "rocky", "almalinux"}
-ANOTHER_KERNEL = "this kernel was built without it; use --engine virtual, which provides a guest kernel"
+UNSUPPORTED_HINT = "this kernel was built without it; use --engine virtual, which provides a guest kernel"
 
 
 @dataclass(frozen=True)
-class Kernel:
+class KernelInfo:
     """Properties of the running kernel that determine how a module can be added."""
 
     release: str
@@ -30,10 +30,10 @@ class Kernel:
     modules: Path = Path("/lib/modules")
 
 
-def this_kernel() -> Kernel:
+def get_kernel_info() -> KernelInfo:
     """Inspect the running kernel."""
     locked = Path("/proc/sys/kernel/modules_disabled")
-    return Kernel(
+    return KernelInfo(
         release=os.uname().release,
         supports_modules=Path("/proc/modules").exists(),
         locked=locked.exists() and locked.read_text().strip() == "1",
@@ -50,15 +50,15 @@ def _read_distributions() -> frozenset[str]:
     return frozenset(f"{release.get('ID', '')} {release.get('ID_LIKE', '')}".split())
 
 
-def remedy(module: str, kernel: Kernel) -> str:
+def suggest_module_fix(module: str, kernel: KernelInfo) -> str:
     """Return the fix for a module that the kernel could not load automatically."""
-    load = as_root(f"modprobe {module}")
+    load = add_sudo(f"modprobe {module}")
     folder = kernel.modules / kernel.release
     if not kernel.supports_modules:
-        return ANOTHER_KERNEL
+        return UNSUPPORTED_HINT
     if kernel.locked:
         persist = f"sh -c 'echo {module} >> /etc/modules-load.d/wan-testbed.conf'"
-        return f"{as_root(persist)}, then restart the machine: module loading is disabled until the next boot"
+        return f"{add_sudo(persist)}, then restart the machine: module loading is disabled until the next boot"
     if kernel.in_container:
         return f"on the host, outside this container: sudo modprobe {module}"
     if any(folder.rglob(f"{module}.ko*")):
@@ -66,7 +66,7 @@ def remedy(module: str, kernel: Kernel) -> str:
     if not folder.is_dir() and kernel.modules.is_dir() and any(kernel.modules.iterdir()):
         return f"restart the machine: the modules of its kernel {kernel.release} were replaced by an update"
     if folder.is_dir() and "ubuntu" in kernel.distributions:
-        return f"{as_root(f'apt-get install linux-modules-extra-{kernel.release}')} && {load}"
+        return f"{add_sudo(f'apt-get install linux-modules-extra-{kernel.release}')} && {load}"
     if folder.is_dir() and kernel.distributions & RED_HAT:
-        return f"{as_root(f'dnf install kernel-modules-extra-{kernel.release}')} && {load}"
-    return ANOTHER_KERNEL
+        return f"{add_sudo(f'dnf install kernel-modules-extra-{kernel.release}')} && {load}"
+    return UNSUPPORTED_HINT

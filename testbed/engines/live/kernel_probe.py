@@ -17,11 +17,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from testbed.emulation import netlink
-from testbed.emulation.namespaces import current
-from testbed.emulation.netlink import Netlink, attribute, text, traffic
+from testbed.emulation.namespaces import open_current
+from testbed.emulation.netlink import Netlink, pack_attr, pack_string, pack_tcmsg
 from testbed.emulation.queues import DISCIPLINES
 from testbed.network.model import Channel
-from testbed.paths import IMPORTED_FROM
+from testbed.paths import IMPORT_ROOT
 
 TIMEOUT = 20.0
 """Seconds allowed for all probes. They take one or two if modules have to be loaded."""
@@ -33,11 +33,11 @@ _GENERIC, _CONTROL, _GET_FAMILY, _FAMILY_NAME = 16, 16, 3, 2
 _FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 
 
-class CannotTry(Exception):
+class ProbeError(Exception):
     """The probes could not run, usually because no network namespace can be created."""
 
 
-def try_parts(names: Sequence[str]) -> dict[str, str]:
+def probe_features(names: Sequence[str]) -> dict[str, str]:
     """Probe kernel features with the privileges of a run, and return an error message (or "") for each.
 
     Raises:
@@ -47,17 +47,17 @@ def try_parts(names: Sequence[str]) -> dict[str, str]:
 
     command = [*build_isolated_command("testbed.engines.live.kernel_probe"), *names]
     try:
-        proc = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, cwd=IMPORTED_FROM, check=False)
+        proc = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, cwd=IMPORT_ROOT, check=False)
     except subprocess.TimeoutExpired:
-        raise CannotTry(f"the kernel probe timed out after {TIMEOUT:g} s") from None
+        raise ProbeError(f"the kernel probe timed out after {TIMEOUT:g} s") from None
     if proc.returncode:
-        raise CannotTry(proc.stderr.strip().rpartition("\n")[2].removeprefix("unshare: "))
+        raise ProbeError(proc.stderr.strip().rpartition("\n")[2].removeprefix("unshare: "))
     return dict(json.loads(proc.stdout))
 
 
 def _probe_qdisc(kind: str, options: bytes, sock: Netlink) -> None:
-    body = text(_KIND, kind) + attribute(_OPTIONS, options)
-    target = traffic(_LOOPBACK, _HANDLE, _ROOT)
+    body = pack_string(_KIND, kind) + pack_attr(_OPTIONS, options)
+    target = pack_tcmsg(_LOOPBACK, _HANDLE, _ROOT)
     sock.post(netlink.NEWQDISC, netlink.CREATE | netlink.EXCL, target + body, kind)
     sock.flush()
     sock.post(netlink.DELQDISC, 0, target, kind)
@@ -65,8 +65,8 @@ def _probe_qdisc(kind: str, options: bytes, sock: Netlink) -> None:
 
 
 def _probe_veth(sock: Netlink) -> None:
-    info = attribute(_LINK_INFO, text(_LINK_KIND, "veth"))
-    sock.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, netlink.link(0) + info, "veth")
+    info = pack_attr(_LINK_INFO, pack_string(_LINK_KIND, "veth"))
+    sock.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, netlink.pack_ifinfomsg(0) + info, "veth")
     sock.flush()
 
 
@@ -82,7 +82,7 @@ def _probe_sysctl(_: Netlink) -> None:
 
 def _probe_openvswitch(_: Netlink) -> None:
     """Look up the Open vSwitch datapath netlink family, which also loads its module."""
-    body = struct.pack("=BBH", _GET_FAMILY, 1, 0) + text(_FAMILY_NAME, "ovs_datapath")
+    body = struct.pack("=BBH", _GET_FAMILY, 1, 0) + pack_string(_FAMILY_NAME, "ovs_datapath")
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _GENERIC) as sock:
         sock.settimeout(TIMEOUT / 2)
         sock.send(struct.pack("=IHHII", 16 + len(body), _CONTROL, netlink.REQUEST, 1, 0) + body)
@@ -92,12 +92,12 @@ def _probe_openvswitch(_: Netlink) -> None:
 
 
 _CHANNEL = Channel(rate=1e6, queue=30_000)
-ATTEMPTS: dict[str, Callable[[Netlink], None]] = {
+PROBES: dict[str, Callable[[Netlink], None]] = {
     "veth": _probe_veth,
     "sysctl": _probe_sysctl,
     "netem": partial(_probe_qdisc, "netem", struct.pack("=6I", 0, 1000, 0, 0, 0, 0)),
-    "htb": partial(_probe_qdisc, "htb", attribute(2, struct.pack("=5I", 3, 10, 0, 0, 0))),
-    **{queue.kind: partial(_probe_qdisc, queue.kind, queue.write(_CHANNEL)) for queue in DISCIPLINES.values()},
+    "htb": partial(_probe_qdisc, "htb", pack_attr(2, struct.pack("=5I", 3, 10, 0, 0, 0))),
+    **{queue.kind: partial(_probe_qdisc, queue.kind, queue.encode(_CHANNEL)) for queue in DISCIPLINES.values()},
     **{name: partial(_probe_congestion, name) for name in ("cubic", "bbr", "reno")},
     "openvswitch": _probe_openvswitch,
 }
@@ -106,11 +106,11 @@ ATTEMPTS: dict[str, Callable[[Netlink], None]] = {
 
 def main(names: Sequence[str]) -> None:
     """Run the named probes and print their errors."""
-    sock = Netlink(current())
+    sock = Netlink(open_current())
     errors = {}
     for name in names:
         try:
-            ATTEMPTS[name](sock)
+            PROBES[name](sock)
             errors[name] = ""
         except OSError as error:
             # Prefer the netlink extended ACK message to the errno text.

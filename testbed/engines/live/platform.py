@@ -11,21 +11,21 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from testbed.api import Tensor
-from testbed.compute.backend import Computer
-from testbed.compute.job_channel import Bell
-from testbed.compute.realtime import ImmediateBell, RealTimeComputer
-from testbed.compute.shared_memory import Slot, Slots
+from testbed.compute.backend import ComputeBackend
+from testbed.compute.job_channel import JobChannel
+from testbed.compute.realtime import InlineChannel, RealTimeBackend
+from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.compute.spool import Spool
 from testbed.emulation import namespaces
-from testbed.emulation.build import build, namespace_fd
+from testbed.emulation.build import build, get_namespace_fd
 from testbed.emulation.fidelity import ProbeSettings
 from testbed.engines.emulated.participants import Child, fork
 from testbed.engines.emulated.platform import Platform
-from testbed.engines.live.timing_fidelity import Punctuality
+from testbed.engines.live.timing_fidelity import TimingMonitor
 from testbed.network.plan import Plan
 from testbed.node.loop import RealTimeLoop
-from testbed.node.participant import RunContext, live
-from testbed.node.placement import Place
+from testbed.node.participant import RunContext, run_participant
+from testbed.node.placement import NodePlacement
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
 from testbed.workload.objective import Objective
@@ -33,7 +33,7 @@ from testbed.workload.objective import Objective
 if TYPE_CHECKING:
     from testbed.engines.live.containers import Containers
 
-REAL_TIME = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
+SCHED_POLICY = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
 """Scheduling policy of participants, not inherited by their training processes. With three busy programs running, it
 reduced wake-up latency from up to 4 ms to 0.3 ms.
 """
@@ -51,7 +51,7 @@ class HostPlatform(Platform):
         """
         self._folder, self._notify_fd = folder, notify_fd
         self._run, self._results = from_plain(RunSpec, config["run"]), Path(config["results"])
-        self._timing = Punctuality()
+        self._timing = TimingMonitor()
         self._containers: Containers | None = None
 
     @cached_property
@@ -64,10 +64,10 @@ class HostPlatform(Platform):
         objective.warm_up()
         return objective
 
-    def timestamps(self) -> dict[str, int]:
+    def get_timestamps(self) -> dict[str, int]:
         return {"held_ns": 0, "host_ns": time.monotonic_ns()}
 
-    def network(self, plan: Plan) -> Any:
+    def build_network(self, plan: Plan) -> Any:
         if self._run.container is None:
             return build(plan)
         from testbed.engines.live.containers import Containers
@@ -76,35 +76,37 @@ class HostPlatform(Platform):
         self._containers = Containers(self._run, self._folder, self._results)
         return build(plan, self._containers.start())
 
-    def slots(self, layout: Slots) -> list[Slot]:
+    def map_slots(self, layout: SlotLayout) -> list[Slot]:
         with (self._folder / "slots").open("r+b") as file:
             return layout.map(file.fileno())
 
-    def bell(self, slots: list[Slot]) -> Bell:
-        return ImmediateBell(slots, len(slots) - 1, self._objective, Spool(self._folder / "spool", "session").keep)
+    def open_job_channel(self, slots: list[Slot]) -> JobChannel:
+        return InlineChannel(slots, len(slots) - 1, self._objective, Spool(self._folder / "spool", "session").put)
 
-    def computer(self, slots: list[Slot], tensors: tuple[Tensor, ...]) -> Callable[[Place], Computer]:
+    def make_backend_factory(
+        self, slots: list[Slot], tensors: tuple[Tensor, ...]
+    ) -> Callable[[NodePlacement], ComputeBackend]:
         objective, spool = self._objective, self._folder / "spool"
 
-        def create(placement: Place) -> Computer:
+        def create(placement: NodePlacement) -> ComputeBackend:
             rank = placement.rank if placement.role == "worker" else -1
-            return RealTimeComputer(
-                slots, placement.number, rank, tensors, objective, Spool(spool, str(placement.number)).keep
+            return RealTimeBackend(
+                slots, placement.index, rank, tensors, objective, Spool(spool, str(placement.index)).put
             )
 
         return create
 
-    def start_participant(self, net: Any, context: RunContext, placement: Place) -> Child:
+    def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         if self._containers is not None and placement.role == "worker":
             return self._containers.start_worker(placement.name)
 
         def enter() -> None:
             with suppress(PermissionError):  # unprivileged users keep the default policy
-                os.sched_setscheduler(0, REAL_TIME, os.sched_param(1))
+                os.sched_setscheduler(0, SCHED_POLICY, os.sched_param(1))
             namespaces.enter(namespace)
 
-        namespace = namespace_fd(net[placement.host])
-        return fork(placement.name, partial(live, context, placement, enter=enter))
+        namespace = get_namespace_fd(net[placement.host])
+        return fork(placement.name, partial(run_participant, context, placement, enter=enter))
 
     def close(self) -> None:
         """Remove the run's containers."""
@@ -113,7 +115,7 @@ class HostPlatform(Platform):
 
     def tick(self, lag: float) -> None:
         os.write(self._notify_fd, b"look")
-        self._timing.woke(lag)
+        self._timing.record_wakeup(lag)
 
-    def verdict(self, slots: list[Slot]) -> dict[str, Any]:
-        return self._timing.verdict(slots)
+    def assess_fidelity(self, slots: list[Slot]) -> dict[str, Any]:
+        return self._timing.summarise(slots)

@@ -11,55 +11,61 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.determinism import SETTINGS
+from testbed.compute.determinism import DETERMINISTIC_ENV
 from testbed.compute.service import ServiceHandles
-from testbed.compute.shared_memory import Slots
+from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.signals import KILL_WITH_PARENT
-from testbed.network.plan import Plan, without_idle_delays
-from testbed.network.planner import plan
+from testbed.network.plan import Plan, remove_unused_netem
+from testbed.network.planner import plan_network
 from testbed.spec.run import RunSpec
 
-RIGHTS = {"NET_ADMIN": 12, "SYS_ADMIN": 21}
+CAPABILITIES = {"NET_ADMIN": 12, "SYS_ADMIN": 21}
 """Capabilities required to build networks, with their bit numbers."""
 
 
 class Session(RunProcess):
     """The process of a run on the host kernel."""
 
-    known_as = "the session"
+    display_name = "the session"
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
         self.spool = self.folder / "spool"
         self.spool.mkdir()
 
-    def plan(self, run: RunSpec) -> Plan:
-        return live_plan(run)
+    def plan_network(self, run: RunSpec) -> Plan:
+        return plan_live_network(run)
 
-    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
+    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
         command = [*build_isolated_command("testbed.engines.live.session"), self._write_config(config)]
-        env = {**os.environ, **SETTINGS, "PYTHONHASHSEED": "0", "PYTHONUNBUFFERED": "1", "TMPDIR": str(self.folder)}
-        self._spawn([*command, str(handles.ring)], env, (handles.ring,))
+        env = {
+            **os.environ,
+            **DETERMINISTIC_ENV,
+            "PYTHONHASHSEED": "0",
+            "PYTHONUNBUFFERED": "1",
+            "TMPDIR": str(self.folder),
+        }
+        self._spawn([*command, str(handles.request_fd)], env, (handles.request_fd,))
 
 
 def build_isolated_command(module: str, *options: str) -> list[str]:
     """Return a command that runs a Python module in new PID and network namespaces, with extra `unshare` options."""
-    unshare = ["unshare", *own_user(), "--net", "--pid", "--fork", "--kill-child", *options]
+    unshare = ["unshare", *get_userns_options(), "--net", "--pid", "--fork", "--kill-child", *options]
     return [*KILL_WITH_PARENT, *unshare, sys.executable, "-m", module]
 
 
-def live_plan(run: RunSpec) -> Plan:
+def plan_live_network(run: RunSpec) -> Plan:
     """Return the network plan without no-op delay qdiscs, so that it requires fewer kernel features."""
-    return without_idle_delays(plan(run.network, run.tcp, run.changes), run.changes)
+    return remove_unused_netem(plan_network(run.network, run.tcp, run.changes), run.changes)
 
 
-def own_user() -> list[str]:
+def get_userns_options() -> list[str]:
     """Return the `unshare` options for a user namespace, if this process lacks the privileges to build networks."""
-    return [] if not missing_rights() else ["--user", "--map-root-user"]
+    return [] if not find_missing_capabilities() else ["--user", "--map-root-user"]
 
 
-def missing_rights() -> list[str]:
+def find_missing_capabilities() -> list[str]:
     """Return the required capabilities that this process lacks."""
     status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines())
-    return [name for name, bit in RIGHTS.items() if not int(status["CapEff"], 16) >> bit & 1]
+    return [name for name, bit in CAPABILITIES.items() if not int(status["CapEff"], 16) >> bit & 1]

@@ -13,7 +13,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.session import carry_out
+from testbed.engines.emulated.session import execute_run
 from testbed.engines.emulated.status import report_failure
 from testbed.engines.live.platform import HostPlatform
 
@@ -26,7 +26,7 @@ def main(path: str, notify_fd: str) -> None:
     try:
         config: dict[str, Any] = json.loads(Path(path).read_text())
         with closing(HostPlatform(Path(path).parent, config, int(notify_fd))) as platform:
-            carry_out(config, Path(config["results"]), platform)
+            execute_run(config, Path(config["results"]), platform)
     except BaseException as error:
         report_failure(error)
     os._exit(0)  # the exit of PID 1 kills all other processes in the namespace

@@ -12,50 +12,50 @@ from typing import Any
 
 from testbed.compute.shared_memory import Slot
 
-MOST_OVERTIME = 0.02
+MAX_OVERRUN = 0.02
 """Tolerated overrun as a fraction of the modelled compute time, comparable to the network tolerances."""
-MOST_LATE = 0.002
+MAX_WAKEUP_LATENCY = 0.002
 """Tolerated mean wake-up latency in seconds, which is 5% of a typical step."""
-MOST_STOLEN = 0.02
+MAX_STEAL = 0.02
 """Tolerated fraction of CPU time that the hypervisor gives to other virtual machines."""
 
 
-class Punctuality:
+class TimingMonitor:
     """Timing statistics of a run, collected from the first call of `record_wakeup`."""
 
     def __init__(self) -> None:
         self._start_ticks: tuple[int, int] | None = None
         self._max_lag = 0.0
 
-    def woke(self, lag: float) -> None:
+    def record_wakeup(self, lag: float) -> None:
         """Record a wake-up latency of the mostly idle session process, in seconds."""
         if self._start_ticks is None:
             self._start_ticks = _read_cpu_ticks()
         else:  # the first wake-up is delayed by network set-up
             self._max_lag = max(self._max_lag, lag)
 
-    def verdict(self, slots: Sequence[Slot]) -> dict[str, Any]:
+    def summarise(self, slots: Sequence[Slot]) -> dict[str, Any]:
         """Return the `fidelity.json` entries: statistics as `punctuality`, and warnings as `degraded`."""
         workers = [slot for slot in slots[:-1:2] if slot.integers[Slot.STEPS_DUE]]
         num_steps = sum(int(slot.integers[Slot.STEPS_DUE]) for slot in workers)
         num_late = sum(int(slot.integers[Slot.STEPS_LATE]) for slot in workers)
         modelled = sum(float(slot.floats[Slot.MODELLED]) for slot in workers)
-        excess = sum(float(slot.floats[Slot.OVERTIME]) for slot in workers)
+        excess = sum(float(slot.floats[Slot.OVERRUN]) for slot in workers)
         overrun = excess / modelled if modelled else None  # undefined without modelled step times
-        mean_lag = sum(float(slot.floats[Slot.WOKEN_LATE]) for slot in workers) / max(1, num_steps)
-        max_lag = max([self._max_lag, *(float(slot.floats[Slot.WOKEN_LATEST]) for slot in workers)])
+        mean_lag = sum(float(slot.floats[Slot.WAKE_LATENCY]) for slot in workers) / max(1, num_steps)
+        max_lag = max([self._max_lag, *(float(slot.floats[Slot.MAX_WAKE_LATENCY]) for slot in workers)])
         stolen = self._compute_steal()
         warnings = []
         if not num_steps:
             warnings.append("no worker completed a step: the machine is too slow or the run is too short")
-        if overrun is not None and overrun > MOST_OVERTIME:
+        if overrun is not None and overrun > MAX_OVERRUN:
             warnings.append(
                 f"computation took {overrun:.1%} longer than modelled, in {num_late} of {num_steps} steps: "
                 "this machine is too slow or too busy for this many workers"
             )
-        if mean_lag > MOST_LATE:
+        if mean_lag > MAX_WAKEUP_LATENCY:
             warnings.append(f"mean wake-up latency was {mean_lag * 1e3:.1f} ms: this machine is too busy")
-        if stolen > MOST_STOLEN:
+        if stolen > MAX_STEAL:
             warnings.append(f"{stolen:.0%} of CPU time was stolen by other virtual machines on the same host")
         stats = {
             "steps": num_steps, "steps_late": num_late, "overtime": overrun, "woken_late": mean_lag,

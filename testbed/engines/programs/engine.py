@@ -6,18 +6,18 @@ from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from testbed.engines.emulated.workdirs import refuse_spaces
-from testbed.engines.host.resources import cores
+from testbed.engines.emulated.workdirs import validate_guest_paths
+from testbed.engines.host.resources import count_cpus
 from testbed.engines.inputs import describe_inputs
-from testbed.engines.live.engine import alone_in_real_time
-from testbed.engines.programs.prepare import prepare
+from testbed.engines.live.engine import lock_host
+from testbed.engines.programs.prepare import prepare_programs
 from testbed.engines.programs.records import ProgramRecords
-from testbed.engines.programs.supervisor import RunningPrograms
+from testbed.engines.programs.supervisor import ProgramSupervisor
 from testbed.engines.scheduler import ProgressCallback, RunHandle, Work, schedule_runs
-from testbed.engines.virtual.capacity import max_parallel_runs
+from testbed.engines.virtual.capacity import get_max_jobs
 from testbed.engines.virtual.guest import compile_project
 from testbed.record.progress import Progress, State
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 
@@ -26,23 +26,23 @@ class ProgramEngine:
     """Engine for user programs. Each run boots `kernel`; if that is None, runs use the host kernel, one at a time."""
 
     def __init__(
-        self, kernel: Path | None, on_progress: ProgressCallback, *, at_once: int | None, limit: float, keep_going: bool
+        self, kernel: Path | None, on_progress: ProgressCallback, *, jobs: int | None, timeout: float, keep_going: bool
     ) -> None:
-        self._kernel, self._jobs = kernel, (at_once or cores()) if kernel else 1
-        self._on_progress, self._timeout, self._keep_going = on_progress, limit, keep_going
+        self._kernel, self._jobs = kernel, (jobs or count_cpus()) if kernel else 1
+        self._on_progress, self._timeout, self._keep_going = on_progress, timeout, keep_going
 
     def run(self, work: Sequence[Work]) -> int:
         """Execute the runs and return the number of failures."""
         if self._kernel:
-            refuse_spaces(self._kernel)
+            validate_guest_paths(self._kernel)
             compile_project()
-        jobs = min(self._jobs, max_parallel_runs([run for run, _ in work])) if work else 1
-        with nullcontext() if self._kernel else alone_in_real_time():
+        jobs = min(self._jobs, get_max_jobs([run for run, _ in work])) if work else 1
+        with nullcontext() if self._kernel else lock_host():
             return schedule_runs(work, self._create_handle, self._on_progress, jobs, self._timeout)
 
     def _create_handle(self, run: RunSpec, folder: RunFolder, running: Sequence[_ProgramRun]) -> _ProgramRun:
         records, busy_cores = ProgramRecords(run, folder), [handle.programs.guest.core for handle in running]
-        programs = RunningPrograms(self._kernel, self._timeout, records.add, busy_cores)
+        programs = ProgramSupervisor(self._kernel, self._timeout, records.add, busy_cores)
         return _ProgramRun(run, folder, programs, records, self._keep_going)
 
 
@@ -50,21 +50,21 @@ class _ProgramRun(RunHandle):
     """Handle of a run of user programs."""
 
     def __init__(
-        self, run: RunSpec, folder: RunFolder, programs: RunningPrograms, records: ProgramRecords, keep_going: bool
+        self, run: RunSpec, folder: RunFolder, programs: ProgramSupervisor, records: ProgramRecords, keep_going: bool
     ) -> None:
         super().__init__(run, folder)
         self.programs, self._records, self._keep_going = programs, records, keep_going
 
     def start(self) -> None:
         run = self.run
-        self.folder.begin(run, environment(self.programs.guest.kernel, run.algorithm) | describe_inputs(run))
-        programs = prepare(run.algorithm.programs, run, run.algorithm.folder)
+        self.folder.begin(run, collect_environment(self.programs.guest.kernel, run.algorithm) | describe_inputs(run))
+        programs = prepare_programs(run.algorithm.programs, run, run.algorithm.folder)
         self.programs.start(run, programs, run.algorithm.folder, self.folder.path.resolve(), self._keep_going)
         self.fd = self.programs.pidfd
         self._update("booting")
 
     def poll(self, readable: bool) -> None:
-        if self.programs.over(0) or self._records.fault:
+        if self.programs.poll(0) or self._records.error:
             self._finish()
         else:
             self._update("training" if self.programs.outcome.time else "booting")
@@ -77,14 +77,14 @@ class _ProgramRun(RunHandle):
         self.close()
         with suppress(OSError, ValueError):  # for example, a full disk
             self._records.finish(self.programs.outcome)
-        self.folder.fail(f"{reason}\n\n{self._records.last_lines()}")
+        self.folder.fail(f"{reason}\n\n{self._records.get_tail()}")
         self._update("failed", reason.splitlines()[0])
 
     def close(self) -> None:
         self.programs.close()
 
     def _finish(self) -> None:
-        if error := self._records.fault or self._records.failure(self.programs.outcome):
+        if error := self._records.error or self._records.describe_failure(self.programs.outcome):
             self.fail(error)
             return
         self.close()
@@ -93,8 +93,8 @@ class _ProgramRun(RunHandle):
         self._update("done")
 
     def _update(self, state: State, detail: str = "") -> None:
-        run, outcome, score, scored = self.run, self.programs.outcome, self._records.score, self._records.scored
-        sent = outcome.sent or outcome.sent_so_far
+        run, outcome, score, scored = self.run, self.programs.outcome, self._records.score, self._records.score_time
+        sent = outcome.total_bytes or outcome.sent_bytes
         progress = Progress(run.title, run.seed, state, outcome.time, score, sent, self.elapsed, detail, scored=scored)
         self.updates.append(progress)
         self.finished = state in ("done", "failed")

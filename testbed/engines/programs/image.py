@@ -9,7 +9,7 @@ from testbed.images.image import Image
 from testbed.images.symlinks import which
 
 
-def is_in(folder: str, program: str) -> bool:
+def is_local_program(folder: str, program: str) -> bool:
     """Return whether `program` is a path inside the working directory, which every container mounts."""
     return "/" in program and _contains(folder, os.path.abspath(os.path.join(folder, program)))
 
@@ -20,7 +20,7 @@ def require_program(image: Image, path: str, program: str) -> None:
         raise UserError(f"image {image.name}: {program} not found; install it in the image, or give its path")
 
 
-def require_place(image: Image, path: str, folder: str) -> None:
+def validate_workdir(image: Image, path: str, folder: str) -> None:
     """Raise UserError if mounting the working directory would hide /etc or a PATH entry of the image."""
     for required in (*path.split(":"), "/etc"):
         if _contains(folder, required):

@@ -8,19 +8,19 @@ from dataclasses import dataclass
 from testbed.spec.run import RunSpec
 from testbed.workload.step_time import StepTimes
 
-METRIC = "metric: "
+METRIC_PREFIX = "metric: "
 """Prefix of output lines that report training metrics."""
-PORT = "29500"
+MASTER_PORT = "29500"
 """Default rendezvous port of `torch.distributed`."""
-STEPS = 10_000
+NUM_STEP_SAMPLES = 10_000
 """Number of step times to sample. Longer runs cycle through them."""
-HOST_LIST = "/run/programs/hosts"
+HOSTFILE = "/run/programs/hosts"
 """Guest path of the MPI hostfile, which lists one worker per line."""
-LAUNCHERS = ("mpirun", "mpiexec")
+MPI_LAUNCHERS = ("mpirun", "mpiexec")
 """Launchers that start processes on all hosts themselves."""
-INHERITED = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "LANG")
+INHERITED_VARS = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "LANG")
 """Variables inherited from the user's shell to locate programs. Others are dropped for reproducibility."""
-USUAL = {
+DEFAULT_ENV = {
     "PYTHONHASHSEED": "0",
     "PYTHONUNBUFFERED": "1",
     "PYTHONDONTWRITEBYTECODE": "1",
@@ -34,27 +34,27 @@ USUAL = {
     "FLWR_TELEMETRY_ENABLED": "0",
     "FLWR_DISABLE_UPDATE_CHECK": "1",
 }
-MPI = {
+MPI_ENV = {
     # Open MPI: start processes through `ssh` and connect them by TCP.
-    "OMPI_MCA_orte_default_hostfile": HOST_LIST,
+    "OMPI_MCA_orte_default_hostfile": HOSTFILE,
     "OMPI_MCA_plm_rsh_agent": "ssh",
     "OMPI_MCA_pml": "ob1",
     "OMPI_MCA_btl": "tcp,self",
     "OMPI_ALLOW_RUN_AS_ROOT": "1",  # root inside the guest only
     "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1",
     # MPICH and Intel MPI
-    "HYDRA_HOST_FILE": HOST_LIST,
+    "HYDRA_HOST_FILE": HOSTFILE,
     "HYDRA_LAUNCHER": "ssh",
 }
 
 
 @dataclass(frozen=True)
-class Pace:
+class StepSchedule:
     """Step times and slowdown schedule of a worker."""
 
     steps: tuple[float, ...]
     """Step durations in seconds, repeated cyclically."""
-    slow: tuple[tuple[float, float], ...]
+    slowdowns: tuple[tuple[float, float], ...]
     """Pairs of a start time in seconds and the slowdown factor that applies from then on."""
 
 
@@ -67,7 +67,7 @@ class Process:
     host: str
     command: tuple[str, ...]
     environment: dict[str, str]
-    pace: Pace | None = None
+    schedule: StepSchedule | None = None
     """Modelled duration of PyTorch training steps; None to add no delay."""
     memory: int | None = None
     """Memory limit in bytes for this process and each of its children; None for no limit."""
@@ -78,13 +78,13 @@ class Program:
     """A program with one process on each of its hosts."""
 
     processes: tuple[Process, ...]
-    after: float = 0.0
+    delay: float = 0.0
     """Seconds between the start of the previous program and this one."""
     service: bool = False
     """Whether it is a background service, which is stopped when the other programs exit."""
 
 
-def processes(
+def build_processes(
     command: Sequence[str], hosts: Sequence[str], run: RunSpec, env: Mapping[str, str]
 ) -> tuple[Process, ...]:
     """Return one process per host, in rank order, with the run's step times and the extra variables in `env`.
@@ -99,18 +99,18 @@ def processes(
             "first": hosts[0], "server": run.network.server or hosts[0],
         }  # fmt: skip
         argv = tuple(_expand(arg, values) for arg in command)
-        result.append(Process(host, host, argv, {**_build_env(values), **env}, pace_of(host, run), memory))
+        result.append(Process(host, host, argv, {**_build_env(values), **env}, build_schedule(host, run), memory))
     return tuple(result)
 
 
-def pace_of(host: str, run: RunSpec) -> Pace | None:
+def build_schedule(host: str, run: RunSpec) -> StepSchedule | None:
     """Return a worker's step schedule, or None if the host is not a worker or step times are not modelled."""
     compute = run.compute
     if host not in run.network.workers or compute.measured or not compute.step:
         return None
     times = StepTimes(compute, run.workload.batch, run.network.workers.index(host), run.seed)
-    steps, slowdowns = times.schedule(1 if compute.jitter.kind == "none" else STEPS, run.horizon.time)
-    return Pace(tuple(steps), tuple(slowdowns))
+    steps, slowdowns = times.sample_schedule(1 if compute.jitter.kind == "none" else NUM_STEP_SAMPLES, run.horizon.time)
+    return StepSchedule(tuple(steps), tuple(slowdowns))
 
 
 def _expand(arg: str, values: Mapping[str, str]) -> str:
@@ -122,10 +122,10 @@ def _expand(arg: str, values: Mapping[str, str]) -> str:
 def _build_env(values: Mapping[str, str]) -> dict[str, str]:
     rank, world, master = values["rank"], values["world"], values["first"]
     return {
-        **USUAL,
-        **MPI,
+        **DEFAULT_ENV,
+        **MPI_ENV,
         "RANK": rank, "WORLD_SIZE": world, "LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1",
-        "MASTER_ADDR": master, "MASTER_PORT": PORT,
+        "MASTER_ADDR": master, "MASTER_PORT": MASTER_PORT,
         # torchrun reads the defaults of its options from these.
-        "PET_NNODES": world, "PET_NODE_RANK": rank, "PET_MASTER_ADDR": master, "PET_MASTER_PORT": PORT,
+        "PET_NNODES": world, "PET_NODE_RANK": rank, "PET_MASTER_ADDR": master, "PET_MASTER_PORT": MASTER_PORT,
     }  # fmt: skip

@@ -17,17 +17,25 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
-from testbed.emulation.namespaces import forking_apart
-from testbed.engines.programs.host_setup import HOOKS, PRIORITY, entrances, folder, own_clock, own_variables, settling
+from testbed.emulation.namespaces import use_pid_namespace
+from testbed.engines.programs.host_setup import (
+    HOOKS,
+    PRIORITY,
+    build_host_env,
+    ensure_dir,
+    get_host_namespaces,
+    is_virtual_time,
+    make_preexec_fn,
+)
 from testbed.engines.programs.launch_env import Process
-from testbed.engines.virtual.containers import IMAGE, namespaces, visiting
-from testbed.images.symlinks import inside, which
+from testbed.engines.virtual.containers import IMAGE_DIR, get_namespaces, make_chroot_fn
+from testbed.images.symlinks import resolve_in_root, which
 
-LARGE = ("numpy", "pandas", "scipy", "sklearn", "torch", "torchvision", "transformers")
+LARGE_MODULES = ("numpy", "pandas", "scipy", "sklearn", "torch", "torchvision", "transformers")
 """Modules that are slow to import and do not read the rank or host name at import time."""
-SPANS = "spans"
+SPANS_DIR = "spans"
 """Directory with one file per host, holding the monotonic start and end times of its training steps."""
-FORKING = {
+LAUNCHER_MODULES = {
     "torchrun": ("torch", "torch.distributed.run"),
     "flower-superlink": ("numpy", "flwr.superlink.cli"),
     "flower-supernode": ("numpy", "flwr.supernode.cli"),
@@ -35,7 +43,7 @@ FORKING = {
 """Launchers whose Python subprocesses can be forked, with the modules to preload for them."""
 
 
-class Started(NamedTuple):
+class ChildProcess(NamedTuple):
     """A running process and the read ends of its output pipes."""
 
     name: str
@@ -44,29 +52,29 @@ class Started(NamedTuple):
     stderr_fd: int
 
 
-def start(processes: Sequence[Process]) -> list[Started]:
+def start_processes(processes: Sequence[Process]) -> list[ChildProcess]:
     """Start each process on its host, such that they are scheduled in the given order."""
-    command = as_script(processes[0])
-    modules = shared_imports(command) if len(processes) > 1 or launches(command) else []
+    command = resolve_command(processes[0])
+    modules = find_preloads(command) if len(processes) > 1 or get_launcher_modules(command) else []
     reverse = processes[::-1]  # lowering a SCHED_FIFO priority moves a task to the front of its new queue
     return ((modules and _start_warm(reverse, modules)) or [_spawn(process) for process in reverse])[::-1]
 
 
-def as_script(process: Process) -> Sequence[str]:
+def resolve_command(process: Process) -> Sequence[str]:
     """Return the command, with a known launcher rewritten as `python /path/to/launcher ...`."""
-    root = str(IMAGE) if namespaces(process.host) else ""
+    root = str(IMAGE_DIR) if get_namespaces(process.host) else ""
     program = which(root, process.command[0], process.environment["PATH"])
-    if program is None or os.path.basename(program) not in FORKING:
+    if program is None or os.path.basename(program) not in LAUNCHER_MODULES:
         return process.command
-    shebang = Path(inside(root, program)).read_bytes().partition(b"\n")[0].decode(stderr_fd="replace")
+    shebang = Path(resolve_in_root(root, program)).read_bytes().partition(b"\n")[0].decode(stderr_fd="replace")
     return [shebang[2:].strip(), program, *process.command[1:]] if shebang.startswith("#!") else process.command
 
 
-def shared_imports(command: Sequence[str]) -> list[str]:
+def find_preloads(command: Sequence[str]) -> list[str]:
     """Return the large modules that a Python command imports. For a launcher, include those of its scripts."""
     if len(command) < 2 or not re.fullmatch(r"python[\d.]*", os.path.basename(command[0])):
         return []
-    preloads = launches(command)
+    preloads = get_launcher_modules(command)
     scripts = [word for word in command[2:] if word.endswith(".py")] if preloads else command[1:2]
     try:
         tree = ast.parse(b"\n".join(_read_source(script) for script in scripts))
@@ -74,54 +82,56 @@ def shared_imports(command: Sequence[str]) -> list[str]:
         return [*preloads]
     imported = [alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
     imported += [node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and node.module]
-    return [*preloads, *(name for name in LARGE if name in {module.partition(".")[0] for module in imported})]
+    return [*preloads, *(name for name in LARGE_MODULES if name in {module.partition(".")[0] for module in imported})]
 
 
 def _read_source(script: str) -> bytes:
     """Read a script from the working directory or the image."""
-    return Path(script if os.path.exists(script) else inside(str(IMAGE), script)).read_bytes()
+    return Path(script if os.path.exists(script) else resolve_in_root(str(IMAGE_DIR), script)).read_bytes()
 
 
-def launches(command: Sequence[str]) -> Sequence[str]:
+def get_launcher_modules(command: Sequence[str]) -> Sequence[str]:
     """Return the modules to preload if a resolved command runs a known launcher."""
-    return FORKING.get(os.path.basename(command[1]), ()) if len(command) > 1 else ()
+    return LAUNCHER_MODULES.get(os.path.basename(command[1]), ()) if len(command) > 1 else ()
 
 
-def _spawn(process: Process) -> Started:
+def _spawn(process: Process) -> ChildProcess:
     (stdout_fd, out), (stderr_fd, err) = os.pipe(), os.pipe()
-    pid_namespace, *_ = entrances(process.host)
-    with forking_apart(pid_namespace) if pid_namespace else nullcontext():
+    pid_namespace, *_ = get_host_namespaces(process.host)
+    with use_pid_namespace(pid_namespace) if pid_namespace else nullcontext():
         child = subprocess.Popen(
             process.command, env=_build_env(process), start_new_session=True,
-            preexec_fn=settling(process),  # noqa: PLW1509 there are no other threads
+            preexec_fn=make_preexec_fn(process),  # noqa: PLW1509 there are no other threads
             stdin=subprocess.DEVNULL, stdout=out, stderr=err,
         )  # fmt: skip
     os.close(out)
     os.close(err)
     child.returncode = 0  # the session reaps the process, not Popen
-    return Started(process.name, child.pid, stdout_fd, stderr_fd)
+    return ChildProcess(process.name, child.pid, stdout_fd, stderr_fd)
 
 
-def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[Started]:
+def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildProcess]:
     """Preload modules in the user's interpreter and fork one process per host. Return an empty list on failure."""
     pipes = [(os.pipe(), os.pipe()) for _ in processes]
     write_fds = [fd for pair in pipes for _, fd in pair]
     entries = [
         {
-            "host": process.host, "namespaces": entrances(process.host), "command": as_script(process)[1:],
+            "host": process.host, "namespaces": get_host_namespaces(process.host), "command": resolve_command(process)[1:],
             "environment": _build_env(process), "output": [out, err], "close": write_fds,
-            "priority": own_clock() * PRIORITY, "memory": process.memory,
+            "priority": is_virtual_time() * PRIORITY, "memory": process.memory,
         }
         for process, ((_, out), (_, err)) in zip(processes, pipes, strict=True)
     ]  # fmt: skip
-    config = folder("start") / "order.json"
-    command = as_script(processes[0])
-    config.write_text(json.dumps({"modules": modules, "launcher": bool(launches(command)), "processes": entries}))
-    first = next((process for process in processes if process.pace is not None), processes[0])
+    config = ensure_dir("start") / "order.json"
+    command = resolve_command(processes[0])
+    config.write_text(
+        json.dumps({"modules": modules, "launcher": bool(get_launcher_modules(command)), "processes": entries})
+    )
+    first = next((process for process in processes if process.schedule is not None), processes[0])
     result = subprocess.run(
         [command[0], str(HOOKS / "warm_start.py"), str(config)], env=_build_env(first), pass_fds=write_fds,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
-        preexec_fn=visiting(first.host),
+        preexec_fn=make_chroot_fn(first.host),
     )  # fmt: skip
     for fd in write_fds:
         os.close(fd)
@@ -129,27 +139,27 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[Starte
         return []
     pids = json.loads(result.stdout.rpartition(b"\n")[2])  # a module may print something
     return [
-        Started(process.name, pid, stdout_fd, stderr_fd)
+        ChildProcess(process.name, pid, stdout_fd, stderr_fd)
         for process, pid, ((stdout_fd, _), (stderr_fd, _)) in zip(processes, pids, pipes, strict=True)
     ]
 
 
 def _build_env(process: Process) -> dict[str, str]:
-    environment = process.environment | own_variables(process.host, process.environment["PATH"])
-    if process.pace is None:
+    environment = process.environment | build_host_env(process.host, process.environment["PATH"])
+    if process.schedule is None:
         return environment
     now = time.monotonic()
-    slowdowns = [(now + begin, factor) for begin, factor in process.pace.slow]
-    schedule = {"steps": process.pace.steps, "slow": slowdowns, "spans": str(folder(SPANS) / process.host)}
-    file = folder("pace") / process.host
+    slowdowns = [(now + begin, factor) for begin, factor in process.schedule.slowdowns]
+    schedule = {"steps": process.schedule.steps, "slow": slowdowns, "spans": str(ensure_dir(SPANS_DIR) / process.host)}
+    file = ensure_dir("pace") / process.host
     file.write_text(json.dumps(schedule))
     path = [str(HOOKS), *filter(None, [environment.get("PYTHONPATH")])]
     return environment | {"TESTBED_PACE": str(file), "PYTHONPATH": ":".join(path)}
 
 
-def training_steps() -> Iterator[tuple[str, float, float]]:
+def read_training_steps() -> Iterator[tuple[str, float, float]]:
     """Yield the host, start time and end time of each recorded training step."""
-    for file in sorted(folder(SPANS).iterdir()):
+    for file in sorted(ensure_dir(SPANS_DIR).iterdir()):
         for line in file.read_text().splitlines():
             begin, end = line.split()
             yield file.name, float(begin), float(end)

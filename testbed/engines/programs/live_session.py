@@ -33,7 +33,7 @@ class ProgramSession(Session):
 
 def main(path: str) -> None:
     """Run the programs in the launch config at `path` and report the outcome."""
-    from testbed.engines.programs.session import carry_out
+    from testbed.engines.programs.session import execute_programs
 
     try:
         config: dict[str, Any] = json.loads(Path(path).read_text())
@@ -41,7 +41,7 @@ def main(path: str) -> None:
         mount("tmpfs", "/run", "tmpfs")
         RESULTS.mkdir()
         bind(f"/proc/self/fd/{results}", str(RESULTS))
-        carry_out(config, RESULTS, PROBES)
+        execute_programs(config, RESULTS, PROBES)
     except BaseException as error:
         report_failure(error)
     os._exit(0)  # the exit of PID 1 kills all other processes in the namespace

@@ -7,15 +7,15 @@ import shutil
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from testbed.engines.programs.image import is_in, require_place, require_program
-from testbed.engines.programs.launch_env import INHERITED, LAUNCHERS, Process, Program, processes
+from testbed.engines.programs.image import is_local_program, require_program, validate_workdir
+from testbed.engines.programs.launch_env import INHERITED_VARS, MPI_LAUNCHERS, Process, Program, build_processes
 from testbed.errors import UserError
-from testbed.images.image import Image, unpacked
+from testbed.images.image import Image, prepare_image
 from testbed.network.model import Network
 from testbed.spec.run import OwnProgram, RunSpec
 
 
-def prepare(
+def prepare_programs(
     programs: Sequence[OwnProgram], run: RunSpec, folder: str, extra_env: Iterable[str] = (), file: str = ""
 ) -> list[Program]:
     """Validate programs and expand each into its processes.
@@ -30,25 +30,25 @@ def prepare(
     Raises:
         UserError: If an executable, host or variable does not exist.
     """
-    image = None if run.container is None else unpacked(run.container.image)
+    image = None if run.container is None else prepare_image(run.container.image)
     env = _build_env(extra_env, image)
     if image is not None:
-        require_place(image, env["PATH"], folder)
+        validate_workdir(image, env["PATH"], folder)
     prepared: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
         argv = program.words
         try:
-            if image is None or is_in(folder, argv[0]):
+            if image is None or is_local_program(folder, argv[0]):
                 _require_executable(argv[0], env["PATH"], folder)
             else:
                 require_program(image, env["PATH"], argv[0])
             hosts = _resolve_hosts(program.on, run.network)
-            if not program.on and os.path.basename(argv[0]) in LAUNCHERS:
+            if not program.on and os.path.basename(argv[0]) in MPI_LAUNCHERS:
                 hosts = hosts[:1]
         except UserError as error:
             raise UserError(f"{file}: programs[{index}]: {error}" if file else str(error)) from None
-        expanded = processes(argv, hosts, run, env)
+        expanded = build_processes(argv, hosts, run, env)
         if len(programs) > 1:
             expanded = tuple(_assign_name(process, used_names) for process in expanded)
         prepared.append(Program(expanded, program.after, program.service))
@@ -67,11 +67,11 @@ def _assign_name(process: Process, used_names: set[str]) -> Process:
 
 
 def _resolve_hosts(names: Sequence[str], network: Network) -> Sequence[str]:
-    from testbed.spec.parsing.diagnostics import unknown
+    from testbed.spec.parsing.diagnostics import format_unknown
 
     for name in names:
         if name not in network.hosts:
-            raise UserError(unknown(name, "a host of this network", network.hosts))
+            raise UserError(format_unknown(name, "a host of this network", network.hosts))
     if len(set(names)) < len(names):
         raise UserError(f"{', '.join(names)}: duplicate host; list each host once")
     return names or network.workers
@@ -79,7 +79,7 @@ def _resolve_hosts(names: Sequence[str], network: Network) -> Sequence[str]:
 
 def _build_env(extra_env: Iterable[str], image: Image | None) -> Mapping[str, str]:
     if image is None:
-        env = {name: os.environ[name] for name in INHERITED if name in os.environ}
+        env = {name: os.environ[name] for name in INHERITED_VARS if name in os.environ}
     else:
         env = {"HOME": "/root", **image.environment}
     env.setdefault("PATH", os.defpath)

@@ -21,48 +21,48 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import build, widen_tcp_memory
+from testbed.emulation.build import build, raise_network_limits
 from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure
-from testbed.emulation.probe import listed
+from testbed.emulation.probe import format_mismatches
 from testbed.emulation.shaping import shape
-from testbed.engines.emulated.port_monitor import PortRecorder, sample_times
+from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
-from testbed.engines.emulated.status import say
+from testbed.engines.emulated.status import report_status
 from testbed.engines.host.pidfd import pidfd_open
-from testbed.engines.programs.host_setup import PRIORITY, furnish, own_clock, prioritise
-from testbed.engines.programs.launch_env import METRIC, Program
-from testbed.engines.programs.launcher import start, training_steps
+from testbed.engines.programs.host_setup import PRIORITY, is_virtual_time, set_priority, set_up_hosts
+from testbed.engines.programs.launch_env import METRIC_PREFIX, Program
+from testbed.engines.programs.launcher import read_training_steps, start_processes
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
 
-LONGEST_LINE = 1 << 16
+MAX_LINE_LENGTH = 1 << 16
 """Line length in bytes above which a line is split."""
-MOST_OUTPUT = 10_000_000
+MAX_OUTPUT = 10_000_000
 """Output limit per stream, in bytes. Beyond it, only metric lines are reported."""
-TOO_MUCH = b"(output truncated after 10 MB; write to a file instead)"
+TRUNCATION_NOTICE = b"(output truncated after 10 MB; write to a file instead)"
 
 
-def carry_out(config: dict[str, Any], results: Path, probes: ProbeSettings = DEFAULT_SETTINGS) -> None:
+def execute_programs(config: dict[str, Any], results: Path, probes: ProbeSettings = DEFAULT_SETTINGS) -> None:
     """Run the programs in a launch config, writing any records to the directory `results`."""
     run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
-    if own_clock():
-        widen_tcp_memory()
+    if is_virtual_time():
+        raise_network_limits()
     net = build(plan)
     shape(net, plan)
     if config["recorded"]:
-        say("probing")
-        fidelity, errors = measure(net, plan, run.fidelity, run.seed, lambda: say("probing"), probes)
+        report_status("probing")
+        fidelity, errors = measure(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
         (results / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
         if errors and not config["keep_going"]:
-            say("failed", reason=f"the network is out of tolerance: {listed(errors)}")
+            report_status("failed", reason=f"the network is out of tolerance: {format_mismatches(errors)}")
             return
     os.chdir(config["folder"])
-    furnish(net, plan, run.network.workers, config["image"])
-    prioritise(PRIORITY + 1)
+    set_up_hosts(net, plan, run.network.workers, config["image"])
+    set_priority(PRIORITY + 1)
     record = results / "fidelity.json" if config["recorded"] else None
-    with guard_resources(net, record, in_guest=own_clock(), keep_going=config["keep_going"]) as sample:
+    with guard_resources(net, record, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
         start = time.monotonic()
         journal = Journal(results / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
@@ -70,11 +70,11 @@ def carry_out(config: dict[str, Any], results: Path, probes: ProbeSettings = DEF
         running = session.supervise(start, _Schedule(run, ports, config["recorded"], sample), run.horizon.time)
         ports.read(min(time.monotonic() - start, run.horizon.time))
     if config["recorded"]:
-        for host, begin, end in training_steps():
+        for host, begin, end in read_training_steps():
             span = {"start": begin - start, "end": end - start, "peer": "", "bytes": 0}
             journal.write("spans", node=host, phase="compute", **span)
         journal.close()
-    say("over", time=time.monotonic() - start, running=running, sent=ports.sent_bytes)
+    report_status("over", time=time.monotonic() - start, running=running, sent=ports.sent_bytes)
 
 
 def _iter_sample_times() -> Iterator[float]:
@@ -89,8 +89,8 @@ class _Schedule:
     """Timed actions: link changes, resource samples and, in recorded runs, port readings."""
 
     def __init__(self, run: RunSpec, ports: PortRecorder, recorded: bool, sample: Callable[[], None]) -> None:
-        changes = ((change.time, partial(ports.change, change.link)) for change in run.changes)
-        readings = ((due, partial(self._read, ports, due)) for due in sample_times(run.horizon) if recorded)
+        changes = ((change.time, partial(ports.change_link, change.link)) for change in run.changes)
+        readings = ((due, partial(self._read, ports, due)) for due in get_sample_times(run.horizon) if recorded)
         samples = ((due, sample) for due in _iter_sample_times())
         self._actions: Iterator[tuple[float, Callable[[], object]]]
         self._actions = merge(changes, readings, samples, key=itemgetter(0))  # infinite, as `samples` is
@@ -99,7 +99,7 @@ class _Schedule:
     @staticmethod
     def _read(ports: PortRecorder, due: float) -> None:
         ports.read(due)
-        say("progress", time=due, sent=ports.sent_bytes)
+        report_status("progress", time=due, sent=ports.sent_bytes)
 
     def run_until(self, now: float) -> None:
         """Execute all actions that are due."""
@@ -112,7 +112,7 @@ class _Session:
     """The pending and running programs of a session."""
 
     def __init__(self, programs: list[Program]) -> None:
-        starts = accumulate(program.after for program in programs)
+        starts = accumulate(program.delay for program in programs)
         self._pending = deque(zip(starts, programs, strict=True))
         self._foreground: list[_Process] = []
         """Processes that the session waits for, which excludes services."""
@@ -130,7 +130,7 @@ class _Session:
             next_start = self._pending[0][0] if self._pending else math.inf
             for key, _ in self._selector.select(max(0.0, min(limit, schedule.next_time, next_start) - now)):
                 for report in key.data.read():
-                    say(report.pop("state"), time=time.monotonic() - start, **report)
+                    report_status(report.pop("state"), time=time.monotonic() - start, **report)
                 if key.data.closed:
                     self._selector.unregister(key.fd)
         return running
@@ -140,7 +140,7 @@ class _Session:
         return [process.name for process in self._foreground if process.code is None] + waiting
 
     def _start(self, program: Program) -> None:
-        processes = [_Process(*child) for child in start(program.processes)]
+        processes = [_Process(*child) for child in start_processes(program.processes)]
         self._foreground += [] if program.service else processes
         for process in processes:
             for source in process.sources:
@@ -181,17 +181,17 @@ class _OutputStream:
 
     def read(self) -> Iterator[dict[str, Any]]:
         """Read from the pipe and yield a report of any complete lines."""
-        data = os.read(self.descriptor, LONGEST_LINE)
+        data = os.read(self.descriptor, MAX_LINE_LENGTH)
         self.closed = not data
         offset, self._num_bytes = self._num_bytes, self._num_bytes + len(data)
         lines, newline, self._buffer = (self._buffer + data).rpartition(b"\n")
-        if self._buffer and (self.closed or len(self._buffer) >= LONGEST_LINE):
+        if self._buffer and (self.closed or len(self._buffer) >= MAX_LINE_LENGTH):
             lines, newline, self._buffer = lines + newline + self._buffer, b"\n", b""
-        if offset > MOST_OUTPUT:
-            lines = b"\n".join(line for line in lines.split(b"\n") if line.startswith(METRIC.encode()))
+        if offset > MAX_OUTPUT:
+            lines = b"\n".join(line for line in lines.split(b"\n") if line.startswith(METRIC_PREFIX.encode()))
             newline = b"\n" if lines else b""
-        elif self._num_bytes > MOST_OUTPUT:
-            lines, newline = lines + newline + TOO_MUCH, b"\n"
+        elif self._num_bytes > MAX_OUTPUT:
+            lines, newline = lines + newline + TRUNCATION_NOTICE, b"\n"
         if newline:
             text = lines.decode(errors="replace")
             yield {"state": "written", "name": self.name, "error": self.error, "text": text}

@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.workdirs import refuse_spaces
+from testbed.engines.emulated.workdirs import validate_guest_paths
 from testbed.engines.programs.launch_env import Program
 from testbed.engines.programs.live_session import ProgramSession
 from testbed.engines.scheduler import POLL_INTERVAL
 from testbed.engines.virtual.engine import PinnedGuest
 from testbed.engines.virtual.guest import compile_project
-from testbed.images.image import unpacked
+from testbed.images.image import prepare_image
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import to_plain
 
@@ -24,7 +24,7 @@ from testbed.spec.serialisation import to_plain
 class ProgramGuest(PinnedGuest):
     """A guest configured for unmodified programs."""
 
-    clock = (
+    clock_options = (
         "time-travel=inf-cpu",
         "time-travel-start=1790000000000000000",  # 2026: certificates and some programs need a plausible date
         "patience=10",  # milliseconds; see guest.patch
@@ -32,7 +32,7 @@ class ProgramGuest(PinnedGuest):
 
 
 @dataclass(frozen=True)
-class Line:
+class OutputLine:
     """A line of program output."""
 
     name: str
@@ -48,27 +48,27 @@ class Line:
 class Outcome:
     """Exit status and traffic totals of a set of programs."""
 
-    codes: dict[str, int] = field(default_factory=dict)
+    exit_codes: dict[str, int] = field(default_factory=dict)
     """Exit code of each process that has exited; negative for a signal."""
-    times: dict[str, float] = field(default_factory=dict)
+    exit_times: dict[str, float] = field(default_factory=dict)
     """Exit time of each process, in virtual seconds."""
     running: list[str] = field(default_factory=list)
     """Processes that are still running, excluding services."""
-    sent: int | None = None
+    total_bytes: int | None = None
     """Total bytes sent over WAN links; None if the session was aborted."""
     time: float = 0.0
     """Virtual time of the latest report, in seconds."""
-    sent_so_far: int = 0
+    sent_bytes: int = 0
     """Bytes sent over WAN links as of the latest report."""
-    fault: str = ""
+    error: str = ""
     """Reason for an early end, if any."""
 
 
-class RunningPrograms:
+class ProgramSupervisor:
     """User programs that run on an emulated network until they exit or reach the horizon."""
 
     def __init__(
-        self, kernel: Path | None, timeout: float, on_line: Callable[[Line], None], busy_cores: Sequence[int] = ()
+        self, kernel: Path | None, timeout: float, on_line: Callable[[OutputLine], None], busy_cores: Sequence[int] = ()
     ) -> None:
         """Create a guest that avoids `busy_cores`, or a session on the host kernel if `kernel` is None."""
         self.outcome = Outcome()
@@ -86,23 +86,23 @@ class RunningPrograms:
             process.name for program in programs if not program.service for process in program.processes
         ]
         config = {
-            "run": to_plain(run), "plan": to_plain(self.guest.plan(run)), "folder": folder,
+            "run": to_plain(run), "plan": to_plain(self.guest.plan_network(run)), "folder": folder,
             "programs": to_plain(list(programs)), "results": str(results or self.guest.folder),
             "recorded": results is not None, "keep_going": keep_going,
-            "image": None if run.container is None else str(unpacked(run.container.image).root),
+            "image": None if run.container is None else str(prepare_image(run.container.image).root),
         }  # fmt: skip
         if isinstance(self.guest, ProgramGuest):
-            self.guest.size_for(run)
+            self.guest.set_memory(run)
         self.guest.boot("programs", config, run.seed)
-        self.pidfd = self.guest.pidfd()
+        self.pidfd = self.guest.open_pidfd()
 
-    def over(self, timeout: float) -> bool:
+    def poll(self, timeout: float) -> bool:
         """Wait up to `timeout` seconds, forward new output, and return whether the guest has exited."""
         exited = bool(select.select([self.pidfd], [], [], timeout)[0])
-        for report in self.guest.lines():
+        for report in self.guest.read_status():
             _handle_report(report, self.outcome, self._on_line)
         if exited:
-            self._record_abort(self.guest.exit_reason())
+            self._record_abort(self.guest.describe_exit())
         return exited
 
     def time_out(self) -> None:
@@ -120,21 +120,27 @@ class RunningPrograms:
         self.guest.close()
 
     def _record_abort(self, reason: str) -> None:
-        if self.outcome.sent is None:
-            self.outcome.running = [name for name in self._foreground if name not in self.outcome.codes]
-            self.outcome.fault = self.outcome.fault or reason
+        if self.outcome.total_bytes is None:
+            self.outcome.running = [name for name in self._foreground if name not in self.outcome.exit_codes]
+            self.outcome.error = self.outcome.error or reason
 
 
 def run_programs(
-    kernel: Path, run: RunSpec, programs: Sequence[Program], folder: str, *, limit: float, show: Callable[[Line], None]
+    kernel: Path,
+    run: RunSpec,
+    programs: Sequence[Program],
+    folder: str,
+    *,
+    timeout: float,
+    on_line: Callable[[OutputLine], None],
 ) -> Outcome:
     """Run programs to completion without recording results, for at most `timeout` wall-clock seconds."""
-    refuse_spaces(kernel)
+    validate_guest_paths(kernel)
     compile_project()
-    running, deadline = RunningPrograms(kernel, limit, show), time.monotonic() + limit
+    running, deadline = ProgramSupervisor(kernel, timeout, on_line), time.monotonic() + timeout
     try:
         running.start(run, programs, folder)
-        while not running.over(POLL_INTERVAL):
+        while not running.poll(POLL_INTERVAL):
             if time.monotonic() >= deadline:
                 running.time_out()
                 break
@@ -143,18 +149,18 @@ def run_programs(
     return running.outcome
 
 
-def _handle_report(report: dict[str, Any], outcome: Outcome, on_line: Callable[[Line], None]) -> None:
+def _handle_report(report: dict[str, Any], outcome: Outcome, on_line: Callable[[OutputLine], None]) -> None:
     state = report.pop("state")
     if state == "written":
         for line in report.pop("text").split("\n"):
-            on_line(Line(**report, text=line))
+            on_line(OutputLine(**report, text=line))
     elif state == "ended":
-        outcome.codes[report["name"]] = report["code"]
-        outcome.times[report["name"]] = report["time"]
+        outcome.exit_codes[report["name"]] = report["code"]
+        outcome.exit_times[report["name"]] = report["time"]
     elif state == "progress":
-        outcome.time, outcome.sent_so_far = report["time"], report["sent"]
+        outcome.time, outcome.sent_bytes = report["time"], report["sent"]
     elif state == "over":
-        outcome.sent, outcome.running, outcome.time = report["sent"], report["running"], report["time"]
-        outcome.fault = "reached the virtual time limit" if report["running"] else ""
+        outcome.total_bytes, outcome.running, outcome.time = report["sent"], report["running"], report["time"]
+        outcome.error = "reached the virtual time limit" if report["running"] else ""
     elif state == "failed":
-        outcome.fault = report["reason"]
+        outcome.error = report["reason"]

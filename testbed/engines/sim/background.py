@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 
-from testbed.engines.sim.flow_scheduler import Wires
+from testbed.engines.sim.flow_scheduler import FlowScheduler
 
 
-class Background:
+class BackgroundSender:
     """A background sender. Transfers that become due during an active flow are coalesced into the next one."""
 
-    def __init__(self, scheduler: Wires, source: str, target: str, transfers: Iterator[tuple[float, int]]) -> None:
+    def __init__(
+        self, scheduler: FlowScheduler, source: str, target: str, transfers: Iterator[tuple[float, int]]
+    ) -> None:
         self._scheduler, self._endpoints, self._transfers = scheduler, (source, target), transfers
         self._loop = asyncio.get_running_loop()
         self._backlog = 0
@@ -32,4 +34,4 @@ class Background:
         size, self._backlog = self._backlog, 0
         self._sending = size > 0
         if size:
-            self._scheduler.start(self._scheduler.paths.path(*self._endpoints), size, self._send)
+            self._scheduler.start(self._scheduler.paths.get_path(*self._endpoints), size, self._send)

@@ -10,28 +10,28 @@ from dataclasses import replace
 from types import ModuleType
 from typing import Any
 
-from testbed.calibration.unsupported import KEY, left_out
-from testbed.engines.host.resources import cores
+from testbed.calibration.unsupported import UNSUPPORTED_KEY, list_unsupported
+from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.signals import defer_signals
-from testbed.engines.host.suspension import beyond_limit
+from testbed.engines.host.suspension import format_timeout
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import ProgressCallback, RunHandle, Work, schedule_runs
-from testbed.engines.sim.forkserver import FORKED, start_server
-from testbed.engines.sim.process import carry_out
+from testbed.engines.sim.forkserver import MP_CONTEXT, start_server
+from testbed.engines.sim.process import execute_run
 from testbed.record.progress import Progress
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 
-KEEPING = 30.0
+GRACE_PERIOD = 30.0
 """Seconds that a terminated run has to write its partial results."""
 
 
 class SimEngine:
     """Engine that executes runs on the flow-level network model."""
 
-    def __init__(self, on_progress: ProgressCallback, *, at_once: int | None = None, limit: float = 3600.0) -> None:
-        self._on_progress, self._jobs, self._timeout = on_progress, at_once or cores(), limit
+    def __init__(self, on_progress: ProgressCallback, *, jobs: int | None = None, timeout: float = 3600.0) -> None:
+        self._on_progress, self._jobs, self._timeout = on_progress, jobs or count_cpus(), timeout
 
     def run(self, work: Sequence[Work]) -> int:
         """Execute the runs and return the number of failures."""
@@ -44,13 +44,17 @@ class _SimRun(RunHandle):
 
     def __init__(self, run: RunSpec, folder: RunFolder, _: Sequence[RunHandle]) -> None:
         super().__init__(run, folder)
-        self._reader, self._writer = FORKED.Pipe(duplex=False)
-        self._process = FORKED.Process(target=carry_out, args=(run, folder, self._writer), daemon=True)
+        self._reader, self._writer = MP_CONTEXT.Pipe(duplex=False)
+        self._process = MP_CONTEXT.Process(target=execute_run, args=(run, folder, self._writer), daemon=True)
         self._progress = Progress(run.title, run.seed, "starting")
 
     def start(self) -> None:
         run = self.run
-        provenance = {**environment(None, run.algorithm), **describe_inputs(run), KEY: left_out(run)}
+        provenance = {
+            **collect_environment(None, run.algorithm),
+            **describe_inputs(run),
+            UNSUPPORTED_KEY: list_unsupported(run),
+        }
         with defer_signals(), self._writer:  # an interrupt must not leave a half-started process
             self.folder.begin(run, provenance)
             with _hide_main_module():
@@ -63,13 +67,13 @@ class _SimRun(RunHandle):
             if readable:
                 self._update(state="training", **self._reader.recv())
         except EOFError:
-            self._process.join(KEEPING)
+            self._process.join(GRACE_PERIOD)
             self.fail(f"the run's process exited with code {self._process.exitcode}")
 
     def time_out(self, timeout: float) -> None:
         self._process.terminate()  # the SIGTERM handler writes the partial results
-        self._process.join(KEEPING)
-        self.fail(beyond_limit(timeout))
+        self._process.join(GRACE_PERIOD)
+        self.fail(format_timeout(timeout))
 
     def fail(self, reason: str) -> None:
         """Kill the process and mark the run FAILED, unless the process has already recorded an outcome."""
@@ -78,7 +82,7 @@ class _SimRun(RunHandle):
             self._process.join()
         if not started or not (self.folder.done or self.folder.failure):
             self.folder.fail(reason)
-        self.finished, error = True, self.folder.outcome if started else reason
+        self.finished, error = True, self.folder.error_message if started else reason
         self._update(state="failed" if error else "done", detail=error.partition("\n")[0])
 
     def close(self) -> None:

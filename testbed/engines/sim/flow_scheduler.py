@@ -7,14 +7,14 @@ import math
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from testbed.engines.sim.fluid import Flow, Fluid
+from testbed.engines.sim.fluid import Flow, FluidModel
 from testbed.engines.sim.paths import Path, Paths
-from testbed.network.model import FRAME, SEGMENT, Channel, Link, Network
+from testbed.network.model import FRAME_SIZE, MSS, Channel, Link, Network
 
 
-def on_the_wire(payload: float) -> float:
+def to_wire_bytes(payload: float) -> float:
     """Convert payload bytes to wire bytes, using the header overhead of full-sized frames."""
-    return payload * FRAME / SEGMENT
+    return payload * FRAME_SIZE / MSS
 
 
 class Sender(Protocol):
@@ -34,18 +34,18 @@ class _Transfer(NamedTuple):
     on_sent: Callable[[], None]
 
 
-class Wires:
+class FlowScheduler:
     """Scheduler of all flows in a simulated network."""
 
     def __init__(self, network: Network) -> None:
         self.paths = Paths(network)
-        self.carried = [0.0] * len(self.paths.names)
+        self.port_bytes = [0.0] * len(self.paths.names)
         """Wire bytes of finished flows, by port."""
-        self.ended = 0
+        self.num_completed = 0
         """Number of completed flows."""
-        self._fluid = Fluid(self.paths.capacities)
+        self._fluid = FluidModel(self.paths.capacities)
         self._loop = asyncio.get_running_loop()
-        self._under_way: dict[Flow, _Transfer] = {}
+        self._active: dict[Flow, _Transfer] = {}
         self._queued: list[dict[Flow, Sender]] = [{} for _ in self.paths.names]
         """Flows that may queue at each port, because it is their bottleneck."""
         self._subscribers: list[Callable[[], None]] = []
@@ -56,7 +56,7 @@ class Wires:
     @property
     def busy(self) -> bool:
         """Whether any flow is active, including flows stalled by a link failure."""
-        return bool(self._under_way)
+        return bool(self._active)
 
     def subscribe(self, callback: Callable[[], None]) -> None:
         """Register a callback for link changes."""
@@ -79,9 +79,9 @@ class Wires:
 
     def start(self, path: Path, payload: float, on_sent: Callable[[], None], sender: Sender | None = None) -> Flow:
         """Start a flow of `payload` bytes and call `on_sent` once it has passed all ports."""
-        size = on_the_wire(payload)
+        size = to_wire_bytes(payload)
         flow = self._fluid.start(self._loop.time(), path.ports, size)
-        self._under_way[flow] = _Transfer(path, size, on_sent)
+        self._active[flow] = _Transfer(path, size, on_sent)
         if sender is not None and path.bottleneck is not None:
             self._queued[path.bottleneck][flow] = sender
         self._schedule_update()
@@ -93,12 +93,12 @@ class Wires:
         self._schedule_update()
 
     def _remove(self, flow: Flow, remaining: float) -> _Transfer:
-        transfer = self._under_way.pop(flow)
+        transfer = self._active.pop(flow)
         path = transfer.path
         if path.bottleneck is not None:
             self._queued[path.bottleneck].pop(flow, None)
         for port in path.ports:
-            self.carried[port] += transfer.size - remaining
+            self.port_bytes[port] += transfer.size - remaining
         return transfer
 
     def get_queue_delay(self, path: Path, exclude: Sender, *, bursts: bool) -> float:
@@ -115,7 +115,9 @@ class Wires:
     def get_queued_payload(self, path: Path, exclude: Sender) -> float:
         """Return the payload bytes that other connections have queued at the bottleneck, including bursts."""
         return (
-            0.0 if path.bottleneck is None else self._get_port_backlog(path.bottleneck, exclude, True) * SEGMENT / FRAME
+            0.0
+            if path.bottleneck is None
+            else self._get_port_backlog(path.bottleneck, exclude, True) * MSS / FRAME_SIZE
         )
 
     def _get_port_backlog(self, port: int, exclude: Sender, bursts: bool) -> float:
@@ -124,7 +126,7 @@ class Wires:
         for flow, sender in self._queued[port].items():
             if sender is exclude or (sender.is_bursty and not bursts):
                 continue
-            total += sender.get_backlog(self._fluid.left(now, flow), flow.rate)
+            total += sender.get_backlog(self._fluid.get_remaining(now, flow), flow.rate)
             if total >= limit:
                 return limit
         return total
@@ -138,7 +140,7 @@ class Wires:
     def _update(self) -> None:
         self._update_pending = False
         for flow in self._fluid.advance(self._loop.time()):
-            self.ended += 1
+            self.num_completed += 1
             self._remove(flow, 0.0).on_sent()
         if not self._update_pending:
             self._set_timer(self._fluid.next_completion())

@@ -10,7 +10,7 @@ import math
 from collections.abc import Sequence
 from heapq import heappop, heappush
 
-EXACT = 1e-9
+EPSILON = 1e-9
 """Remaining bytes at or below which a flow counts as complete."""
 
 
@@ -30,7 +30,7 @@ class Flow:
         """Counter incremented on each rate change and on removal, to invalidate stale heap entries."""
 
 
-class Fluid:
+class FluidModel:
     """Flows over ports with capacities in bytes/s. Unshaped ports have infinite capacity."""
 
     def __init__(self, capacities: Sequence[float]) -> None:
@@ -42,7 +42,7 @@ class Fluid:
         self._new_flows: dict[int, Flow] = {}
         self._last_id = 0
         self._now = 0.0
-        self.settled = 0
+        self.num_rate_updates = 0
         """Total number of flow rates computed."""
 
     def start(self, now: float, path: tuple[int, ...], size: float) -> Flow:
@@ -71,13 +71,13 @@ class Fluid:
         self._capacities[port] = capacity
         self._dirty_ports[port] = None
 
-    def rate(self, flow: Flow) -> float:
+    def get_rate(self, flow: Flow) -> float:
         """Return the current rate of a flow in bytes/s."""
         if self._dirty_ports or self._new_flows:
             self._update_rates()
         return flow.rate
 
-    def left(self, now: float, flow: Flow) -> float:
+    def get_remaining(self, now: float, flow: Flow) -> float:
         """Return the bytes that have not been sent yet."""
         return max(0.0, flow.remaining - flow.rate * (now - flow.updated_at)) if flow.rate < math.inf else 0.0
 
@@ -144,7 +144,7 @@ class Fluid:
         for flow_id, flow in new_flows.items():
             if flow_id not in flows:  # no shared ports
                 self._set_rate(flow, self._get_capacity(flow))
-        self.settled += len(flows.keys() | new_flows.keys())
+        self.num_rate_updates += len(flows.keys() | new_flows.keys())
 
     def _set_rate(self, flow: Flow, rate: float) -> None:
         if rate == flow.rate and flow.generation:
@@ -152,7 +152,7 @@ class Fluid:
         self._update_remaining(flow)
         flow.rate = rate
         flow.generation += 1
-        if flow.remaining <= EXACT or rate == math.inf:
+        if flow.remaining <= EPSILON or rate == math.inf:
             heappush(self._completions, (self._now, flow.flow_id, flow.generation, flow))
         elif rate > 0:
             heappush(self._completions, (self._now + flow.remaining / rate, flow.flow_id, flow.generation, flow))

@@ -11,7 +11,7 @@ THRESHOLD = 100_000
 
 
 @contextmanager
-def infrequent_gc() -> Iterator[None]:
+def throttle_gc() -> Iterator[None]:
     """Temporarily make garbage collection about 100 times less frequent."""
     previous = gc.get_threshold()
     gc.set_threshold(THRESHOLD, *previous[1:])

@@ -13,11 +13,11 @@ from functools import partial
 from heapq import heapify, heappop, heappush
 from typing import Any
 
-Jump = Callable[[float | None], float]
+AdvanceClock = Callable[[float | None], float]
 """Callback that maps the next timer deadline (None if there is none) to the new clock value."""
 RESOLUTION = 1e-12
 """Clock resolution in seconds. Timers within this interval fire together."""
-MIN_TO_PRUNE = 100
+MIN_PRUNE_SIZE = 100
 """Minimum heap size for pruning cancelled timers."""
 
 
@@ -42,14 +42,14 @@ class SimLoop(asyncio.BaseEventLoop):
     _ready: deque[Callback]  # defined by BaseEventLoop
     _stopping: bool
 
-    def __init__(self, advance: Jump) -> None:
+    def __init__(self, advance: AdvanceClock) -> None:
         super().__init__()
         self._advance = advance
         self._now = 0.0
         self._timers: list[tuple[float, int, Callback]] = []
         """Heap of (deadline, sequence number, callback)."""
         self._sequence = 0
-        self._prune_at = MIN_TO_PRUNE
+        self._prune_at = MIN_PRUNE_SIZE
         """Heap size above which cancelled timers are pruned."""
 
     def time(self) -> float:
@@ -100,7 +100,7 @@ class SimLoop(asyncio.BaseEventLoop):
         if len(timers) > self._prune_at:
             timers[:] = [entry for entry in timers if not entry[2]._cancelled]
             heapify(timers)
-            self._prune_at = max(MIN_TO_PRUNE, 2 * len(timers))
+            self._prune_at = max(MIN_PRUNE_SIZE, 2 * len(timers))
         while timers and timers[0][2]._cancelled:
             heappop(timers)
         return timers[0][0] if timers else None

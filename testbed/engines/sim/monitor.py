@@ -7,67 +7,67 @@ import math
 from typing import Any
 
 from testbed.api import Vector
-from testbed.compute.inline import InlineComputer
+from testbed.compute.inline import InlineBackend
 from testbed.compute.shared_memory import Job
-from testbed.engines.sim.flow_scheduler import Wires
+from testbed.engines.sim.flow_scheduler import FlowScheduler
 from testbed.network.model import Channel, Link, Network
 
-FULLEST = 3
+NUM_TOP_PORTS = 3
 """Number of busiest ports to report."""
 
 
-class WatchedComputer(InlineComputer):
+class MonitoredBackend(InlineBackend):
     """Compute backend that counts its node's samples and compute time."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.own = 0
-        self.busy = 0.0
+        self.num_samples = 0
+        self.busy_time = 0.0
         """Total virtual seconds of completed jobs."""
         self._job_start = 0.0
         self._loop = asyncio.get_running_loop()
 
-    def begin(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
         self._job_start = self._loop.time()
-        super().begin(kind, model, offset, batch, steps, reset, lr)
+        super().submit(kind, model, offset, batch, steps, reset, lr)
 
-    def count(self, samples: int) -> None:
-        super().count(samples)
-        self.own += samples
-        self.busy += self._loop.time() - self._job_start
+    def add_samples(self, samples: int) -> None:
+        super().add_samples(samples)
+        self.num_samples += samples
+        self.busy_time += self._loop.time() - self._job_start
 
 
-class WatchedWires(Wires):
+class MonitoredFlowScheduler(FlowScheduler):
     """Flow scheduler that reports per-port byte counts, including partially sent transfers."""
 
     def __init__(self, network: Network) -> None:
         super().__init__(network)
         capacities = self.paths.capacities
-        self._budget = {port: 0.0 for port in self.paths.counted if capacities[port] < math.inf}
+        self._budget = {port: 0.0 for port in self.paths.monitored if capacities[port] < math.inf}
         """Capacity of each port in bytes, accumulated since the last reading."""
         self._last_time = 0.0
-        self._last_sent = list(self.carried)
+        self._last_sent = list(self.port_bytes)
 
-    def sent(self, now: float) -> list[float]:
+    def get_sent_bytes(self, now: float) -> list[float]:
         """Return the total wire bytes sent by each port up to `now`."""
-        sent = list(self.carried)
-        for flow, transfer in self._under_way.items():
+        sent = list(self.port_bytes)
+        for flow, transfer in self._active.items():
             for port in transfer.path.ports:
-                sent[port] += transfer.size - self._fluid.left(now, flow)
+                sent[port] += transfer.size - self._fluid.get_remaining(now, flow)
         return sent
 
     def change(self, link: Link) -> list[tuple[str, Channel]]:
         self._accrue_budget(self._loop.time())
         return super().change(link)
 
-    def fullest(self, now: float) -> dict[str, float]:
+    def sample_busiest_ports(self, now: float) -> dict[str, float]:
         """Return the utilisation (0 to 1) of the busiest ports since the last reading, in descending order."""
         self._accrue_budget(now)
-        sent = self.sent(now)
+        sent = self.get_sent_bytes(now)
         load = {port: (sent[port] - self._last_sent[port]) / budget for port, budget in self._budget.items() if budget}
         self._last_sent, self._budget = sent, dict.fromkeys(self._budget, 0.0)
         ports = sorted((port for port, fraction in load.items() if fraction > 0), key=lambda port: -load[port])
-        return {self.paths.names[port]: round(load[port], 3) for port in ports[:FULLEST]}
+        return {self.paths.names[port]: round(load[port], 3) for port in ports[:NUM_TOP_PORTS]}
 
     def _accrue_budget(self, now: float) -> None:
         for port in self._budget:

@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from testbed.network.model import Channel, Link, Network
-from testbed.network.routes import site_paths
+from testbed.network.routes import find_site_paths
 
 
 class Path(NamedTuple):
@@ -37,14 +37,14 @@ class Paths:
         """Port capacities in wire bytes/s; infinite if unshaped."""
         self.queues: list[float] = []
         """Queue sizes in wire bytes."""
-        self.counted: dict[int, None] = {}
+        self.monitored: dict[int, None] = {}
         """Ordered set of ports whose traffic is recorded: WAN ports and shaped LAN ports."""
         self._delays: list[float] = []
         self._losses: list[float] = []
         self._indices: dict[tuple[str, str], int] = {}
         self._sites = {host: site.name for site in network.sites for host in site.hosts}
         # Keep a reference to avoid repeated lookups in the route cache, which is keyed by the whole network.
-        self._routes = site_paths(network)
+        self._routes = find_site_paths(network)
         self._paths: dict[tuple[str, str], Path] = {}
         for link in network.links:
             self._add_port(link.a, link.b, f"{link.a}>{link.b}", link.channel(link.a), True)
@@ -59,7 +59,7 @@ class Paths:
     def _add_port(self, source: str, target: str, name: str, channel: Channel, monitored: bool) -> None:
         self._indices[source, target] = len(self.names)
         if monitored:
-            self.counted[len(self.names)] = None
+            self.monitored[len(self.names)] = None
         self.names.append(name)
         self.capacities.append(math.inf if channel.rate is None else channel.rate / 8)
         self.queues.append(math.inf if channel.queue is None else channel.queue)
@@ -78,7 +78,7 @@ class Paths:
         self._paths.clear()
         return ports
 
-    def path(self, source: str, target: str) -> Path:
+    def get_path(self, source: str, target: str) -> Path:
         """Return the path between two hosts."""
         path = self._paths.get((source, target))
         if path is None:
@@ -92,7 +92,7 @@ class Paths:
     def _build_path(self, ports: tuple[int, ...]) -> Path:
         delay = math.fsum(self._delays[port] for port in ports)
         loss = 1 - math.prod(1 - self._losses[port] for port in ports if self._losses[port] < 1)
-        monitored = tuple(port for port in ports if port in self.counted)
+        monitored = tuple(port for port in ports if port in self.monitored)
         bottleneck = min(monitored, key=self.capacities.__getitem__, default=None)
         if bottleneck is None or self.capacities[bottleneck] == math.inf:
             return Path(monitored, delay, None, math.inf, math.inf, loss)

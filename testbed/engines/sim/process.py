@@ -13,14 +13,14 @@ from functools import partial
 from multiprocessing.connection import Connection
 from threading import Thread
 
-from testbed.node.tasks import reason
+from testbed.node.tasks import format_task_error
 from testbed.record.evaluations import Evaluations
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES, write_rows
 from testbed.spec.run import RunSpec
 
 
-def carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
+def execute_run(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
     Thread(target=_exit_with_parent, args=(pipe,), daemon=True).start()
@@ -28,7 +28,7 @@ def carry_out(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
         _simulate_and_write(run, folder, pipe)
         folder.finish()
     except BaseException as error:  # every failure must be recorded
-        folder.fail(f"{reason(error)}\n{traceback.format_exc()[-3000:]}")
+        folder.fail(f"{format_task_error(error)}\n{traceback.format_exc()[-3000:]}")
     finally:
         pipe.close()
 
@@ -51,12 +51,12 @@ def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
 
 def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
     # Imported lazily, so that the parent never loads PyTorch.
-    from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_shown
+    from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_submission
     from testbed.compute.snapshot import Snapshot
-    from testbed.engines.sim.simulate import Simulated, simulate
+    from testbed.engines.sim.simulate import SimulationResult, simulate
     from testbed.node.algorithm_loader import make_algorithm
     from testbed.workload.objective import Objective
-    from testbed.workload.partition.class_counts import holdings
+    from testbed.workload.partition.class_counts import count_classes
 
     objective = Objective.of(run)
     if run.compute.measured:
@@ -66,7 +66,7 @@ def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> No
     captured: Replicas | None = None
 
     def evaluate(models: Snapshot | Replicas) -> None:
-        for row in evaluate_shown(objective, models):
+        for row in evaluate_submission(objective, models):
             if row is not None:
                 evaluations.add(asdict(row))
 
@@ -78,27 +78,32 @@ def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> No
 
     def evaluate_replicas(now: float, samples: int) -> None:
         nonlocal captured
-        if (captured := latest.at(now, samples)) is not None:
+        if (captured := latest.capture(now, samples)) is not None:
             evaluate(captured)
 
     def evaluate_final_replicas(end: float, samples: int) -> None:
         if captured is not None and (end < captured.time or math.isclose(end, captured.time)):
-            if captured.each:
+            if captured.per_worker:
                 return
             end = captured.time  # same replicas, but only their mean has been evaluated so far
-        if (replicas := latest.at(end, samples, final=True)) is not None:
+        if (replicas := latest.capture(end, samples, final=True)) is not None:
             evaluate(replicas)
 
-    def write(result: Simulated) -> None:
-        rows = {**result.rows, **evaluations.tables, "classes": holdings(run)}
+    def write(result: SimulationResult) -> None:
+        rows = {**result.rows, **evaluations.tables, "classes": count_classes(run)}
         for table in TABLES:
             write_rows(folder.table(table), table, rows.get(table, []))
-        folder.drop_lines()
+        folder.remove_records()
 
-    def report(now: float, result: Simulated) -> None:
+    def report(now: float, result: SimulationResult) -> None:
         signal.signal(signal.SIGTERM, partial(_handle_sigterm, lambda: write(result)))
-        state = {"time": now, "sent_bytes": result.sent_bytes, "score": evaluations.score, "scored": evaluations.scored}
-        pipe.send({**state, **result.seen, "dead": sorted(run.failed_hosts(now))})
+        state = {
+            "time": now,
+            "sent_bytes": result.sent_bytes,
+            "score": evaluations.score,
+            "scored": evaluations.score_time,
+        }
+        pipe.send({**state, **result.activity, "dead": sorted(run.failed_hosts(now))})
 
     def should_stop() -> bool:
         return run.ends_at_target and evaluations.reached
@@ -107,5 +112,7 @@ def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> No
         run, lambda: make_algorithm(run.algorithm), objective, on_snapshot, report, evaluate_replicas, should_stop
     )
     evaluate_final_replicas(result.end, result.samples)
-    pipe.send({"score": evaluations.score, "scored": evaluations.scored})  # the last report predates the final model
+    pipe.send(
+        {"score": evaluations.score, "scored": evaluations.score_time}
+    )  # the last report predates the final model
     write(result)

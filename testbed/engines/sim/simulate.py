@@ -12,20 +12,19 @@ from operator import itemgetter
 from typing import Any
 
 from testbed.api import Algorithm
-from testbed.compute.inline import Counter
+from testbed.compute.inline import SampleCounter
 from testbed.compute.snapshot import Snapshot
-from testbed.engines.sim.background import Background
-from testbed.engines.sim.gc_tuning import infrequent_gc
+from testbed.engines.sim.background import BackgroundSender
+from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.engines.sim.loop import SimLoop
-from testbed.engines.sim.monitor import WatchedComputer, WatchedWires
-from testbed.engines.sim.transport import SimCarrier
-from testbed.network.model import FRAME, Link
-from testbed.node.node import RunningNode
-from testbed.node.placement import Participants, Place, places
-from testbed.node.tasks import final_error, unhandled_error
-from testbed.spec.horizon import NOTICE
-from testbed.spec.purpose import Purpose
-from testbed.spec.rng import stream
+from testbed.engines.sim.monitor import MonitoredBackend, MonitoredFlowScheduler
+from testbed.engines.sim.transport import SimTransport
+from testbed.network.model import FRAME_SIZE, Link
+from testbed.node.node import NodeImpl
+from testbed.node.placement import NodePlacement, Participants, place_nodes
+from testbed.node.tasks import get_fatal_error, get_task_error
+from testbed.spec.horizon import STOP_GRACE_PERIOD
+from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import RunSpec
 from testbed.workload.objective import Objective
 
@@ -35,12 +34,12 @@ _FINAL_ITERATIONS = 5
 """Loop iterations at shutdown, during which cancelled tasks can record their spans."""
 
 
-class Deadlock(Exception):
+class DeadlockError(Exception):
     """Workers are blocked with no pending events. A server that blocks after all workers finish does not count."""
 
 
 @dataclass
-class Simulated:
+class SimulationResult:
     """Partial or final results of a simulation."""
 
     rows: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
@@ -49,7 +48,7 @@ class Simulated:
     """Total wire bytes sent over WAN links."""
     events: int = 0
     """Number of flow completions and message arrivals."""
-    seen: dict[str, dict[str, Any]] = field(default_factory=dict)
+    activity: dict[str, dict[str, Any]] = field(default_factory=dict)
     """Worker and link activity, as fields of `testbed.record.progress.Progress`."""
     end: float = 0.0
     """The time at which the run ended, in seconds."""
@@ -61,7 +60,7 @@ class Simulated:
         self.rows.setdefault(table, []).append(row)
 
 
-OnProgress = Callable[[float, Simulated], None]
+OnProgress = Callable[[float, SimulationResult], None]
 Evaluate = Callable[[float, int], None]
 Action = tuple[float, Callable[[float], None]]
 """A scheduled action: (time, callback)."""
@@ -71,11 +70,11 @@ def simulate(
     run: RunSpec,
     make_algorithm: Callable[[], Algorithm[Any]],
     objective: Objective,
-    keep: Callable[[Snapshot], None],
+    on_snapshot: Callable[[Snapshot], None],
     on_progress: OnProgress = lambda time, result: None,
     evaluate: Evaluate | None = None,
     finished: Callable[[], bool] = lambda: False,
-) -> Simulated:
+) -> SimulationResult:
     """Simulate a run. Exceptions raised by the algorithm propagate.
 
     Args:
@@ -90,8 +89,8 @@ def simulate(
     Raises:
         DeadlockError: If workers are blocked and no event is pending.
     """
-    with infrequent_gc():
-        return _Simulation(run, make_algorithm, objective, keep, on_progress, evaluate, finished).execute()
+    with throttle_gc():
+        return _Simulation(run, make_algorithm, objective, on_snapshot, on_progress, evaluate, finished).execute()
 
 
 class _Simulation:
@@ -100,13 +99,18 @@ class _Simulation:
         on_snapshot: Callable[[Snapshot], None], on_progress: OnProgress, evaluate: Evaluate | None,
         finished: Callable[[], bool],
     ) -> None:  # fmt: skip
-        self._run, self._make_algorithm, self._objective, self._counter = run, make_algorithm, objective, Counter()
+        self._run, self._make_algorithm, self._objective, self._counter = (
+            run,
+            make_algorithm,
+            objective,
+            SampleCounter(),
+        )
         self._on_snapshot, self._on_progress, self._finished = on_snapshot, on_progress, finished
         self._schedule = self._build_schedule(evaluate)
         self._next_action = next(self._schedule)
-        self._results = Simulated()
-        self._nodes: dict[str, RunningNode] = {}
-        self._transports: dict[str, SimCarrier] = {}
+        self._results = SimulationResult()
+        self._nodes: dict[str, NodeImpl] = {}
+        self._transports: dict[str, SimTransport] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._dead: set[str] = set()
         self._error: BaseException | None = None
@@ -114,18 +118,18 @@ class _Simulation:
         self._horizon = run.horizon.time
         """End time of the run, which early stopping may reduce."""
         self._loop = SimLoop(self._advance)
-        self._workers: dict[str, WatchedComputer] = {}
-        self._scheduler: WatchedWires
+        self._workers: dict[str, MonitoredBackend] = {}
+        self._scheduler: MonitoredFlowScheduler
 
-    def execute(self) -> Simulated:
+    def execute(self) -> SimulationResult:
         loop = self._loop
-        loop.set_exception_handler(lambda _, context: self._fail(unhandled_error(context)))
+        loop.set_exception_handler(lambda _, context: self._fail(get_fatal_error(context)))
         try:
             loop.run_until_complete(self._start())
             loop.run_forever()
             for name, node in self._nodes.items():
                 if name not in self._dead:
-                    self._error = self._error or node.activities.unawaited_error()
+                    self._error = self._error or node.activities.find_unawaited_error()
         finally:
             self._stopped = True
             self._shut_down()
@@ -137,21 +141,21 @@ class _Simulation:
         return self._results
 
     async def _start(self) -> None:
-        specs = places(self._run, type(self._make_algorithm()))
-        self._scheduler = WatchedWires(self._run.network)
+        specs = place_nodes(self._run, type(self._make_algorithm()))
+        self._scheduler = MonitoredFlowScheduler(self._run.network)
         hosts, participants = {spec.name: spec.host for spec in specs}, Participants(self._run, specs)
-        rng = stream(self._run.seed, Purpose.EVENTS, len(self._run.events))  # lower indices belong to the events
+        rng = make_rng(self._run.seed, Purpose.EVENTS, len(self._run.events))  # lower indices belong to the events
         for spec in specs:
             rank = spec.rank if spec.role == "worker" else -1
-            backend = WatchedComputer(self._objective, rank, self._counter, self._on_snapshot)
+            backend = MonitoredBackend(self._objective, rank, self._counter, self._on_snapshot)
             if spec.role == "worker":
                 self._workers[spec.name] = backend
-            node = self._nodes[spec.name] = RunningNode(self._run, spec, participants, backend, self._results)
-            node.carrier = transport = SimCarrier(
-                spec.name, hosts, self._scheduler, self._run, rng, self._transports, node.deliver, node.lose
+            node = self._nodes[spec.name] = NodeImpl(self._run, spec, participants, backend, self._results)
+            node.transport = transport = SimTransport(
+                spec.name, hosts, self._scheduler, self._run, rng, self._transports, node.deliver, node.on_peer_lost
             )
             node.on_end = self._request_stop
-            for peer in participants.first_peers(spec):
+            for peer in participants.get_initial_peers(spec):
                 transport.connect(peer)
         self._nodes[specs[0].name].snapshot(self._objective.initial, 0)
         for spec in specs:
@@ -161,7 +165,7 @@ class _Simulation:
         for failure in self._run.failures:
             self._loop.call_at(failure.time, self._kill_nodes, [spec for spec in specs if spec.host == failure.host])
         for traffic, schedule in zip(self._run.traffic, self._run.transfers(), strict=True):
-            Background(self._scheduler, traffic.source, traffic.target, schedule)
+            BackgroundSender(self._scheduler, traffic.source, traffic.target, schedule)
         for change in self._run.changes:
             self._loop.call_at(change.time, self._change_link, change.link)
 
@@ -180,16 +184,16 @@ class _Simulation:
         sentinel = math.inf, self._sample
         return chain(merge(evaluations, zip(times, repeat(self._sample), strict=False), key=itemgetter(0)), [sentinel])
 
-    def _kill_nodes(self, specs: list[Place]) -> None:
+    def _kill_nodes(self, specs: list[NodePlacement]) -> None:
         for spec in specs:
             self._dead.add(spec.name)
             self._tasks[spec.name].remove_done_callback(self._on_task_done)
             self._tasks[spec.name].cancel()
             self._nodes[spec.name].activities.cancel()
-            self._transports[spec.name].die()
+            self._transports[spec.name].abort()
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        self._fail(final_error(task))
+        self._fail(get_task_error(task))
 
     def _fail(self, error: BaseException | None) -> None:
         """Stop the run on an error, retaining only the first one."""
@@ -198,7 +202,7 @@ class _Simulation:
             self._loop.stop()
 
     def _request_stop(self) -> None:
-        self._horizon = min(self._horizon, self._loop.time() + NOTICE)
+        self._horizon = min(self._horizon, self._loop.time() + STOP_GRACE_PERIOD)
 
     def _advance(self, when: float | None) -> float:
         """Run the actions due before the next event and return its time. Stop the loop at the end of the run."""
@@ -207,7 +211,7 @@ class _Simulation:
             return self._loop.time()
         if when is None:
             if not self._scheduler.busy and any(not self._tasks[worker].done() for worker in self._run.network.workers):
-                raise Deadlock(self._format_deadlock())
+                raise DeadlockError(self._format_deadlock())
             when = horizon
         elif when > horizon:
             when = horizon
@@ -230,20 +234,27 @@ class _Simulation:
         return f"deadlock at {self._loop.time():g} s: {'; '.join(lines)}"
 
     def _sample(self, due: float) -> None:
-        paths, sent = self._scheduler.paths, self._scheduler.sent(due)
-        for port in paths.counted:
+        paths, sent = self._scheduler.paths, self._scheduler.get_sent_bytes(due)
+        for port in paths.monitored:
             size = sent[port]
             self._results.write(
-                "links", time=due, port=paths.names[port], bytes=round(size), packets=math.ceil(size / FRAME), drops=0
+                "links",
+                time=due,
+                port=paths.names[port],
+                bytes=round(size),
+                packets=math.ceil(size / FRAME_SIZE),
+                drops=0,
             )
         self._results.sent_bytes = round(sum(sent[port] for port in range(2 * len(self._run.network.links))))
-        self._results.events = self._scheduler.ended + sum(
+        self._results.events = self._scheduler.num_completed + sum(
             transport.num_received for transport in self._transports.values()
         )
-        self._results.seen = {
-            "samples": {name: worker.own for name, worker in self._workers.items()},
-            "computing": {name: round(worker.busy / due, 3) if due else 0.0 for name, worker in self._workers.items()},
-            "fullest": self._scheduler.fullest(due),
+        self._results.activity = {
+            "samples": {name: worker.num_samples for name, worker in self._workers.items()},
+            "computing": {
+                name: round(worker.busy_time / due, 3) if due else 0.0 for name, worker in self._workers.items()
+            },
+            "fullest": self._scheduler.sample_busiest_ports(due),
         }
         self._on_progress(due, self._results)
 

@@ -16,24 +16,24 @@ from itertools import count
 import numpy as np
 
 from testbed.api import PeerLost, Vector
-from testbed.engines.sim.flow_scheduler import Wires
+from testbed.engines.sim.flow_scheduler import FlowScheduler
 from testbed.engines.sim.tcp.connection import Connection
-from testbed.engines.sim.tcp.losses import Losses
-from testbed.engines.sim.tcp.sender import Departure
-from testbed.node.frames import Frame, Head
-from testbed.node.striping import cut
+from testbed.engines.sim.tcp.losses import LossModel
+from testbed.engines.sim.tcp.sender import MessageSender
+from testbed.node.frames import Frame, FrameHeader
+from testbed.node.striping import split_frame
 from testbed.spec.run import RunSpec
 
-Deliver = Callable[[str, Head, Vector], None]
-Lose = Callable[[str, str], None]
+OnMessage = Callable[[str, FrameHeader, Vector], None]
+OnPeerLost = Callable[[str, str], None]
 
 
-class SimCarrier:
+class SimTransport:
     """The transport of one simulated node. `registry` maps node names to their transports."""
 
     def __init__(
-        self, name: str, hosts: Mapping[str, str], scheduler: Wires, run: RunSpec, rng: np.random.Generator,
-        registry: dict[str, SimCarrier], deliver: Deliver, on_peer_lost: Lose,
+        self, name: str, hosts: Mapping[str, str], scheduler: FlowScheduler, run: RunSpec, rng: np.random.Generator,
+        registry: dict[str, SimTransport], deliver: OnMessage, on_peer_lost: OnPeerLost,
     ) -> None:  # fmt: skip
         self._name, self._hosts, self._scheduler, self._registry = name, hosts, scheduler, registry
         self._slow_start, self._tcp, self._rng = run.sim.slow_start, run.tcp, rng
@@ -56,7 +56,7 @@ class SimCarrier:
         connection = self._connections.get((peer, stream))
         if connection is None:
             source, target = self._hosts[self._name], self._hosts[peer]
-            losses = Losses(self._rng, self._slow_start)
+            losses = LossModel(self._rng, self._slow_start)
             connection = Connection(self._scheduler, source, target, self._tcp, losses)
             self._connections[peer, stream] = connection
         return connection
@@ -69,7 +69,7 @@ class SimCarrier:
         if frame.vector is None or self._tcp.streams == 1:
             await self._transmit(peer, int(frame.vector is not None), frame.size, partial(deliver, frame))
             return
-        stripes = cut(frame, self._tcp.streams)
+        stripes = split_frame(frame, self._tcp.streams)
         arrivals, total_size = count(1), sum(stripe.size for stripe in stripes)
 
         def on_arrival() -> None:
@@ -90,7 +90,7 @@ class SimCarrier:
             # The control connection is established before any data connection.
             for required in () if connection.established else (self._get_connection(peer, 0), connection):
                 if peer not in self._lost and not required.established:
-                    handshake = connection.losses.handshake_delay(connection.reverse.loss)
+                    handshake = connection.losses.sample_handshake_delay(connection.reverse.loss)
                     await asyncio.sleep(connection.rtt + handshake)
                     if self._registry[peer]._dead:
                         raise PeerLost(peer, "connection refused")
@@ -101,14 +101,14 @@ class SimCarrier:
             connection.send_lock.release()
             raise
         on_sent = partial(self._on_sent, connection, on_arrival)
-        connection.outgoing = Departure(connection, size, small, self._slow_start, on_sent)
+        connection.outgoing = MessageSender(connection, size, small, self._slow_start, on_sent)
 
     def _on_sent(self, connection: Connection, on_arrival: Callable[[], None], queue_delay: float) -> None:
         """Schedule the arrival of a fully transmitted message."""
         connection.outgoing = None
         connection.send_lock.release()
         due = self._loop.time() + connection.delay + queue_delay
-        connection.in_flight.add(due, connection.delay, connection.window.repaired, on_arrival)
+        connection.in_flight.add(due, connection.delay, connection.window.recovered_at, on_arrival)
 
     @staticmethod
     def _abort(connection: Connection) -> None:
@@ -121,10 +121,10 @@ class SimCarrier:
         """Deliver a message with a private copy of its vector. `size` is the total size of a striped message."""
         if not self._dead:
             self.num_received += 1
-            head, vector = frame.received()
+            head, vector = frame.consume()
             self._deliver(sender, head if size is None else head._replace(size=size), vector)
 
-    def die(self) -> None:
+    def abort(self) -> None:
         """Reset all connections. Each peer is notified after one propagation delay."""
         self._dead = True
         for connection in self._connections.values():

@@ -11,24 +11,24 @@ from pathlib import Path
 from testbed.engines.virtual import bulk_transfer
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Channel, Link, Network, Site, Tcp
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.spec.serialisation import to_plain
 
-TIMEOUT = 30.0
+BOOT_TIMEOUT = 30.0
 """Seconds allowed for booting, which typically takes half a second."""
-LIMIT = 3.0
+MAX_DURATION = 3.0
 """Maximum measurement time in seconds."""
-ENOUGH = 1.0
+MIN_DURATION = 1.0
 """Minimum measurement time in seconds."""
 _POLL_INTERVAL = 0.01
 _LINK = Channel(rate=1e9, delay=0.005)
 
 
-class NoGuest(Exception):
+class BenchmarkError(Exception):
     """The benchmark guest failed or stopped reporting."""
 
 
-def speed(kernel: Path) -> float:
+def measure_throughput(kernel: Path) -> float:
     """Measure the throughput between two hosts, in bytes per wall-clock second.
 
     Raises:
@@ -38,7 +38,7 @@ def speed(kernel: Path) -> float:
     network = Network("speed", sites, (Link("a", "b", _LINK, _LINK),), ("h1", "h2"))
     guest = Guest("speed", kernel, core=min(os.sched_getaffinity(0)))
     try:
-        arguments = [json.dumps(to_plain(plan(network, Tcp())))]
+        arguments = [json.dumps(to_plain(plan_network(network, Tcp())))]
         config = {"results": str(guest.folder), "script": bulk_transfer.__file__, "arguments": arguments}
         guest.boot("script", config, seed=1)
         return _measure(guest)
@@ -48,25 +48,25 @@ def speed(kernel: Path) -> float:
 
 def _measure(guest: Guest) -> float:
     """Compute the throughput from the guest's progress reports."""
-    start, sent = _wait_for_report(guest, time.monotonic() + TIMEOUT)
+    start, sent = _wait_for_report(guest, time.monotonic() + BOOT_TIMEOUT)
     now, baseline = start, sent
-    while now - start < ENOUGH:
-        now, sent = _wait_for_report(guest, start + LIMIT)
+    while now - start < MIN_DURATION:
+        now, sent = _wait_for_report(guest, start + MAX_DURATION)
     return (sent - baseline) / (now - start)
 
 
 def _wait_for_report(guest: Guest, deadline: float) -> tuple[float, int]:
     """Wait for the next report, and return its arrival time and total byte count."""
-    pidfd = guest.pidfd()
+    pidfd = guest.open_pidfd()
     try:
         while time.monotonic() < deadline:
             exited = select.select([pidfd], [], [], _POLL_INTERVAL)[0]
-            if reports := guest.lines():
+            if reports := guest.read_status():
                 if reports[-1]["state"] == "failed":
-                    raise NoGuest(reports[-1]["reason"])
+                    raise BenchmarkError(reports[-1]["reason"])
                 return time.monotonic(), reports[-1]["bytes"]
             if exited:
-                raise NoGuest(guest.tail(1) or guest.exit_reason())
+                raise BenchmarkError(guest.tail(1) or guest.describe_exit())
     finally:
         os.close(pidfd)
-    raise NoGuest(f"timed out without a report; last console line: {guest.tail(1) or 'none'}")
+    raise BenchmarkError(f"timed out without a report; last console line: {guest.tail(1) or 'none'}")

@@ -6,27 +6,27 @@ import json
 import sys
 from itertools import count
 
-from testbed.emulation.build import build, widen_tcp_memory
-from testbed.emulation.probe import goodput
+from testbed.emulation.build import build, raise_network_limits
+from testbed.emulation.probe import measure_goodput
 from testbed.emulation.shaping import shape
-from testbed.engines.emulated.status import say
+from testbed.engines.emulated.status import report_status
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
-SIZE = 20_000_000
+TRANSFER_SIZE = 20_000_000
 """Bytes per transfer, which take about 0.1 s on a typical machine."""
 
 
 def main(plan_json: str) -> None:
     """Send data between the two hosts of a network plan and report progress, until killed."""
     plan = from_plain(Plan, json.loads(plan_json))
-    widen_tcp_memory()
+    raise_network_limits()
     net = build(plan)
     shape(net, plan)
     source, target = (host.name for host in plan.hosts)
     for index in count():
-        say("sent", bytes=index * SIZE)
-        goodput(net, plan, source, target, SIZE)
+        report_status("sent", bytes=index * TRANSFER_SIZE)
+        measure_goodput(net, plan, source, target, TRANSFER_SIZE)
 
 
 if __name__ == "__main__":

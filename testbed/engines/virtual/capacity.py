@@ -5,13 +5,13 @@ from __future__ import annotations
 import shutil
 from collections.abc import Sequence
 
-from testbed.compute.shared_memory import Slots
-from testbed.engines.emulated.workdirs import temporary_root
-from testbed.engines.host.resources import cores, free_memory
-from testbed.engines.virtual.guest import guest_memory
-from testbed.engines.virtual.sizing import MODELS_IN_HAND, expected_memory, message_size
+from testbed.compute.shared_memory import SlotLayout
+from testbed.engines.emulated.workdirs import find_temp_root
+from testbed.engines.host.resources import count_cpus, get_free_memory
+from testbed.engines.virtual.guest import compute_node_memory
+from testbed.engines.virtual.sizing import MAX_MODEL_COPIES, estimate_memory, get_message_size
 from testbed.errors import UserError
-from testbed.network.plan import MOST_SITES
+from testbed.network.plan import MAX_SITES
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
@@ -21,22 +21,22 @@ SMALL_MODEL = 50_000
 """Parameter count of a model with negligible memory use, such as that of the quickstart."""
 
 
-def memory_for_guests() -> int:
+def get_memory_budget() -> int:
     """Return the bytes available to guests: the lesser of free memory and free space in the temporary directory."""
-    free = free_memory()
+    free = get_free_memory()
     assert free is not None, "guests run on Linux only"
-    return min(free, shutil.disk_usage(temporary_root()).free)
+    return min(free, shutil.disk_usage(find_temp_root()).free)
 
 
-def max_guests(memory: int, model_bytes: int = 0) -> int:
+def get_max_guests(memory: int, model_bytes: int = 0) -> int:
     """Return how many guests fit in memory, at most one per core. `model_bytes` is summed over a run's nodes."""
-    return max(1, min(cores(), memory // (GUEST_BYTES + MODELS_IN_HAND * model_bytes)))
+    return max(1, min(count_cpus(), memory // (GUEST_BYTES + MAX_MODEL_COPIES * model_bytes)))
 
 
-def max_parallel_runs(runs: Sequence[RunSpec]) -> int:
+def get_max_jobs(runs: Sequence[RunSpec]) -> int:
     """Return how many of these runs fit in memory together, allowing for traffic in both directions."""
-    largest = max(run.fidelity.memory or 2 * expected_memory(run) for run in runs)
-    return max(1, memory_for_guests() // largest)
+    largest = max(run.fidelity.memory or 2 * estimate_memory(run) for run in runs)
+    return max(1, get_memory_budget() // largest)
 
 
 def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
@@ -50,12 +50,12 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
         UserError: If the largest run does not fit, or the `jobs` largest do not fit together.
     """
     guests = [run for run in runs if ENGINES[run.engine].needs_kernel]
-    largest = sorted(guests, key=expected_memory, reverse=True)[: jobs or 1]
-    if not largest or (free := free_memory()) is None:
+    largest = sorted(guests, key=estimate_memory, reverse=True)[: jobs or 1]
+    if not largest or (free := get_free_memory()) is None:
         return
-    run, folder = largest[0], temporary_root()
+    run, folder = largest[0], find_temp_root()
     space = shutil.disk_usage(folder).free
-    available, needed = min(free, space), [expected_memory(run) for run in largest]
+    available, needed = min(free, space), [estimate_memory(run) for run in largest]
     if sum(needed) <= available:
         return
     limit = f"only {available / 1e9:,.1f} GB is available"
@@ -69,14 +69,14 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
         cause = f"the guest needs about {needed[0] / 1e9:,.1f} GB of memory for {len(run.network.workers)} workers"
         hint = "use fewer workers"
         if not run.algorithm.programs:
-            cause += f" with messages of {message_size(run) / 1e6:,.1f} MB"
+            cause += f" with messages of {get_message_size(run) / 1e6:,.1f} MB"
             hint += ", a smaller payload or tcp.buffer, or --engine sim"
     raise UserError(f"{run.experiment}: {cause}, but {limit}; {hint}")
 
 
-def max_workers(memory: int) -> int:
+def get_max_workers(memory: int) -> int:
     """Return the maximum number of workers in a run with a small model, a server and one site per node."""
     count = 0
-    while count < MOST_SITES - 1 and guest_memory(Slots(count + 2, SMALL_MODEL, False)) * 2**20 <= memory:
+    while count < MAX_SITES - 1 and compute_node_memory(SlotLayout(count + 2, SMALL_MODEL, False)) * 2**20 <= memory:
         count += 1
     return count

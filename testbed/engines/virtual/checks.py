@@ -10,21 +10,21 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from testbed.engines.emulated.checks import mininet, switches
-from testbed.engines.emulated.workdirs import NoPlaceForGuests, refuse_spaces, temporary_root
-from testbed.engines.host.checks import Need, as_root
-from testbed.engines.host.dependencies import python_need
+from testbed.engines.emulated.checks import check_mininet, check_sdn
+from testbed.engines.emulated.workdirs import GuestPathError, find_temp_root, validate_guest_paths
+from testbed.engines.host.checks import Check, add_sudo
+from testbed.engines.host.dependencies import check_python
 from testbed.engines.host.resources import is_container
 from testbed.engines.virtual.kernel.build import find_kernel
-from testbed.engines.virtual.kernel.configuration import lost_options
+from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, read_recipe
-from testbed.paths import SETUP
+from testbed.paths import SETUP_COMMAND
 
-LEAST_ROOM = 512 * 2**20
+MIN_FREE_SPACE = 512 * 2**20
 """Minimum free bytes for the file that backs guest memory. A small run uses most of this."""
 TIMEOUT = 10.0
 """Timeout of check subprocesses, in seconds."""
-OTHER_FOLDERS = ("/var/tmp", "~", ".")
+FALLBACK_DIRS = ("/var/tmp", "~", ".")
 """Directories to suggest if the usual temporary directories are unsuitable."""
 _UNSET_KERNEL = "unset TESTBED_KERNEL"
 YAMA = Path("/proc/sys/kernel/yama/ptrace_scope")
@@ -32,34 +32,34 @@ _TRACE_ME = "import ctypes, os, sys; c = ctypes.CDLL(None, use_errno=True)\n"
 _TRACE_ME += "sys.exit(os.strerror(ctypes.get_errno()) if c.ptrace(0, 0, 0, 0) else 0)"
 
 
-def needs() -> list[Need]:
+def check_requirements() -> list[Check]:
     """Run all checks that do not require booting a guest."""
     if sys.platform != "linux" or platform.machine() != "x86_64":
         status = f"this is {platform.system()} on {platform.machine()}"
-        return [python_need(), Need("Linux on x86-64", False, status, "use the sim engine: --engine sim")]
-    return [python_need(), mininet(), kernel_need(), _check_temp_dir(), _check_ptrace(), switches()]
+        return [check_python(), Check("Linux on x86-64", False, status, "use the sim engine: --engine sim")]
+    return [check_python(), check_mininet(), check_kernel(), _check_temp_dir(), _check_ptrace(), check_sdn()]
 
 
-def kernel_need() -> Need:
+def check_kernel() -> Check:
     """Check that the guest kernel is built and has the required options."""
     label = "guest kernel"
     try:
         kernel = find_kernel()
         if kernel is None:
             read_recipe()  # raises if a build dependency is missing
-            return Need(label, False, "not built yet", SETUP)
+            return Check(label, False, "not built yet", SETUP_COMMAND)
     except KernelError as error:
-        return Need(label, False, error.cause, _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else SETUP)
+        return Check(label, False, error.cause, _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else SETUP_COMMAND)
     proc = subprocess.run([kernel, "--showconfig"], capture_output=True, text=True, timeout=TIMEOUT, check=False)
-    if missing := lost_options(FRAGMENT.read_text(), proc.stdout):
+    if missing := find_missing_options(FRAGMENT.read_text(), proc.stdout):
         suffix = f" and {len(missing) - 1} more options" if missing[1:] else ""
-        return Need(label, False, f"{kernel} was built without {missing[0]}{suffix}", kernel_remedy(kernel))
-    return Need(label, True, _parse_version(proc.stdout))
+        return Check(label, False, f"{kernel} was built without {missing[0]}{suffix}", suggest_kernel_fix(kernel))
+    return Check(label, True, _parse_version(proc.stdout))
 
 
-def kernel_remedy(kernel: Path) -> str:
+def suggest_kernel_fix(kernel: Path) -> str:
     """Return the command that replaces a broken kernel."""
-    return _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else f"rm {kernel} && {SETUP}"
+    return _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else f"rm {kernel} && {SETUP_COMMAND}"
 
 
 def _parse_version(configuration: str) -> str:
@@ -67,48 +67,48 @@ def _parse_version(configuration: str) -> str:
     return next((word for word in configuration.split()[:20] if word[:1].isdigit()), "works")
 
 
-def _check_temp_dir() -> Need:
+def _check_temp_dir() -> Check:
     """Check the directory that backs guest memory."""
     label, folder = "executable temporary directory, for guest memory", None
     try:
-        folder = temporary_root()
+        folder = find_temp_root()
         with suppress(KernelError):  # reported by `check_kernel`
-            refuse_spaces(find_kernel() or folder)
-    except NoPlaceForGuests as error:
-        return Need(label, False, error.cause, error.hint if folder else _suggest_temp_dir())
+            validate_guest_paths(find_kernel() or folder)
+    except GuestPathError as error:
+        return Check(label, False, error.cause, error.hint if folder else _suggest_temp_dir())
     except FileNotFoundError:  # read-only container
-        return Need(label, False, "no writable temporary directory", _suggest_temp_dir())
+        return Check(label, False, "no writable temporary directory", _suggest_temp_dir())
     free = shutil.disk_usage(folder).free
-    if free < LEAST_ROOM:
-        return Need(label, False, f"{folder} has only {free / 1e6:.0f} MB free", _suggest_temp_dir())
-    return Need(label, True, f"{folder}, {free / 1e9:.1f} GB free")
+    if free < MIN_FREE_SPACE:
+        return Check(label, False, f"{folder} has only {free / 1e6:.0f} MB free", _suggest_temp_dir())
+    return Check(label, True, f"{folder}, {free / 1e9:.1f} GB free")
 
 
 def _suggest_temp_dir() -> str:
-    for name in OTHER_FOLDERS:
+    for name in FALLBACK_DIRS:
         folder = Path(os.path.expanduser(name)).resolve()
         usable = os.access(folder, os.W_OK) and not os.statvfs(folder).f_flag & os.ST_NOEXEC
-        if usable and shutil.disk_usage(folder).free >= LEAST_ROOM:
+        if usable and shutil.disk_usage(folder).free >= MIN_FREE_SPACE:
             return f"export TMPDIR={folder}"
     if is_container():
         return "start the container with --tmpfs /tmp:exec"
-    return as_root("mount -o remount,exec /tmp")
+    return add_sudo("mount -o remount,exec /tmp")
 
 
-def _check_ptrace() -> Need:
+def _check_ptrace() -> Check:
     """Check that a child process may call PTRACE_TRACEME, which User-Mode Linux relies on."""
     label = "ptrace, for running guest processes"
     command = [sys.executable, "-S", "-c", _TRACE_ME]
     proc = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     if not proc.returncode:
-        return Need(label, True, "works")
+        return Check(label, True, "works")
     if YAMA.exists() and YAMA.read_text().strip() in ("2", "3"):
         setting = "kernel.yama.ptrace_scope=1"
-        hint = as_root(f"sysctl {setting}")
+        hint = add_sudo(f"sysctl {setting}")
         if YAMA.read_text().strip() == "3":
             hint = f"set {setting} in /etc/sysctl.d and reboot; the current value cannot be changed at run time"
     elif is_container():
         hint = "start the container with --cap-add SYS_PTRACE"
     else:
         hint = "run this outside the sandbox that forbids it"
-    return Need(label, False, proc.stderr.strip(), hint)
+    return Check(label, False, proc.stderr.strip(), hint)

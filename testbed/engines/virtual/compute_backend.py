@@ -5,22 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from testbed.api import Tensor
-from testbed.compute.backend import Computer
-from testbed.compute.client import Doorbell, SlotComputer, open_slots
-from testbed.compute.shared_memory import Slot, Slots
-from testbed.engines.emulated.context import Computing
-from testbed.node.placement import Place
+from testbed.compute.backend import ComputeBackend
+from testbed.compute.client import DoorbellChannel, SlotBackend, open_slots
+from testbed.compute.shared_memory import Slot, SlotLayout
+from testbed.engines.emulated.context import ComputeProvider
+from testbed.node.placement import NodePlacement
 
 
-class GuestComputing(Computing):
+class GuestComputeProvider(ComputeProvider):
     """Provider that submits jobs to the compute service through shared memory."""
 
-    def slots(self, layout: Slots) -> list[Slot]:
+    def map_slots(self, layout: SlotLayout) -> list[Slot]:
         return open_slots(layout)
 
-    def computer(self, slots: list[Slot], tensors: tuple[Tensor, ...]) -> Callable[[Place], Computer]:
-        def create(node: Place) -> Computer:
-            jobs, snapshots = (Doorbell(slots[2 * node.number + offset]) for offset in (0, 1))
-            return SlotComputer(slots, node.rank if node.role == "worker" else -1, tensors, jobs, snapshots)
+    def make_backend_factory(
+        self, slots: list[Slot], tensors: tuple[Tensor, ...]
+    ) -> Callable[[NodePlacement], ComputeBackend]:
+        def create(node: NodePlacement) -> ComputeBackend:
+            jobs, snapshots = (DoorbellChannel(slots[2 * node.index + offset]) for offset in (0, 1))
+            return SlotBackend(slots, node.rank if node.role == "worker" else -1, tensors, jobs, snapshots)
 
         return create

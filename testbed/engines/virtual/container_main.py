@@ -11,17 +11,17 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.emulation.namespaces import forking_apart, join
-from testbed.engines.emulated.context import run_context, warm_up
+from testbed.emulation.namespaces import join, use_pid_namespace
+from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.status import RESULTS
-from testbed.engines.virtual.compute_backend import GuestComputing
-from testbed.node.participant import Pipes, live
+from testbed.engines.virtual.compute_backend import GuestComputeProvider
+from testbed.node.participant import Pipes, run_participant
 
 
 def main(path: str) -> None:
     """Start the workers in a launch config, print their PIDs and the package versions, and exit."""
     config = json.loads(Path(path).read_text())
-    context = run_context(config, RESULTS / "records", GuestComputing())
+    context = build_run_context(config, RESULTS / "records", GuestComputeProvider())
     warm_up(context.run)
     container = context.run.container
     memory = None if container is None else container.memory
@@ -30,12 +30,12 @@ def main(path: str) -> None:
         if placement.role == "worker":
             worker = config["workers"][placement.name]
             pid_namespace, *namespaces = worker["namespaces"]
-            with forking_apart(pid_namespace):
+            with use_pid_namespace(pid_namespace):
                 pid = os.fork()
             if pid == 0:
                 for stream in (1, 2):  # release the launcher's pipes, whose reader waits for EOF
                     os.dup2(config["console"], stream)
-                live(context, placement, Pipes(*worker["pipes"]), enter=partial(_enter, namespaces, memory))
+                run_participant(context, placement, Pipes(*worker["pipes"]), enter=partial(_enter, namespaces, memory))
             pids[placement.name] = pid
     versions = {"python": platform.python_version(), "numpy": np.__version__}
     os.write(1, json.dumps([pids, versions]).encode())

@@ -9,16 +9,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.participants import Child, RunFailed, ended_by
+from testbed.engines.emulated.participants import Child, RunError, make_waiter
 from testbed.engines.emulated.status import RESULTS
-from testbed.engines.virtual.containers import SHARED, namespaces, start_containers, visiting
-from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
+from testbed.engines.virtual.containers import SHARED_DIR, get_namespaces, make_chroot_fn, start_containers
+from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
 
-PROJECT = SHARED / "project"
+PROJECT = SHARED_DIR / "project"
 """Mount point of the project in containers."""
-START = """
+BOOTSTRAP_SCRIPT = """
 import platform, sys
 if sys.version_info < (3, 11):
     sys.exit(f"Python 3.11 or later is required, found {platform.python_version()}")
@@ -42,28 +42,28 @@ def start_workers(net: Any, config: dict[str, Any]) -> dict[str, Child]:
     start_containers(net, hosts, image["root"], {}, _get_mounts(run))
     down, up = ({host: os.pipe() for host in hosts} for _ in range(2))
     pipes = {host: (up[host][1], down[host][0]) for host in hosts}
-    workers = {host: {"pipes": pipes[host], "namespaces": namespaces(host)} for host in hosts}
+    workers = {host: {"pipes": pipes[host], "namespaces": get_namespaces(host)} for host in hosts}
     child_fds = [console := os.dup(1), *(fd for pair in pipes.values() for fd in pair)]
-    file = SHARED / "order.json"
+    file = SHARED_DIR / "order.json"
     file.write_text(json.dumps({**config, "workers": workers, "console": console}))
     result = subprocess.run(
-        ["python", "-c", START, str(file)], env=_build_env(image["environment"]), pass_fds=child_fds,
-        stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, preexec_fn=visiting(hosts[0]),
+        ["python", "-c", BOOTSTRAP_SCRIPT, str(file)], env=_build_env(image["environment"]), pass_fds=child_fds,
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, preexec_fn=make_chroot_fn(hosts[0]),
     )  # fmt: skip
     if result.returncode:
         *trace, reason = result.stderr.strip().splitlines() or [f"exit code {result.returncode}"]
-        raise RunFailed("\n".join([f"workers cannot run in {image['name']}: {reason}", *trace]))
+        raise RunError("\n".join([f"workers cannot run in {image['name']}: {reason}", *trace]))
     for fd in child_fds:
         os.close(fd)
     pids, versions = json.loads(result.stdout.splitlines()[-1])
     _record_image({"name": image["name"], "id": Path(image["root"]).name, **versions})
-    return {host: Child(host, down[host][1], up[host][0], ended_by(pids[host])) for host in hosts}
+    return {host: Child(host, down[host][1], up[host][0], make_waiter(pids[host])) for host in hosts}
 
 
 def _get_mounts(run: RunSpec) -> dict[str, str]:
     """Return the bind mounts of a worker, as a mapping from container path to guest path."""
     custom = {os.path.dirname(run.algorithm.file)} if run.algorithm.file else set()
-    project = {f"{PROJECT}/{folder.relative_to(IMPORTED_FROM)}": str(folder) for folder in (PACKAGE, ALGORITHMS)}
+    project = {f"{PROJECT}/{folder.relative_to(IMPORT_ROOT)}": str(folder) for folder in (PACKAGE, ALGORITHMS)}
     return {**project, **{folder: folder for folder in (str(RESULTS), *custom)}}
 
 

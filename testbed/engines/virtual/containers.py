@@ -14,18 +14,24 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
-from testbed.emulation.build import namespace_fd
-from testbed.emulation.namespaces import bind, change_root, enter, forking_apart, join, mount, separate
+from testbed.emulation.build import get_namespace_fd
+from testbed.emulation.namespaces import bind, change_root, enter, isolate_process, join, mount, use_pid_namespace
 
-PLACE = Path("/run/containers")
-IMAGE = PLACE / "image"
-SHARED = PLACE / "shared"
+CONTAINER_DIR = Path("/run/containers")
+IMAGE_DIR = CONTAINER_DIR / "image"
+SHARED_DIR = CONTAINER_DIR / "shared"
 """Directory mounted in all containers."""
-ENTRANCES = SHARED / "hosts"
+NAMESPACE_DIR = SHARED_DIR / "hosts"
 """Directory with one symlink per container, pointing to the namespaces of its init process."""
-OWN = (("proc", "/proc"), ("sysfs", "/sys"), ("devtmpfs", "/dev"), ("devpts", "/dev/pts"), ("tmpfs", "/dev/shm"))
+SYSTEM_MOUNTS = (
+    ("proc", "/proc"),
+    ("sysfs", "/sys"),
+    ("devtmpfs", "/dev"),
+    ("devpts", "/dev/pts"),
+    ("tmpfs", "/dev/shm"),
+)
 """Type and mount point of the file systems mounted in every container."""
-FOLDERS = (("/tmp", 0o1777), ("/root", 0o700))
+REQUIRED_DIRS = (("/tmp", 0o1777), ("/root", 0o700))
 """Path and mode of the directories that are created even if the image lacks them."""
 
 
@@ -41,34 +47,34 @@ def start_containers(
         files: Contents of the files to create or replace, by path.
         mounts: Bind mounts, from container path to guest path.
     """
-    proc_dir = SHARED / "proc"
-    for folder in (IMAGE, proc_dir, ENTRANCES):
+    proc_dir = SHARED_DIR / "proc"
+    for folder in (IMAGE_DIR, proc_dir, NAMESPACE_DIR):
         folder.mkdir(parents=True)
-    bind(image, str(IMAGE))  # the original path may contain mount option separators
+    bind(image, str(IMAGE_DIR))  # the original path may contain mount option separators
     bind("/proc", str(proc_dir))
     for host in hosts:
-        init_pid = _start(host, namespace_fd(net[host]), files, {str(SHARED): str(SHARED), **mounts})
-        (ENTRANCES / host).symlink_to(proc_dir / f"{init_pid}/ns")
+        init_pid = _start(host, get_namespace_fd(net[host]), files, {str(SHARED_DIR): str(SHARED_DIR), **mounts})
+        (NAMESPACE_DIR / host).symlink_to(proc_dir / f"{init_pid}/ns")
 
 
-def namespaces(host: str) -> list[str]:
+def get_namespaces(host: str) -> list[str]:
     """Return the namespace files of a host's container, or an empty list if it has none.
 
     The PID namespace is first and applies only to children forked later. The mount namespace is last, because entering
     it changes the root directory.
     """
-    ns_dir = ENTRANCES / host
+    ns_dir = NAMESPACE_DIR / host
     return [str(ns_dir / kind) for kind in ("pid", "net", "uts", "ipc", "mnt")] if ns_dir.is_symlink() else []
 
 
-def visiting(host: str) -> Callable[[], None]:
+def make_chroot_fn(host: str) -> Callable[[], None]:
     """Return a `preexec_fn` that enters a container's file system but stays in the guest's PID namespace."""
     cwd = os.getcwd()
 
     def preexec() -> None:
-        for namespace in namespaces(host)[-1:]:
+        for namespace in get_namespaces(host)[-1:]:
             join(namespace)
-            separate()
+            isolate_process()
             mount("proc", "/proc", "proc")
             with suppress(FileNotFoundError):
                 os.chdir(cwd)
@@ -79,7 +85,7 @@ def visiting(host: str) -> Callable[[], None]:
 def _start(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str, str]) -> int:
     """Start a container and return the PID of its init process."""
     read_fd, error_fd = os.pipe()
-    with forking_apart():
+    with use_pid_namespace():
         pid = os.fork()
     if pid == 0:
         _run_init(error_fd, lambda: _set_up(host, netns, files, mounts))
@@ -106,19 +112,19 @@ def _run_init(error_fd: int, set_up: Callable[[], None]) -> NoReturn:
 
 
 def _set_up(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str, str]) -> None:
-    separate()
+    isolate_process()
     socket.sethostname(host)
     enter(netns)
-    root, upper, work = (PLACE / "hosts" / host / name for name in ("root", "changes", "work"))
+    root, upper, work = (CONTAINER_DIR / "hosts" / host / name for name in ("root", "changes", "work"))
     for folder in (root, upper, work):
         folder.mkdir(parents=True)
-    mount("overlay", str(root), "overlay", f"lowerdir={IMAGE},upperdir={upper},workdir={work}")
+    mount("overlay", str(root), "overlay", f"lowerdir={IMAGE_DIR},upperdir={upper},workdir={work}")
     sources = {target: os.open(source, os.O_PATH) for target, source in mounts.items()}
     change_root(str(root))
-    for kind, target in OWN:
+    for kind, target in SYSTEM_MOUNTS:
         os.makedirs(target, exist_ok=True)
         mount(kind, target, kind)
-    for path, mode in FOLDERS:
+    for path, mode in REQUIRED_DIRS:
         os.makedirs(path, exist_ok=True)
         os.chmod(path, mode)
     for path, text in files.items():

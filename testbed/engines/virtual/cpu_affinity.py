@@ -12,9 +12,9 @@ import struct
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.paths import cache_folder
+from testbed.paths import get_cache_dir
 
-MOST_CORES = 65536
+MAX_CORES = 65536
 """Size of each machine's range in the lock file, at one byte per core."""
 _LOCK = struct.Struct("hhqqi4x")
 """The kernel's `struct flock`."""
@@ -38,7 +38,7 @@ class CoreLease:
 
 def _open() -> int | None:
     """Open the lock file. Return None on failure, which disables coordination between commands."""
-    path = cache_folder() / "cores"
+    path = get_cache_dir() / "cores"
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
@@ -59,4 +59,4 @@ def _try_lock(fd: int, core: int) -> bool:
 def _get_offset() -> int:
     """Return this machine's offset in the lock file, which other machines may share."""
     boot_id = Path("/proc/sys/kernel/random/boot_id").read_text()
-    return int(boot_id.partition("-")[0], 16) * MOST_CORES
+    return int(boot_id.partition("-")[0], 16) * MAX_CORES

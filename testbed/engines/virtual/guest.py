@@ -13,19 +13,19 @@ from typing import Any
 import numpy as np
 
 from testbed.compute.service import ServiceHandles
-from testbed.compute.shared_memory import Slots
+from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.signals import KILL_WITH_PARENT
-from testbed.engines.virtual.sizing import MEMORY, MODELS_IN_HAND, PARTICIPANT_MEMORY, guest_size
-from testbed.images.image import unpacked
-from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
+from testbed.engines.virtual.sizing import MAX_MODEL_COPIES, MIN_MEMORY, PARTICIPANT_MEMORY, compute_guest_size
+from testbed.images.image import prepare_image
+from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 from testbed.spec.run import RunSpec
 
-MOST_MODELS = 500_000_000
+MAX_TOTAL_MODEL_BYTES = 500_000_000
 """Limit on model size times node count, in bytes. At twice this, copying into fresh pages alone takes minutes."""
-SEED = 20_230_811
+BASE_SEED = 20_230_811
 """Base seed of the guest kernel's RNG, to which the run's seed is added."""
-FIXED = {
+GUEST_ENV = {
     "PYTHONHASHSEED": "0",
     "PYTHONUNBUFFERED": "1",
     # Loading and compiling bytecode take different amounts of virtual time, so guests never write it.
@@ -40,18 +40,18 @@ FIXED = {
 """The complete guest environment. Changing it affects virtual times in the fourth significant digit."""
 
 
-def guest_memory(slots: Slots) -> int:
+def compute_node_memory(slots: SlotLayout) -> int:
     """Return the MiB that a guest needs for its participants and their model copies."""
-    per_node = PARTICIPANT_MEMORY + MODELS_IN_HAND * 4 * slots.dimension / 2**20
-    return max(MEMORY, MEMORY // 2 + round(per_node * slots.nodes))
+    per_node = PARTICIPANT_MEMORY + MAX_MODEL_COPIES * 4 * slots.dimension / 2**20
+    return max(MIN_MEMORY, MIN_MEMORY // 2 + round(per_node * slots.nodes))
 
 
-def python_path() -> str:
+def build_python_path() -> str:
     """Return a PYTHONPATH that provides the project and its dependencies without processing .pth files."""
     packages = [path for path in map(Path, sys.path) if path.name in ("site-packages", "dist-packages")]
     # There are several if the virtual environment includes system site packages.
     folders = dict.fromkeys(path.resolve() for path in (*packages, Path(np.__file__).parents[1]))
-    return ":".join(map(str, (IMPORTED_FROM, *folders)))
+    return ":".join(map(str, (IMPORT_ROOT, *folders)))
 
 
 def compile_project() -> None:
@@ -64,32 +64,32 @@ def _describe_image(run: RunSpec) -> dict[str, Any] | None:
     """Return the launch config entry for the workers' image, if any."""
     if run.container is None or not run.container.image:
         return None
-    image = unpacked(run.container.image)
+    image = prepare_image(run.container.image)
     return {"name": image.name, "root": str(image.root), "environment": dict(image.environment)}
 
 
 class Guest(RunProcess):
     """A booting or running guest."""
 
-    clock: tuple[str, ...] = ("time-travel=inf-cpu", "time-travel-start=1000000000000000000")
+    clock_options: tuple[str, ...] = ("time-travel=inf-cpu", "time-travel-start=1000000000000000000")
     """Kernel options that configure the clock."""
-    memory = MEMORY
+    memory = MIN_MEMORY
     """Memory size in MiB."""
-    settings: Mapping[str, str] = FIXED
+    init_env: Mapping[str, str] = GUEST_ENV
     """Environment of the init process."""
 
     def __init__(self, name: str, kernel: Path, core: int | None = None) -> None:
         super().__init__(name)
         self.kernel, self.core = kernel, core
 
-    def size_for(self, run: RunSpec, slots: Slots | None = None) -> None:
+    def set_memory(self, run: RunSpec, slots: SlotLayout | None = None) -> None:
         """Set the guest's size for a run, before it boots. `slots` counts the nodes of all roles."""
-        self.memory = guest_size(run)
+        self.memory = compute_guest_size(run)
         if slots is not None and run.fidelity.memory is None:
-            self.memory = max(self.memory, guest_memory(slots))
+            self.memory = max(self.memory, compute_node_memory(slots))
 
-    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: Slots) -> None:
-        self.size_for(run, slots)
+    def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
+        self.set_memory(run, slots)
         self.boot("run", {**config, "image": _describe_image(run)}, run.seed, handles)
 
     def boot(
@@ -98,7 +98,7 @@ class Guest(RunProcess):
         config: dict[str, Any],
         seed: int,
         handles: ServiceHandles | None = None,
-        slots: Slots | None = None,
+        slots: SlotLayout | None = None,
     ) -> None:
         """Boot the guest.
 
@@ -109,9 +109,13 @@ class Guest(RunProcess):
             handles: Connection to the compute service, if the task needs it.
             slots: Shared memory layout from which to derive the memory size, instead of using `memory`.
         """
-        shared = [f"doorbell={handles.ring},{handles.answer}", f"iomem=mmapper,{handles.memory}"] if handles else []
+        shared = (
+            [f"doorbell={handles.request_fd},{handles.response_fd}", f"iomem=mmapper,{handles.memory}"]
+            if handles
+            else []
+        )
         command = [*self._build_command(slots), "con0=null,fd:1", *shared, *self._build_init_args(task, config)]
-        self._spawn(command, self._build_env(seed), (handles.ring, handles.answer) if handles else ())
+        self._spawn(command, self._build_env(seed), (handles.request_fd, handles.response_fd) if handles else ())
 
     def interact(self, task: str, config: dict[str, Any], seed: int) -> int:
         """Boot the guest on this terminal, wait until it powers off, and return its exit code."""
@@ -123,33 +127,33 @@ class Guest(RunProcess):
             if saved is not None:  # the guest's console leaves the terminal raw
                 termios.tcsetattr(0, termios.TCSADRAIN, saved)
 
-    def _build_command(self, slots: Slots | None = None) -> list[str]:
+    def _build_command(self, slots: SlotLayout | None = None) -> list[str]:
         """Return the kernel command line, without the console and init options.
 
         The guest has one CPU, on which its kernel and processes alternate. Pinning them to one core makes the guest a
         third faster, because context switches need no cross-core wake-up.
         """
-        memory = self.memory if slots is None else guest_memory(slots)
+        memory = self.memory if slots is None else compute_node_memory(slots)
         taskset = [] if self.core is None else ["taskset", "--cpu-list", str(self.core)]
         return [
             *taskset, *KILL_WITH_PARENT, str(self.kernel), f"mem={memory}M",
             "root=hostfs", "rootfstype=hostfs", "rootflags=/", "rw",
-            *self.clock, "con=null", "panic=-1", "quiet",
+            *self.clock_options, "con=null", "panic=-1", "quiet",
             # Credit the seeded RNG as entropy; otherwise the first read would block.
             "random.trust_cpu=on", "random.trust_bootloader=on", f"uml_dir={self.folder}", "umid=guest",
         ]  # fmt: skip
 
     def _build_env(self, seed: int) -> dict[str, str]:
-        return {"TMPDIR": str(self.folder), "UML_RANDOM_SEED": str(SEED + seed), "PATH": FIXED["PATH"]}
+        return {"TMPDIR": str(self.folder), "UML_RANDOM_SEED": str(BASE_SEED + seed), "PATH": GUEST_ENV["PATH"]}
 
     def _build_init_args(self, task: str, config: dict[str, Any]) -> list[str]:
         """Write the launch config and return the kernel arguments for init and its environment."""
-        environment = {**self.settings, "PYTHONPATH": python_path()}
+        environment = {**self.init_env, "PYTHONPATH": build_python_path()}
         return [
             *(f"{key}={value}" for key, value in environment.items()), f"init={sys.executable}", "--",
             "-S", "-m", "testbed.engines.virtual.init", task, self._write_config(config),
         ]  # fmt: skip
 
-    def exit_reason(self) -> str:
+    def describe_exit(self) -> str:
         panic = [line for line in self.tail().splitlines() if line.startswith("Kernel panic")]
-        return f"the guest kernel stopped: {panic[0]}" if panic else super().exit_reason()
+        return f"the guest kernel stopped: {panic[0]}" if panic else super().describe_exit()

@@ -18,11 +18,11 @@ from typing import Any, NoReturn
 
 from testbed.engines.emulated.status import RESULTS, report_failure
 
-UPTIME = 11.0
+MIN_UPTIME = 11.0
 """Seconds of uptime to wait for. Some programs misbehave in the first 10 s, and idle virtual time costs nothing."""
-MOST_FILES = 65_536
+MAX_OPEN_FILES = 65_536
 """Open file limit. With 250 workers, the session holds thousands of namespaces, sockets and pipes."""
-FAILED = "guest-failed"
+FAILURE_FILE = "guest-failed"
 
 
 def _mount(kind: str, target: str, options: str = "") -> None:
@@ -34,19 +34,19 @@ def _mount(kind: str, target: str, options: str = "") -> None:
             raise OSError(errno, f"cannot mount {kind} on {target}: {os.strerror(errno)}")
 
 
-def settle(results: str) -> None:
+def set_up_guest(results: str) -> None:
     """Mount file systems, raise limits and, in virtual time, disable timer slack and wait for the minimum uptime."""
     for kind, target in (("proc", "/proc"), ("sysfs", "/sys"), ("devtmpfs", "/dev"), ("tmpfs", "/run")):
         _mount(kind, target)
     _mount("devpts", "/dev/pts")
     _mount("tmpfs", "/dev/shm")
     _mount("hostfs", str(RESULTS), results)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (MOST_FILES, MOST_FILES))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (MAX_OPEN_FILES, MAX_OPEN_FILES))
     if "time-travel=" not in Path("/proc/cmdline").read_text():
         return  # in real time, processes must share the CPU and the wait would take wall-clock time
     # Normal tasks have 50 microseconds of timer slack; SCHED_FIFO tasks have none.
     os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
-    time.sleep(max(0.0, UPTIME - time.monotonic()))
+    time.sleep(max(0.0, MIN_UPTIME - time.monotonic()))
 
 
 def power_off() -> NoReturn:
@@ -58,22 +58,22 @@ def power_off() -> NoReturn:
 
 
 def _run_training(config: dict[str, Any]) -> None:
-    from testbed.engines.emulated.session import carry_out  # imported after timer slack is disabled
+    from testbed.engines.emulated.session import execute_run  # imported after timer slack is disabled
     from testbed.engines.virtual.platform import GuestPlatform
 
-    carry_out(config, RESULTS, GuestPlatform(config))
+    execute_run(config, RESULTS, GuestPlatform(config))
 
 
 def _run_cli(config: dict[str, Any]) -> None:
-    from testbed.emulation.mininet_cli import serve_prompt
+    from testbed.emulation.mininet_cli import run_mininet_cli
 
-    serve_prompt(config["plan"])
+    run_mininet_cli(config["plan"])
 
 
 def _run_programs(config: dict[str, Any]) -> None:
-    from testbed.engines.programs.session import carry_out
+    from testbed.engines.programs.session import execute_programs
 
-    carry_out(config, RESULTS)
+    execute_programs(config, RESULTS)
 
 
 def _run_script(config: dict[str, Any]) -> None:
@@ -94,11 +94,11 @@ def main(task: str, path: str) -> NoReturn:
     try:
         # Read the config first, because the new mounts may hide it.
         config: dict[str, Any] = json.loads(Path(path).read_text())
-        settle(config["results"])
+        set_up_guest(config["results"])
         TASKS[task](config)
     except BaseException as error:
         if task == "prompt":  # the console is the user's terminal, which the host does not parse
-            (RESULTS / FAILED).write_text(f"{type(error).__name__}: {error}\n")
+            (RESULTS / FAILURE_FILE).write_text(f"{type(error).__name__}: {error}\n")
         report_failure(error)
     power_off()
 

@@ -17,20 +17,28 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
-from testbed.compute.client import DOORBELL
-from testbed.emulation.build import namespace_fd
-from testbed.emulation.namespaces import bind, bind_read_only, change_root, enter, forking_apart, mount, separate
+from testbed.compute.client import DOORBELL_DEVICE
+from testbed.emulation.build import get_namespace_fd
+from testbed.emulation.namespaces import (
+    bind,
+    bind_read_only,
+    change_root,
+    enter,
+    isolate_process,
+    mount,
+    use_pid_namespace,
+)
 from testbed.engines.emulated.participants import Child, fork
-from testbed.node.participant import Pipes, RunContext, live
-from testbed.node.placement import Place
-from testbed.paths import ALGORITHMS, IMPORTED_FROM, PACKAGE
+from testbed.node.participant import Pipes, RunContext, run_participant
+from testbed.node.placement import NodePlacement
+from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 
 NEW_ROOT = "/run/container"
 """Mount point at which each worker assembles its root file system, in its own mount namespace."""
 SYSTEM_PATHS = ("/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc/alternatives", "/etc/ld.so.cache", "/etc/passwd")
 PRIVATE_DIRS = ("/", "/tmp")
 """Directories that stay writable and private even if the user's algorithm is in one of them."""
-DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", DOORBELL)
+DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", DOORBELL_DEVICE)
 WORKER_TABLES = ("spans", "messages", "notes", "connections")
 """The tables that a worker writes. Its parts of them are the only host files that it can modify."""
 
@@ -44,16 +52,16 @@ class InstalledContainers:
         self.error = self._probe(next(node for node in context.participants if node.role == "worker"))
         """Reason why containers are unavailable; empty if they work."""
 
-    def start(self, placement: Place) -> Child:
+    def start(self, placement: NodePlacement) -> Child:
         """Fork a worker into a new container."""
 
         def main(pipes: Pipes) -> None:
-            live(self._context, placement, pipes, enter=partial(self._enter, placement, pipes))
+            run_participant(self._context, placement, pipes, enter=partial(self._enter, placement, pipes))
 
-        with forking_apart():
+        with use_pid_namespace():
             return fork(placement.name, main)
 
-    def _probe(self, placement: Place) -> str:
+    def _probe(self, placement: NodePlacement) -> str:
         """Start a container and check that it has all loaded packages. Return the error, if any."""
         files = [vars(module).get("__file__") for name, module in sys.modules.items() if module and "." not in name]
         required = [file for file in files if file and os.path.exists(file)]
@@ -64,24 +72,24 @@ class InstalledContainers:
                 for file in required:
                     os.stat(file)
             except OSError as error:
-                os.write(pipes.up, str(error).encode())
+                os.write(pipes.to_parent, str(error).encode())
             finally:
                 os._exit(0)
 
         try:
-            with forking_apart():
+            with use_pid_namespace():
                 child = fork(placement.name, main)
         except OSError as error:
             return str(error)
-        child.cause()
-        os.close(child.down)
-        with open(child.up, encoding="utf-8") as pipe:
+        child.wait()
+        os.close(child.command_fd)
+        with open(child.report_fd, encoding="utf-8") as pipe:
             return pipe.read()
 
-    def _enter(self, placement: Place, pipes: Pipes) -> None:
+    def _enter(self, placement: NodePlacement, pipes: Pipes) -> None:
         """Move this process into new namespaces and its own root file system."""
-        enter(namespace_fd(self._net[placement.host]))
-        separate()
+        enter(get_namespace_fd(self._net[placement.host]))
+        isolate_process()
         socket.sethostname(placement.host)
         records = [self._context.records / f"{placement.name}-{table}.jsonl" for table in WORKER_TABLES]
         for file in records:
@@ -89,7 +97,7 @@ class InstalledContainers:
         _assemble_root(self._mounts, writable=[*DEVICES, *map(str, records)])
         change_root(NEW_ROOT)
         # The inherited descriptors lead to the namespaces and pipes of other hosts.
-        for descriptor in set(map(int, os.listdir("/proc/self/fd"))) - {0, 1, 2, pipes.up, pipes.down}:
+        for descriptor in set(map(int, os.listdir("/proc/self/fd"))) - {0, 1, 2, pipes.to_parent, pipes.from_parent}:
             with suppress(FileNotFoundError):
                 if os.readlink(f"/proc/self/fd/{descriptor}").startswith(("net:", "pipe:", "socket:")):
                     os.close(descriptor)
@@ -108,8 +116,8 @@ def select_mounts(paths: Iterable[str | Path]) -> list[str]:
 def _iter_environment_paths(algorithm_file: str) -> Iterator[str | Path]:
     """Yield the paths of system libraries, Python, its packages, the project and any custom algorithm."""
     yield from (*SYSTEM_PATHS, PACKAGE, ALGORITHMS, sys.base_prefix, sys.base_exec_prefix, sys.executable)
-    is_checkout = ALGORITHMS.parent == IMPORTED_FROM  # a checkout also contains results, so it is not mounted whole
-    yield from (path for path in sys.path if path and not (is_checkout and Path(path) == IMPORTED_FROM))
+    is_checkout = ALGORITHMS.parent == IMPORT_ROOT  # a checkout also contains results, so it is not mounted whole
+    yield from (path for path in sys.path if path and not (is_checkout and Path(path) == IMPORT_ROOT))
     if algorithm_file:
         directory = Path(algorithm_file).parent
         yield from directory.glob("*.py") if str(directory) in PRIVATE_DIRS else [directory]

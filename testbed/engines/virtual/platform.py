@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import Any
 
-from testbed.compute.client import Doorbell, host_clock
-from testbed.compute.job_channel import Bell
+from testbed.compute.client import DoorbellChannel, read_host_clock
+from testbed.compute.job_channel import JobChannel
 from testbed.compute.shared_memory import Slot
-from testbed.emulation.build import build, widen_tcp_memory
+from testbed.emulation.build import build, raise_network_limits
 from testbed.engines.emulated.participants import Child
 from testbed.engines.emulated.platform import Platform
-from testbed.engines.virtual.compute_backend import GuestComputing
+from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.engines.virtual.container_workers import start_workers
 from testbed.engines.virtual.installed_containers import InstalledContainers
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext
-from testbed.node.placement import Place
+from testbed.node.placement import NodePlacement
 
 
-class GuestPlatform(GuestComputing, Platform):
+class GuestPlatform(GuestComputeProvider, Platform):
     """The guest kernel platform, with optional containers for workers."""
 
     def __init__(self, config: dict[str, Any]) -> None:
@@ -26,18 +26,18 @@ class GuestPlatform(GuestComputing, Platform):
         self._image_workers: dict[str, Child] = {}
         self._containers: InstalledContainers | None = None
 
-    def timestamps(self) -> dict[str, int]:
-        paused, now = host_clock()
+    def get_timestamps(self) -> dict[str, int]:
+        paused, now = read_host_clock()
         return {"held_ns": paused, "host_ns": now}
 
-    def network(self, plan: Plan) -> Any:
-        widen_tcp_memory()
+    def build_network(self, plan: Plan) -> Any:
+        raise_network_limits()
         return build(plan)
 
-    def bell(self, slots: list[Slot]) -> Bell:
-        return Doorbell(slots[-1])
+    def open_job_channel(self, slots: list[Slot]) -> JobChannel:
+        return DoorbellChannel(slots[-1])
 
-    def start_participant(self, net: Any, context: RunContext, placement: Place) -> Child:
+    def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         if context.run.container is None or placement.role != "worker":
             return super().start_participant(net, context, placement)
         if not context.run.container.image:
@@ -49,7 +49,7 @@ class GuestPlatform(GuestComputing, Platform):
             self._image_workers = start_workers(net, self._config)
         return self._image_workers[placement.name]
 
-    def verdict(self, slots: list[Slot]) -> dict[str, Any]:
+    def assess_fidelity(self, slots: list[Slot]) -> dict[str, Any]:
         if self._containers is None:
             return {}
         error = self._containers.error

@@ -12,23 +12,23 @@ from contextlib import suppress
 from pathlib import Path
 
 from testbed.engines.emulated.status import RESULTS
-from testbed.engines.virtual.guest import FIXED, Guest
+from testbed.engines.virtual.guest import GUEST_ENV, Guest
 from testbed.paths import PACKAGE
 
 
-class CommandFailed(Exception):
+class GuestCommandError(Exception):
     """A command in a guest failed or timed out. The message includes the tail of its output."""
 
 
 class RealTimeGuest(Guest):
     """A wall-clock guest with enough memory for several PyTorch processes."""
 
-    clock = ()
+    clock_options = ()
     memory = 3072
 
     def __init__(self, name: str, kernel: Path) -> None:
         super().__init__(name, kernel, core=max(os.sched_getaffinity(0)))
-        self.settings = {**FIXED, "HOME": str(Path.home()), "TERM": "dumb"}
+        self.init_env = {**GUEST_ENV, "HOME": str(Path.home()), "TERM": "dumb"}
 
     def raise_priority(self) -> None:
         """Switch the guest to SCHED_FIFO if permitted, because preemption would distort its timing."""
@@ -50,13 +50,13 @@ def run_live(kernel: Path, experiment: Path, results: Path, timeout: float) -> s
     try:
         guest.boot("script", config, seed=1)
         guest.raise_priority()
-        pidfd = guest.pidfd()
+        pidfd = guest.open_pidfd()
         try:
             exited = bool(select.select([pidfd], [], [], timeout)[0])
         finally:
             os.close(pidfd)
-        if not exited or any(report["state"] == "failed" for report in guest.lines()):
-            raise CommandFailed(f"{'failed' if exited else f'timed out after {timeout:g} s'}\n{guest.tail(40)}")
+        if not exited or any(report["state"] == "failed" for report in guest.read_status()):
+            raise GuestCommandError(f"{'failed' if exited else f'timed out after {timeout:g} s'}\n{guest.tail(40)}")
         return guest.console.read_text()
     finally:
         guest.close()

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 import math
 
-from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, TCP_MEMORY_FRACTION, largest_bdp, socket_buffer
+from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, TCP_MEMORY_FRACTION, compute_buffer_size, compute_max_bdp
 from testbed.spec.run import RunSpec
-from testbed.workload.layout import model_bytes
+from testbed.workload.layout import get_model_bytes
 
 MIB, GIB = 2**20, 2**30
-MEMORY = 1024
+MIN_MEMORY = 1024
 """Minimum size of a guest, in MiB."""
 PARTICIPANT_MEMORY = 48
 """Upper bound on the private memory of a node's process, in MiB."""
-MODELS_IN_HAND = 8
+MAX_MODEL_COPIES = 8
 """Upper bound on the mean number of model copies per node."""
 MIN_PROGRAM_MEMORY, PROGRAM_MEMORY_PER_HOST = 4 * GIB, 512 * MIB
 """Bytes for the processes of user programs, whose needs are unknown."""
@@ -28,7 +28,7 @@ EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODELS = 256 * MIB, 28 * MIB, 3
 """Typical use: bytes for the kernel and the session, bytes per node, and model copies per node."""
 
 
-def guest_size(run: RunSpec) -> int:
+def compute_guest_size(run: RunSpec) -> int:
     """Return the size of the run's guest in MiB: `fidelity.memory` if set, else enough for all-to-all traffic."""
     if run.fidelity.memory is not None:
         return math.ceil(run.fidelity.memory / MIB)
@@ -37,16 +37,16 @@ def guest_size(run: RunSpec) -> int:
     if run.algorithm.programs:
         processes, per_pair = max(MIN_PROGRAM_MEMORY, nodes * PROGRAM_MEMORY_PER_HOST), both_ends
     else:
-        processes = MEMORY // 2 * MIB + nodes * (PARTICIPANT_MEMORY * MIB + MODELS_IN_HAND * _get_model_size(run))
+        processes = MIN_MEMORY // 2 * MIB + nodes * (PARTICIPANT_MEMORY * MIB + MAX_MODEL_COPIES * _get_model_size(run))
         # One message is unsent, one is unacknowledged, and the receiver holds that one while a loss is repaired.
-        per_pair = min(both_ends, 3 * message_size(run))
+        per_pair = min(both_ends, 3 * get_message_size(run))
     # A sender that never waits for a reply fills its buffer, however small its messages are.
     streaming = (nodes + len(run.traffic)) * both_ends
     sockets = min(nodes * (nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _estimate_socket_memory(run))
-    return max(MEMORY, math.ceil((processes + sockets / TCP_MEMORY_FRACTION) / MIB))
+    return max(MIN_MEMORY, math.ceil((processes + sockets / TCP_MEMORY_FRACTION) / MIB))
 
 
-def expected_memory(run: RunSpec) -> int:
+def estimate_memory(run: RunSpec) -> int:
     """Return the bytes of host memory that the run's guest needs with one message in flight for every worker."""
     if run.fidelity.memory is not None:
         return run.fidelity.memory
@@ -54,7 +54,7 @@ def expected_memory(run: RunSpec) -> int:
     return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + models) + _estimate_socket_memory(run)
 
 
-def message_size(run: RunSpec) -> int:
+def get_message_size(run: RunSpec) -> int:
     """Return the bytes of a message that carries a whole model, after padding and scaling."""
     workload = run.workload
     return max(_get_model_size(run), round((workload.payload or 0) * workload.scale))
@@ -63,18 +63,18 @@ def message_size(run: RunSpec) -> int:
 def _estimate_socket_memory(run: RunSpec) -> int:
     if run.algorithm.programs:
         return 0
-    queued = message_size(run)
+    queued = get_message_size(run)
     if queued > STOCK_RECEIVE_BUFFER:  # finding the buffer size visits all paths, which small messages do not justify
         queued = min(queued, _get_peer_buffer(run))
     return len(run.network.workers) * queued * 5 // 4  # a quarter more for packet metadata
 
 
 def _get_peer_buffer(run: RunSpec) -> int:
-    return run.tcp.streams * socket_buffer(run.tcp, largest_bdp(run.network, run.changes))
+    return run.tcp.streams * compute_buffer_size(run.tcp, compute_max_bdp(run.network, run.changes))
 
 
 def _get_model_size(run: RunSpec) -> int:
-    return model_bytes(run.workload.model, run.workload.data)
+    return get_model_bytes(run.workload.model, run.workload.data)
 
 
 def _count_nodes(run: RunSpec) -> int:

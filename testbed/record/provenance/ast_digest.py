@@ -11,14 +11,14 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-LENGTH = 16
+DIGEST_LENGTH = 16
 """Digest length in hex digits. The probability of a collision among a million digests is below 1e-7."""
 _IGNORED_FIELDS = ("ctx", "kind", "type_comment", "type_ignores")
 """Fields of the syntax tree that are redundant or have no effect."""
 
 
 @lru_cache(maxsize=4096)
-def code_digest(text: bytes) -> str:
+def hash_code(text: bytes) -> str:
     """Hash the syntax tree of a source file, or its raw bytes if it is not valid Python."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # invalid escapes are reported when the file is executed
@@ -29,15 +29,15 @@ def code_digest(text: bytes) -> str:
     return _hash_bytes(tree.encode("utf-8", "surrogatepass"))
 
 
-def combined_digest(files: Iterable[Path]) -> str:
+def hash_code_files(files: Iterable[Path]) -> str:
     """Hash several files together with their paths relative to their common directory."""
-    digests = {str(file): code_digest(file.read_bytes()) for file in files}
+    digests = {str(file): hash_code(file.read_bytes()) for file in files}
     root = os.path.commonpath(digests) if digests else ""
     return _hash_bytes("".join(f"{os.path.relpath(name, root)} {digests[name]}\n" for name in sorted(digests)).encode())
 
 
 def _hash_bytes(text: bytes) -> str:
-    return hashlib.sha256(text).hexdigest()[:LENGTH]
+    return hashlib.sha256(text).hexdigest()[:DIGEST_LENGTH]
 
 
 def _serialise(node: ast.AST) -> Iterator[str]:

@@ -18,16 +18,16 @@ from typing import Any, TypeAlias
 
 from testbed.paths import ALGORITHMS
 from testbed.record.legacy import translate_code
-from testbed.record.provenance.ast_digest import code_digest
+from testbed.record.provenance.ast_digest import hash_code
 from testbed.record.provenance.input_files import hash_inputs
 from testbed.record.provenance.user_code import (
-    EVERYWHERE,
-    code_of_function,
-    imported_modules,
+    BUILT_IN_PACKAGES,
+    find_imports,
+    find_program_files,
+    find_user_files,
     is_library,
-    own_files,
-    program_files,
-    with_imports,
+    read_function_sources,
+    read_with_imports,
 )
 from testbed.record.revisions import CORE, VERSIONED_ALGORITHMS, find_algorithm_component, get_revision, list_components
 from testbed.spec.engines import ENGINES
@@ -43,7 +43,7 @@ _UNRECORDED = "not recorded"
 _LABELS = {CORE: "testbed core", KERNEL: "the guest kernel"}
 
 
-def provenance(run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
+def compute_provenance(run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
     """Return the provenance of a new run. `environment` is the content of `env.json`, including the data digest."""
     return _deserialise(serialise_provenance(run, environment), run)
 
@@ -52,9 +52,11 @@ def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
     """Return the provenance entries of `env.json` for a new run."""
     sources = _read_algorithm_sources(run)
     if is_user_code(run.workload.model):
-        sources |= {name: text for name, text in code_of_function(run.workload.model).items() if name not in sources}
+        sources |= {
+            name: text for name, text in read_function_sources(run.workload.model).items() if name not in sources
+        }
     components = _list_all_components(run, filter(None, map(find_algorithm_component, sources)))
-    digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
+    digests = {name: hash_code(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return {
         "revisions": {component: get_revision(component) for component in components},
         "code": digests | hash_inputs(run) | _list_libraries(sources.values()) | _select_versions(run, environment),
@@ -82,22 +84,22 @@ def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
     return components
 
 
-def own_part(run: RunSpec) -> Provenance:
+def hash_user_files(run: RunSpec) -> Provenance:
     """Return the digests of a run's custom algorithm, model and input files.
 
     Unlike an upgrade of the testbed or a library, an edit to these files is assumed to change the results.
     """
     model_file, sources = run.workload.model.rpartition(":")[0], _read_algorithm_sources(run)
     if model_file.endswith(".py") and Path(model_file).is_file():
-        sources = with_imports(Path(model_file)) | sources
-    digests = {name: code_digest(text) for name, text in sources.items() if not find_algorithm_component(name)}
+        sources = read_with_imports(Path(model_file)) | sources
+    digests = {name: hash_code(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return digests | hash_inputs(run)
 
 
 def hash_built_in_algorithms(run: RunSpec) -> Provenance:
     """Return source digests of the built-in algorithms that a run uses. They do not affect pooling."""
     return {
-        name: code_digest(text) for name, text in _read_algorithm_sources(run).items() if find_algorithm_component(name)
+        name: hash_code(text) for name, text in _read_algorithm_sources(run).items() if find_algorithm_component(name)
     }
 
 
@@ -112,14 +114,14 @@ def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
 def _read_algorithm_sources(run: RunSpec) -> dict[str, bytes]:
     """Return the source of the algorithm and of the sibling modules and built-in algorithms that it imports."""
     custom_file, file = Path(run.algorithm.file), ALGORITHMS / f"{run.algorithm.name}.py"
-    sources = with_imports(custom_file) if custom_file.is_file() else {}
+    sources = read_with_imports(custom_file) if custom_file.is_file() else {}
     if not run.algorithm.file and not run.algorithm.programs and file.is_file():
         sources = {f"{ALGORITHMS.name}/{file.name}": file.read_bytes()}
-    for program in program_files(run.algorithm):
-        sources |= with_imports(program) if program.suffix == ".py" else {program.name: program.read_bytes()}
+    for program in find_program_files(run.algorithm):
+        sources |= read_with_imports(program) if program.suffix == ".py" else {program.name: program.read_bytes()}
     pending = list(sources.values())
     while pending:
-        for module in imported_modules(pending.pop()):
+        for module in find_imports(pending.pop()):
             package, _, rest = module.partition(".")
             module_file = ALGORITHMS / f"{rest.partition('.')[0]}.py"
             name = f"{ALGORITHMS.name}/{module_file.name}"
@@ -131,9 +133,11 @@ def _read_algorithm_sources(run: RunSpec) -> dict[str, bytes]:
 
 def _list_libraries(sources: Iterable[bytes]) -> dict[str, str]:
     """Return the versions of the third-party libraries that `sources` import directly."""
-    modules = {module.partition(".")[0] for source in sources for module in imported_modules(source)}
+    modules = {module.partition(".")[0] for source in sources for module in find_imports(source)}
     return {
-        name: release for name in sorted(modules - {*EVERYWHERE, _BOUNDS_PACKAGE}) if (release := _get_version(name))
+        name: release
+        for name in sorted(modules - {*BUILT_IN_PACKAGES, _BOUNDS_PACKAGE})
+        if (release := _get_version(name))
     }
 
 
@@ -149,7 +153,7 @@ def _get_version(module: str) -> str:
         return version(names[0]) if names else ""
 
 
-def recorded_provenance(path: Path, run: RunSpec) -> Provenance:
+def read_provenance(path: Path, run: RunSpec) -> Provenance:
     """Read the provenance stored in a run directory. `run` must match the stored spec."""
     try:
         environment = json.loads((path / "env.json").read_text())
@@ -163,16 +167,16 @@ def recorded_provenance(path: Path, run: RunSpec) -> Provenance:
 def _reconstruct(path: Path, run: RunSpec, environment: Mapping[str, Any]) -> Provenance:
     """Reconstruct the provenance of a legacy run whose `env.json` has no `code` entry."""
     entries = {CORE: f"{_UNRECORDED} {environment.get('flow_model', '')}".strip()}
-    for copy_name, file in own_files(run).items():
+    for copy_name, file in find_user_files(run).items():
         if copy_name != "data.py" and (path / copy_name).exists():
-            entries[file.name] = code_digest((path / copy_name).read_bytes())
+            entries[file.name] = hash_code((path / copy_name).read_bytes())
     if not run.algorithm.file:
         file = ALGORITHMS / f"{run.algorithm.name}.py"
         text = file.read_bytes() if file.is_file() else b""
         file_digest = str(environment.get("algorithm", ""))  # SHA-256 of the file, comments included
         name = f"{ALGORITHMS.name}/{file.name}"
         component = find_algorithm_component(name)
-        current = str(get_revision(component)) if component else code_digest(text)
+        current = str(get_revision(component)) if component else hash_code(text)
         entries[component or name] = current if hashlib.sha256(text).hexdigest() == file_digest else file_digest
     return entries | _select_versions(run, environment)
 
@@ -186,7 +190,7 @@ def find_changed_keys(old: Provenance, new: Provenance) -> list[str]:
     return [key for key in new if old.get(key, new[key]) != new[key]]
 
 
-def provenance_differences(old: Provenance, new: Provenance) -> list[str]:
+def diff_provenance(old: Provenance, new: Provenance) -> list[str]:
     """Format the differences, e.g. ["idea.py", "algorithm.fedavg 1 -> 2", "torch 2.12.0 -> 2.13.0"]."""
     return [_format_change(key, old[key], new[key]) for key in find_changed_keys(old, new)]
 

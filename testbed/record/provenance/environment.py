@@ -32,23 +32,23 @@ def _read_cpu_model() -> str:
     return platform.processor()
 
 
-def algorithm_digest(choice: AlgorithmChoice) -> str:
+def hash_algorithm(choice: AlgorithmChoice) -> str:
     """Return the SHA-256 of an algorithm's source file, or an empty string if the file does not exist."""
     path = Path(choice.file) if choice.file else ALGORITHMS / f"{choice.name}.py"
     return hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""
 
 
-def flow_model_digest() -> str:
+def get_flow_model_revision() -> str:
     """Return the revision of the sim engine's flow model."""
     return str(get_revision(FLOW_MODEL))
 
 
-def reading_digest() -> str:
+def get_parser_revision() -> str:
     """Return the parser revision, as stored under `reading` in `env.json`."""
     return str(get_revision(PARSER))
 
 
-def project_digests(run: RunSpec) -> dict[str, str]:
+def get_revisions(run: RunSpec) -> dict[str, str]:
     """Return the current revision of each component that a run uses, as provenance entries."""
     return {component: str(get_revision(component)) for component in list_components(run)}
 
@@ -62,10 +62,10 @@ def hash_package() -> str:
     return digest.hexdigest()
 
 
-def environment(kernel: Path | None, choice: AlgorithmChoice) -> dict[str, Any]:
+def collect_environment(kernel: Path | None, choice: AlgorithmChoice) -> dict[str, Any]:
     """Return the content of `env.json`. `kernel` is the guest kernel binary, or None if the engine has no guest."""
-    model = {} if kernel else {"flow_model": flow_model_digest()}
-    return {"algorithm": algorithm_digest(choice), **model, **_describe_host(kernel)}
+    model = {} if kernel else {"flow_model": get_flow_model_revision()}
+    return {"algorithm": hash_algorithm(choice), **model, **_describe_host(kernel)}
 
 
 @cache

@@ -10,12 +10,12 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from testbed.record.provenance.ast_digest import LENGTH, code_digest
-from testbed.record.provenance.user_code import program_files, with_imports
+from testbed.record.provenance.ast_digest import DIGEST_LENGTH, hash_code
+from testbed.record.provenance.user_code import find_program_files, read_with_imports
 from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
 from testbed.spec.run import RunSpec
 
-INPUT = "input:"
+INPUT_PREFIX = "input:"
 """Prefix of an input's provenance key."""
 
 
@@ -23,12 +23,12 @@ def find_inputs(run: RunSpec) -> dict[str, Path]:
     """Return the paths referenced by program arguments and by string literals in scripts, by provenance key."""
     model = Path(run.workload.model.rpartition(":")[0])
     if run.algorithm.programs:
-        folder, scripts = Path(run.algorithm.folder), program_files(run.algorithm)
+        folder, scripts = Path(run.algorithm.folder), find_program_files(run.algorithm)
     else:
         folder, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
     arguments = [token for program in run.algorithm.programs for token in program.words]
     literals = [
-        text for script in scripts for source in with_imports(script).items() for text in list_literals(*source)
+        text for script in scripts for source in read_with_imports(script).items() for text in list_literals(*source)
     ]
     inputs = {}
     for token in (*arguments, *literals):
@@ -37,7 +37,7 @@ def find_inputs(run: RunSpec) -> dict[str, Path]:
             is_data_file = os.path.isfile(path) and not (path in scripts and path.suffix in (".py", ".sh"))
             is_data_folder = token in arguments and folder in path.parents and os.path.isdir(path)
             if (is_data_file or is_data_folder) and not str(path).startswith(SYSTEM_FOLDERS):
-                inputs[f"{INPUT}{os.path.normpath(name)}"] = path
+                inputs[f"{INPUT_PREFIX}{os.path.normpath(name)}"] = path
     return inputs
 
 
@@ -85,13 +85,13 @@ def _stamp(path: Path) -> str:
 
 
 def _hash_value(value: object) -> str:
-    return hashlib.sha256(repr(value).encode()).hexdigest()[:LENGTH]
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:DIGEST_LENGTH]
 
 
 @cache
 def _hash_file(file: Path, stamp: str) -> str:
     """Hash a file's content. `stamp` only serves as the cache key."""
     if file.suffix == ".py":
-        return code_digest(file.read_bytes())
+        return hash_code(file.read_bytes())
     with file.open("rb") as content:
         return hashlib.file_digest(content, "sha256").hexdigest()

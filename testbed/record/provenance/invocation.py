@@ -5,20 +5,20 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from testbed.atomic_write import write_whole
+from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 
 FILE = "invocation.json"
 
 
-def choose_other_results(results: Path) -> str:
+def choose_reproduction_dir(results: Path) -> str:
     """Return a results directory name for the reproduction that differs from `results`."""
     return "again-2" if results.resolve().name == "again" else "again"
 
 
 def write_command(folder: Path, command: str) -> None:
     """Record the shell command or Python call that reproduces an experiment."""
-    write_whole(folder / FILE, json.dumps({"repeat": command}, indent=1) + "\n")
+    write_atomically(folder / FILE, json.dumps({"repeat": command}, indent=1) + "\n")
 
 
 def read_command(folder: Path) -> str:

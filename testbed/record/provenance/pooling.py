@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
-from testbed.record.provenance.collect import Provenance, provenance_differences
-from testbed.record.spec_diff import differences, site_name_differences, summary
+from testbed.record.provenance.collect import Provenance, diff_provenance
+from testbed.record.spec_diff import diff_site_names, diff_specs, summarise_changes
 from testbed.spec.run import RunSpec
 
 Key: TypeAlias = tuple[str, int]
@@ -23,34 +23,34 @@ class FinishedRun:
 
     spec: RunSpec
     provenance: Provenance
-    ended: float
+    end_time: float
     """Unix time at which the run finished."""
 
 
-def pooling_fault(old: FinishedRun, new: FinishedRun) -> str:
+def find_pooling_conflict(old: FinishedRun, new: FinishedRun) -> str:
     """Return the reason why two runs cannot be pooled, or an empty string if they can."""
-    if code := provenance_differences(old.provenance, new.provenance):
-        return f"produced by different code: {summary(code)}"
+    if code := diff_provenance(old.provenance, new.provenance):
+        return f"produced by different code: {summarise_changes(code)}"
     spec = replace(new.spec, seed=old.spec.seed)
-    settings = differences(old.spec, spec) or site_name_differences(old.spec, spec)
-    return f"produced with different settings: {summary(settings)}" if settings else ""
+    settings = diff_specs(old.spec, spec) or diff_site_names(old.spec, spec)
+    return f"produced with different settings: {summarise_changes(settings)}" if settings else ""
 
 
-def may_keep(finished: Sequence[Provenance], incomplete: bool) -> bool:
+def can_keep(finished: Sequence[Provenance], incomplete: bool) -> bool:
     """Return whether the possibly stale runs of a curve can be kept.
 
     Args:
         finished: Provenance of each finished run. All must be equal.
         incomplete: Whether runs must be added, which would use the current code.
     """
-    return not incomplete and not any(provenance_differences(provenance, finished[0]) for provenance in finished)
+    return not incomplete and not any(diff_provenance(provenance, finished[0]) for provenance in finished)
 
 
-def unpoolable(runs: Mapping[Key, FinishedRun]) -> dict[Key, tuple[str, str]]:
+def find_unpoolable(runs: Mapping[Key, FinishedRun]) -> dict[Key, tuple[str, str]]:
     """Return a new label and a reason for each run that cannot be pooled with its algorithm's latest run."""
     relabelled: dict[Key, tuple[str, str]] = {}
     for label in dict.fromkeys(label for label, _ in runs):
-        remaining = sorted((key for key in runs if key[0] == label), key=lambda key: runs[key].ended, reverse=True)
+        remaining = sorted((key for key in runs if key[0] == label), key=lambda key: runs[key].end_time, reverse=True)
         latest, generation = remaining[0], 0
         remaining = _find_conflicts(runs, remaining)
         while remaining:
@@ -59,17 +59,17 @@ def unpoolable(runs: Mapping[Key, FinishedRun]) -> dict[Key, tuple[str, str]]:
             others = _find_conflicts(runs, remaining)
             for key in remaining:
                 if key not in others:
-                    relabelled[key] = name, pooling_fault(runs[key], runs[latest])
+                    relabelled[key] = name, find_pooling_conflict(runs[key], runs[latest])
             remaining = others
     return relabelled
 
 
 def _find_conflicts(runs: Mapping[Key, FinishedRun], keys: Sequence[Key]) -> list[Key]:
     """Return the keys of the runs that cannot be pooled with `keys[0]`."""
-    return [key for key in keys[1:] if pooling_fault(runs[key], runs[keys[0]])]
+    return [key for key in keys[1:] if find_pooling_conflict(runs[key], runs[keys[0]])]
 
 
-def differences_from_latest(
+def list_pooling_warnings(
     runs: Mapping[Key, FinishedRun], relabelled: Mapping[Key, tuple[str, str]]
 ) -> tuple[str, ...]:
     """Return one warning per label whose provenance differs from that of the latest run.
@@ -78,8 +78,8 @@ def differences_from_latest(
     """
     lines = {label: f"{label}: {reason}" for label, reason in relabelled.values()}
     pooled = {label: runs[label, seed] for label, seed in runs if (label, seed) not in relabelled}
-    latest = max(pooled.values(), key=lambda run: run.ended)
+    latest = max(pooled.values(), key=lambda run: run.end_time)
     for label, run in pooled.items():
-        if code := provenance_differences(run.provenance, latest.provenance):
-            lines[label] = f"{label}: code differs from {latest.spec.algorithm.label}: {summary(code)}"
+        if code := diff_provenance(run.provenance, latest.provenance):
+            lines[label] = f"{label}: code differs from {latest.spec.algorithm.label}: {summarise_changes(code)}"
     return tuple(lines.values())

@@ -12,35 +12,35 @@ from dataclasses import replace
 from importlib.machinery import PathFinder
 from pathlib import Path
 
-from testbed.paths import ALGORITHMS, IMPORTED_FROM
+from testbed.paths import ALGORITHMS, IMPORT_ROOT
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from testbed.spec.user_code import FILES, code_files, is_user_code
+from testbed.spec.user_code import USER_FILE_SUFFIXES, find_source_files, is_user_code
 
-EVERYWHERE = ("testbed", ALGORITHMS.name) if ALGORITHMS.parent == IMPORTED_FROM else ("testbed",)
+BUILT_IN_PACKAGES = ("testbed", ALGORITHMS.name) if ALGORITHMS.parent == IMPORT_ROOT else ("testbed",)
 """Packages installed on every machine. Outside a source checkout, `algorithms` is user code."""
 
-LARGEST = 1_000_000
+MAX_SOURCE_BYTES = 1_000_000
 """Maximum size of a program file that is copied to the results. Larger files are treated as data."""
 
 
-def own_files(run: RunSpec) -> dict[str, Path]:
+def find_user_files(run: RunSpec) -> dict[str, Path]:
     """Return a run's user files, keyed by the name of their copy in the run directory."""
     copies = {"algorithm.py": Path(run.algorithm.file)} if run.algorithm.file else {}
-    copies |= {f"program-{file.name}": file for file in program_files(run.algorithm)}
+    copies |= {f"program-{file.name}": file for file in find_program_files(run.algorithm)}
     for copy_name, name in {"data.py": run.workload.data, "model.py": run.workload.model}.items():
-        if is_user_code(name) and (files := code_files(name)) and files[0].suffix == ".py":
+        if is_user_code(name) and (files := find_source_files(name)) and files[0].suffix == ".py":
             copies[copy_name] = files[0]
     return copies
 
 
-def program_files(choice: AlgorithmChoice) -> list[Path]:
+def find_program_files(choice: AlgorithmChoice) -> list[Path]:
     """Return the files referenced by program commands, in order. Directories expand to their Python files."""
     paths = dict.fromkeys(Path(choice.folder, word) for program in choice.programs for word in program.words)
     files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
-    return [file for file in files if file.is_file() and file.stat().st_size <= LARGEST]
+    return [file for file in files if file.is_file() and file.stat().st_size <= MAX_SOURCE_BYTES]
 
 
-def with_paths_of(run: RunSpec, reference: RunSpec) -> RunSpec:
+def align_paths(run: RunSpec, reference: RunSpec) -> RunSpec:
     """Return `run` with its user file paths replaced by the corresponding paths of `reference`."""
     choice, original = run.algorithm, reference.algorithm
     if choice.file or choice.folder:
@@ -60,21 +60,21 @@ def _relocate(name: str, other: str) -> str:
     return other if Path(name).name == Path(other).name else name
 
 
-def code_of_function(name: str) -> dict[str, bytes]:
+def read_function_sources(name: str) -> dict[str, bytes]:
     """Read the sources of `file.py:function` or `module:function`, keyed by path relative to the import root.
 
     A file includes the sibling modules that it imports; a module includes its entire package.
     """
     location = name.rpartition(":")[0]
-    if location.endswith(FILES):
-        return with_imports(Path(location))
-    if not (files := code_files(name)):
+    if location.endswith(USER_FILE_SUFFIXES):
+        return read_with_imports(Path(location))
+    if not (files := find_source_files(name)):
         return {}
     root = files[0].parents[location.count(".") + (files[0].name == "__init__.py")]
     return {str(file.relative_to(root)): file.read_bytes() for file in files}
 
 
-def with_imports(file: Path) -> dict[str, bytes]:
+def read_with_imports(file: Path) -> dict[str, bytes]:
     """Read a file and the sibling modules that it imports transitively, keyed by path relative to its directory."""
     sources: dict[str, bytes] = {}
     pending = [file]
@@ -83,15 +83,15 @@ def with_imports(file: Path) -> dict[str, bytes]:
         name = str(current.relative_to(file.parent))
         if name not in sources:
             sources[name] = current.read_bytes()
-            for module in imported_modules(sources[name]):
+            for module in find_imports(sources[name]):
                 package = module.partition(".")[0]
-                if package not in EVERYWHERE and not is_library(package, file.parent):
+                if package not in BUILT_IN_PACKAGES and not is_library(package, file.parent):
                     sibling = file.parent / f"{package}.py"
                     pending += [sibling] if sibling.is_file() else sorted((file.parent / package).rglob("*.py"))
     return sources
 
 
-def imported_modules(source: bytes) -> Iterator[str]:
+def find_imports(source: bytes) -> Iterator[str]:
     """Yield the modules that source code imports, by absolute name; `from a import b` may also mean `a.b`."""
     try:
         tree = ast.parse(source)

@@ -20,15 +20,15 @@ from statistics import median
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.errors import UserError
-from testbed.runner.comparison import OneExperiment
+from testbed.runner.comparison import ExperimentComparison
 from testbed.runner.experiment import run_experiment
-from testbed.runner.loading import only_one, read_document
-from testbed.runner.tuning_trials import SHARES
+from testbed.runner.loading import read_document, require_single
+from testbed.runner.tuning_trials import HORIZON_FRACTIONS
 from testbed.spec.catalogue import is_path
 from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.parsing.units import DURATION, SIZE, Quantity, parse
-from testbed.spec.parsing.yaml_loader import Document, read
+from testbed.spec.parsing.units import DURATION, SIZE, Quantity, parse_quantity
+from testbed.spec.parsing.yaml_loader import Document, read_yaml
 from testbed.spec.run import CONTROL, AlgorithmChoice
 
 if TYPE_CHECKING:
@@ -44,14 +44,14 @@ Entry: TypeAlias = dict[str, Any]
 
 LOCAL_STEPS = (5, 20, 100)
 """Candidate values for algorithms with a `local_steps` hyperparameter."""
-TUNE = {"lr": [0.02, 0.05, 0.1, 0.2], "seeds": [1001]}
+DEFAULT_TUNE = {"lr": [0.02, 0.05, 0.1, 0.2], "seeds": [1001]}
 """Default `tune` section."""
-BEST = 3
+SHORTLIST_SIZE = 3
 """Number of algorithms that advance to the second stage."""
 SEEDS = [1, 2, 3]
-SAMPLES = 600_000
+MAX_SAMPLES = 600_000
 """Sample budget per run: ten epochs of Fashion-MNIST."""
-ROUNDS = 300
+HORIZON_ROUNDS = 300
 """Default horizon, in model round trips over the slowest link."""
 
 
@@ -62,32 +62,32 @@ class Advice:
     label: str
     settings: Entry
     """The `use` key and all non-default settings."""
-    raced: int
+    num_candidates: int
     """Number of algorithms compared."""
-    proof: OneExperiment
+    validation: ExperimentComparison
 
     @property
-    def as_written(self) -> str:
+    def yaml_entry(self) -> str:
         """The recommendation as an entry of the `algorithms` section."""
         settings = ", ".join(f"{key}: {value}" for key, value in self.settings.items() if key != "use")
         name = str(self.settings["use"])
         return f"{{use: {name}, {settings}}}" if is_path(name) else f"{{{name}: {{{settings}}}}}"
 
     @property
-    def sure(self) -> bool:
+    def is_conclusive(self) -> bool:
         """Whether the algorithm clearly beat the runner-up on the emulated network."""
-        from testbed.analysis.measures.sweep import winner
+        from testbed.analysis.measures.sweep import find_winner
 
-        return bool(winner(self.proof.summary))
+        return bool(find_winner(self.validation.summary))
 
 
-def training_on(network: str, payload: str, step: str) -> Sections:
+def build_sections(network: str, payload: str, step: str) -> Sections:
     """Build an experiment, without algorithms, that trains a small model with the given payload size and step time."""
-    from testbed.spec.network.topology import as_section
+    from testbed.spec.network.topology import to_network_section
 
     megabytes, seconds = _parse_option("--payload", payload, SIZE) / 1e6, _parse_option("--step", step, DURATION)
     sections: dict[str, Any] = {
-        "network": as_section(network),
+        "network": to_network_section(network),
         "workload": {
             "data": "fashion-mnist", "model": "softmax", "batch": 32, "lr": 0.05,
             "payload": payload, "scale": f"1/{max(1, round(megabytes))}",
@@ -107,7 +107,7 @@ def training_on(network: str, payload: str, step: str) -> Sections:
     ]  # fmt: skip
     typical, slowest = median(transfer_times), max(transfer_times)  # seconds to send a model in both directions
     sections["horizon"] |= {
-        "time": f"{ROUNDS * (10 * seconds + slowest):.0f} s", "evaluate_every": f"{seconds + typical / 2:.3g} s",
+        "time": f"{HORIZON_ROUNDS * (10 * seconds + slowest):.0f} s", "evaluate_every": f"{seconds + typical / 2:.3g} s",
     }  # fmt: skip
     return sections
 
@@ -115,34 +115,34 @@ def training_on(network: str, payload: str, step: str) -> Sections:
 def _parse_option(option: str, text: str, kind: Quantity) -> float:
 
     try:
-        return parse(text, kind)
+        return parse_quantity(text, kind)
     except ValueError as error:
         raise UserError(f"{option}: {error}") from None
 
 
-def name_of(source: str, payload: str = "", step: str = "") -> str:
+def derive_results_name(source: str, payload: str = "", step: str = "") -> str:
     """Return the results name for an experiment file, or for a network with a payload size and step time.
 
     Raises:
         SpecError: If no valid name can be derived from the file name.
     """
-    from testbed.spec.experiment import named_after
+    from testbed.spec.experiment import derive_name
 
     document = _read_if_experiment(Path(source))
     if document is not None and "name" in document.value:
         return f"advice-{document.value['name']}"
-    return "-".join(["advice", named_after(Path(source)), *("".join(text.split()) for text in (payload, step) if text)])
+    return "-".join(["advice", derive_name(Path(source)), *("".join(text.split()) for text in (payload, step) if text)])
 
 
 def _read_if_experiment(path: Path) -> Document | None:
     """Read an experiment file, or return None if `path` refers to a network."""
     if path.suffix not in (".yaml", ".yml") or not path.exists():
         return None
-    document = read(path)
+    document = read_yaml(path)
     return document if isinstance(document.value, dict) and "workload" in document.value else None
 
 
-def experiment_in(file: Path) -> Sections | None:
+def read_sections(file: Path) -> Sections | None:
     """Return the sections of an experiment file, or None if `file` refers to a network.
 
     `algorithms` is optional. `programs` and `tune.finalists` are dropped, because programs cannot be simulated and
@@ -155,7 +155,7 @@ def experiment_in(file: Path) -> Sections | None:
     if document is None:
         return None
     padded = dataclasses.replace(document, value={"algorithms": ["allreduce"], **document.value})
-    only_one(read_document(padded, file), file)
+    require_single(read_document(padded, file), file)
     sections = {key: value for key, value in document.value.items() if key not in ("name", "programs")}
     if "tune" in sections:
         sections["tune"] = {key: value for key, value in sections["tune"].items() if key != "finalists"}
@@ -174,13 +174,13 @@ def advise(
     Raises:
         UserError: If the experiment is invalid or no algorithm reaches the target.
     """
-    horizon = {"samples": SAMPLES, **sections["horizon"], "until_target": True}
-    common = {"tune": TUNE, **sections, "horizon": horizon, "seeds": SEEDS[:1]}
+    horizon = {"samples": MAX_SAMPLES, **sections["horizon"], "until_target": True}
+    common = {"tune": DEFAULT_TUNE, **sections, "horizon": horizon, "seeds": SEEDS[:1]}
     untuned = {key: value for key, value in common.items() if key != "tune"}
 
     def compare(
         stage: str, settings: Sections, algorithms: Sequence[Any], fraction: float | None = None
-    ) -> tuple[OneExperiment, list[Entry]]:
+    ) -> tuple[ExperimentComparison, list[Entry]]:
         """Run one stage and return its comparison and the entries that reached the target, fastest first.
 
         If `fraction` is given, the horizon is shortened by that factor.
@@ -189,10 +189,10 @@ def advise(
         sweep = sweep if fraction is None else _shorten_horizon(sweep, fraction)
         sweep = replace(sweep, estimate_scaling=ENGINES[sweep.first.engine].emulated)
         result = run_experiment(sweep, results, options, listener).comparison
-        if not isinstance(result, OneExperiment):
+        if not isinstance(result, ExperimentComparison):
             raise UserError(f"no run of {sweep.name} finished; see {results / sweep.name}")
         entries = {choice.label: _build_entry(choice) for choice in sweep.first.algorithms}
-        return result, [entries[row.algorithm] for row in result.summary.ranked if math.isfinite(row.time.middle)]
+        return result, [entries[row.algorithm] for row in result.summary.ranked if math.isfinite(row.time.value)]
 
     candidates = [entry for entry in names or _list_candidates(untuned, name, folder) if entry != CONTROL]
     try:
@@ -202,13 +202,13 @@ def advise(
     if len(candidates) < 2:
         raise UserError("at least two algorithms are required; add more, or omit --algorithms to compare all")
     log.info("screening %d algorithms on the simulated network", len(candidates))
-    for number, fraction in enumerate(SHARES, 1):
+    for number, fraction in enumerate(HORIZON_FRACTIONS, 1):
         screening, fastest = compare(f"race-{number}", {**untuned, "engine": "sim"}, candidates, fraction)
-        if len(fastest) >= min(BEST, len(candidates)):
+        if len(fastest) >= min(SHORTLIST_SIZE, len(candidates)):
             break
     if not fastest:
         raise UserError(f"no algorithm reaches {screening.summary.goal} within the horizon; increase horizon.time")
-    best = fastest[:BEST]
+    best = fastest[:SHORTLIST_SIZE]
     log.info("tuning the learning rate and local steps of %s", ", ".join(entry["label"] for entry in best))
     variants = [variant for entry in best for variant in _list_variants(entry)]
     _, fastest = compare("steps", {**common, "engine": "sim"}, variants)
@@ -248,10 +248,10 @@ def _build_sweep(sections: Sections, name: str, folder: Path) -> Sweep:
 
 def _list_candidates(common: Sections, name: str, folder: Path) -> list[Any]:
     """Return the built-in and custom algorithms that are valid for the experiment."""
-    from testbed.node.algorithm_loader import algorithm_names
+    from testbed.node.algorithm_loader import list_algorithm_names
 
     custom = [entry for entry in common.get("algorithms", ()) if _is_custom(entry)]
-    entries = [*algorithm_names(), *custom]
+    entries = [*list_algorithm_names(), *custom]
     try:
         _build_sweep({**common, "algorithms": entries}, name, folder)
     except SpecError as error:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.runner.comparison import compare
 from testbed.runner.experiment import Options, run_experiment
-from testbed.runner.loading import read_document, read_experiment, run_command
-from testbed.runner.studies.common import finished, relative_path, write_markdown
+from testbed.runner.loading import format_run_command, read_document, read_experiment
+from testbed.runner.studies.common import require_finished, shorten_path, write_markdown
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import SpecError
 
@@ -28,25 +28,25 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     Raises:
         UserError: If the algorithm or the baseline is invalid, or no run finishes.
     """
-    from testbed.analysis.measures.leaderboard import earlier_times, standings
-    from testbed.node.algorithm_loader import algorithm_names
-    from testbed.spec.experiment import named_after
-    from testbed.spec.parsing.yaml_loader import Document, read
+    from testbed.analysis.measures.leaderboard import compute_standings, read_reference_times
+    from testbed.node.algorithm_loader import list_algorithm_names
+    from testbed.spec.experiment import derive_name
+    from testbed.spec.parsing.yaml_loader import Document, read_yaml
 
     combinations, table = [part.values for part in _read_suite(file).parts], file.with_suffix(".csv")
     if not table.is_file():
         raise UserError(f"{table} does not exist; run {file} and copy its sweep.csv to that path")
     try:
-        baseline = earlier_times(table, combinations)
+        baseline = read_reference_times(table, combinations)
     except ValueError as error:
         raise UserError(f"{table} {error}; run {file} and copy its sweep.csv to that path") from None
-    if algorithm not in algorithm_names() and Path(f"{algorithm}.py").is_file():
+    if algorithm not in list_algorithm_names() and Path(f"{algorithm}.py").is_file():
         algorithm = f"{algorithm}.py"
-    name = f"{named_after(file)}-{named_after(Path(algorithm))}"
+    name = f"{derive_name(file)}-{derive_name(Path(algorithm))}"
     entry = (
         str(Path(algorithm).resolve()) if is_path(algorithm) else algorithm
     )  # otherwise it would be resolved relative to the suite
-    sections = {key: section for key, section in read(file).value.items() if key != "programs"}
+    sections = {key: section for key, section in read_yaml(file).value.items() if key != "programs"}
     try:
         sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [entry]}), file)
     except SpecError as error:  # the other sections are already validated
@@ -54,13 +54,13 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     comparison = run_experiment(sweep, results, options, listener).comparison
     if comparison is None:
         raise UserError(f"no run of {algorithm} finished; see {results / name}")
-    return standings(comparison.swept, baseline)
+    return compute_standings(comparison.swept, baseline)
 
 
 def _read_suite(file: Path, engine: str | None = None) -> Sweep:
     """Read an experiment file, which must have a matrix."""
     sweep = read_experiment(file, engine)
-    if not sweep.swept:
+    if not sweep.has_matrix:
         raise UserError(f"{file} has no matrix; compare its algorithms with: testbed run {file}")
     return sweep
 
@@ -71,15 +71,15 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     Raises:
         UserError: If runs are missing.
     """
-    from testbed.analysis.markdown.atlas import HEAD, atlas_chapters
+    from testbed.analysis.markdown.atlas import TITLE, render_atlas
     from testbed.spec.parsing.encoding import read_text
 
-    suite, display_path = _read_suite(file, engine), relative_path(file)
-    sweep, figure_file = finished(display_path, suite, results, engine)
+    suite, display_path = _read_suite(file, engine), shorten_path(file)
+    sweep, figure_file = require_finished(display_path, suite, results, engine)
     comparison = compare(sweep, results)
     assert comparison is not None
     figure = f"{page.stem}/winners.png"
-    command = run_command(display_path, engine, Path("results"))  # the page always shows the default directory
+    command = format_run_command(display_path, engine, Path("results"))  # the page always shows the default directory
     limits = file.with_suffix(".limits.md")
-    chapters = atlas_chapters(comparison.swept, suite, figure, command, read_text(limits) if limits.is_file() else "")
-    write_markdown(page, HEAD, chapters, {figure: figure_file}, "choose another --output")
+    chapters = render_atlas(comparison.swept, suite, figure, command, read_text(limits) if limits.is_file() else "")
+    write_markdown(page, TITLE, chapters, {figure: figure_file}, "choose another --output")

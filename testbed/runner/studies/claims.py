@@ -10,24 +10,24 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
-from testbed.runner.studies.common import MODEL, relative_path, studied_in, write_markdown
+from testbed.runner.studies.common import SIM_ENGINE, shorten_path, summarise_study, write_markdown
 from testbed.spec.metric import METRICS
-from testbed.spec.parsing.diagnostics import unknown
+from testbed.spec.parsing.diagnostics import format_unknown
 
 if TYPE_CHECKING:
-    from testbed.analysis.markdown.claims import Finding, Studied
+    from testbed.analysis.markdown.claims import Finding, StudySummary
     from testbed.analysis.measures.summary import Summary
-    from testbed.analysis.measures.sweep import Swept
-    from testbed.spec.claim import Claim, Ending
+    from testbed.analysis.measures.sweep import SweepSummary
+    from testbed.spec.claim import Claim, QualityClaim
     from testbed.spec.experiment import Experiment
     from testbed.spec.sweep import Sweep
 
-HEAD = "# Reproduction of published claims\n"
+TITLE = "# Reproduction of published claims\n"
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class Judged:
+class ClaimsResult:
     """Result of evaluating a claims file."""
 
     verdicts: list[str]
@@ -35,14 +35,14 @@ class Judged:
     page: Path
 
 
-def judge_claims(file: Path, results: Path, engine: str | None = None) -> Judged:
+def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> ClaimsResult:
     """Evaluate a claims file and write a Markdown page of the same name to the results directory."""
     from testbed.analysis.markdown import claims as markdown
     from testbed.spec.claim import read_claims
 
     claims, name = read_claims(file), file.stem
     if engine:  # the explanations apply only to the original engine
-        claims, name = claims.unexplained(), f"{name}-{engine}"
+        claims, name = claims.strip_explanations(), f"{name}-{engine}"
     sweeps = {name: read_experiment(file.parent / name, engine) for name in claims.experiments}
     for claim in claims.claims:
         _check_speedup_claim(claim, sweeps[claim.experiment], file)  # before anything is written
@@ -50,39 +50,40 @@ def judge_claims(file: Path, results: Path, engine: str | None = None) -> Judged
         _check_score_claim(score_claim, sweeps[score_claim.experiment], file)
     warnings: list[str] = []
     studies = {
-        path: studied_in(relative_path(file.parent / path), sweep, results, engine, warnings)
+        path: summarise_study(shorten_path(file.parent / path), sweep, results, engine, warnings)
         for path, sweep in sweeps.items()
     }
-    verdicts, parts = [], [f"{markdown.RULE}\n", *(f"Warning: {line}.\n" for line in warnings)]
+    verdicts, parts = [], [f"{markdown.VERDICT_RULE}\n", *(f"Warning: {line}.\n" for line in warnings)]
     outcomes: list[tuple[Claim, list[Finding]]] = []
     for claim in claims.claims:
-        summary = _get_summary(claim, studies[claim.experiment].swept)
+        summary = _get_summary(claim, studies[claim.experiment].sweep)
         _require_finalists((claim.algorithm, *claim.faster_than), summary, claim.experiment, file)
-        findings = markdown.findings(claim, summary)
+        findings = markdown.evaluate_claim(claim, summary)
         outcomes.append((claim, findings))
-        parts += markdown.claim_chapter(claim, findings, summary)
-        verdicts.append(f"{claim.claim}: {', '.join(f'{item.other} {item.verdict}' for item in findings)}")
+        parts += markdown.render_claim(claim, findings, summary)
+        verdicts.append(f"{claim.claim}: {', '.join(f'{item.baseline} {item.verdict}' for item in findings)}")
     for score_claim in claims.endings:
-        summary = studies[score_claim.experiment].swept.parts[0][1]
+        summary = studies[score_claim.experiment].sweep.parts[0][1]
         _require_finalists(score_claim.final, summary, score_claim.experiment, file)
-        parts += markdown.ending_chapter(score_claim, summary)
+        parts += markdown.render_final_scores(score_claim, summary)
         final = {item.algorithm: item.final for item in summary.algorithms}
         labels = [
-            f"{label} {markdown.ending_verdict(score, final[label])}" for label, score in score_claim.final.items()
+            f"{label} {markdown.evaluate_final_score(score, final[label])}"
+            for label, score in score_claim.final.items()
         ]
         verdicts.append(f"{score_claim.claim}: {', '.join(labels)}")
     for study in claims.studies:
-        parts += markdown.study_chapter(study, studies[study.experiment])
-    parts += markdown.ranking_chapter([] if engine else _pair_with_simulated(studies, file.parent, results))
-    featured = {studies[study.experiment].swept.name for study in claims.studies}
-    parts += markdown.experiments_chapter(list(studies.values()), featured, name)
+        parts += markdown.render_study(study, studies[study.experiment])
+    parts += markdown.render_rank_agreement([] if engine else _pair_with_simulated(studies, file.parent, results))
+    featured = {studies[study.experiment].sweep.name for study in claims.studies}
+    parts += markdown.render_experiments(list(studies.values()), featured, name)
     page = results / f"{name}.md"
-    figures = {item.beside(page.stem): item.figure for item in studies.values()}
-    overview = markdown.overview(claims.summary, outcomes)
-    write_markdown(page, HEAD, [*overview, *parts], figures, "rename the claims file")
+    figures = {item.get_figure_name(page.stem): item.figure for item in studies.values()}
+    overview = markdown.render_overview(claims.summary, outcomes)
+    write_markdown(page, TITLE, [*overview, *parts], figures, "rename the claims file")
     for line in warnings:
         log.warning(line)
-    return Judged(verdicts, page)
+    return ClaimsResult(verdicts, page)
 
 
 def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
@@ -96,13 +97,13 @@ def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
     _require_labels((claim.algorithm, *claim.faster_than), match.experiment, claim.experiment, file)
 
 
-def _check_score_claim(score_claim: Ending, sweep: Sweep, file: Path) -> None:
+def _check_score_claim(score_claim: QualityClaim, sweep: Sweep, file: Path) -> None:
     """Check that a final-score claim has valid scores and refers to algorithms of a single experiment."""
-    if sweep.swept:
+    if sweep.has_matrix:
         raise UserError(f"{file}: {score_claim.experiment} has a matrix; use an experiment without one")
     metric = METRICS[sweep.first.horizon.target[0]]
     lowest, highest = min(score_claim.final.values()), max(score_claim.final.values())
-    if metric.rises and highest > 1:
+    if metric.higher_is_better and highest > 1:
         raise UserError(f'{file}: accuracy must be at most 1, got {highest:g}; use e.g. "{min(highest, 100):g}%"')
     if metric.name == "perplexity" and lowest < 1:
         raise UserError(
@@ -116,7 +117,7 @@ def _require_labels(required: Iterable[str], experiment: Experiment, name: str, 
     labels = [choice.label for choice in experiment.algorithms]
     for label in required:
         if label not in labels:
-            raise UserError(f"{file}: {unknown(label, f'an algorithm of {name}', labels)}")
+            raise UserError(f"{file}: {format_unknown(label, f'an algorithm of {name}', labels)}")
 
 
 def _require_finalists(required: Iterable[str], summary: Summary, name: str, file: Path) -> None:
@@ -126,21 +127,23 @@ def _require_finalists(required: Iterable[str], summary: Summary, name: str, fil
             raise UserError(f"{file}: {label} was eliminated during tuning in {name}; remove tune.finalists")
 
 
-def _get_summary(claim: Claim, swept: Swept) -> Summary:
+def _get_summary(claim: Claim, swept: SweepSummary) -> Summary:
     return next(summary for values, summary in swept.parts if claim.matches(values))
 
 
-def _pair_with_simulated(studies: dict[str, Studied], folder: Path, results: Path) -> list[tuple[Studied, Studied]]:
+def _pair_with_simulated(
+    studies: dict[str, StudySummary], folder: Path, results: Path
+) -> list[tuple[StudySummary, StudySummary]]:
     """Pair each experiment with its simulated version, if that was run too."""
     pairs = []
     for name, reference in studies.items():
         try:
-            sweep = read_experiment(folder / name, MODEL)
+            sweep = read_experiment(folder / name, SIM_ENGINE)
         except UserError:  # unsupported by the sim engine
             continue
-        if reference.engine != MODEL and (results / sweep.name).is_dir():
+        if reference.engine != SIM_ENGINE and (results / sweep.name).is_dir():
             try:
-                pairs.append((reference, studied_in(relative_path(folder / name), sweep, results, MODEL, [])))
+                pairs.append((reference, summarise_study(shorten_path(folder / name), sweep, results, SIM_ENGINE, [])))
             except UserError as error:  # this comparison is optional
-                log.warning("not compared with the %s engine: %s", MODEL, error)
+                log.warning("not compared with the %s engine: %s", SIM_ENGINE, error)
     return pairs

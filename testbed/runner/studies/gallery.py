@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
-from testbed.runner.studies.common import MODEL, relative_path, studied_in, write_markdown
+from testbed.runner.studies.common import SIM_ENGINE, shorten_path, summarise_study, write_markdown
 
 if TYPE_CHECKING:
-    from testbed.analysis.markdown.claims import Studied
+    from testbed.analysis.markdown.claims import StudySummary
 
-HEAD = "# Gallery\n"
+TITLE = "# Gallery\n"
 INTRODUCTION = """\
 Each section states a question and its result. Times are medians, with the range over seeds in parentheses (a 95%
 confidence interval with six or more seeds). Brackets give the 95% confidence interval of the speedup, unless noted
@@ -32,7 +32,7 @@ def write_gallery(files: Sequence[Path], results: Path, page: Path, engine: str 
     Raises:
         UserError: If an experiment has no complete results.
     """
-    from testbed.analysis.markdown.gallery import gallery_chapter
+    from testbed.analysis.markdown.gallery import render_gallery_section
 
     figures: dict[str, Path] = {}
     sections = _read_sections(page)
@@ -42,28 +42,28 @@ def write_gallery(files: Sequence[Path], results: Path, page: Path, engine: str 
         if figure in figures:
             raise UserError(f"{file}: another file has the same name; rename one of them")
         figures[figure] = study.figure
-        sections[file.stem] = gallery_chapter(study, file.stem, _read_description(file), figure)
-    write_markdown(page, HEAD, [INTRODUCTION, *sections.values()], figures, "choose another --output")
+        sections[file.stem] = render_gallery_section(study, file.stem, _read_description(file), figure)
+    write_markdown(page, TITLE, [INTRODUCTION, *sections.values()], figures, "choose another --output")
 
 
 def _read_sections(page: Path) -> dict[str, str]:
     """Return the sections of an existing gallery page by experiment name."""
     text = page.read_text() if page.is_file() else ""
-    pieces = re.split(r"^## (.+)\n", text, flags=re.MULTILINE)[1:] if text.startswith(HEAD) else []
+    pieces = re.split(r"^## (.+)\n", text, flags=re.MULTILINE)[1:] if text.startswith(TITLE) else []
     return {name: f"## {name}\n{body.rstrip()}\n" for name, body in zip(pieces[::2], pieces[1::2], strict=True)}
 
 
-def _load_study(file: Path, results: Path, engine: str | None) -> Studied:
+def _load_study(file: Path, results: Path, engine: str | None) -> StudySummary:
     sweep = read_experiment(file, engine)
     try:
-        return studied_in(relative_path(file), sweep, results, engine, [])
+        return summarise_study(shorten_path(file), sweep, results, engine, [])
     except UserError:
         if engine or any(run.algorithm.programs for run in sweep.runs):  # programs cannot be simulated
             raise
-        simulated = read_experiment(file, MODEL)
+        simulated = read_experiment(file, SIM_ENGINE)
         if simulated.name == sweep.name or not (results / simulated.name).is_dir():
             raise
-        return studied_in(relative_path(file), simulated, results, MODEL, [])
+        return summarise_study(shorten_path(file), simulated, results, SIM_ENGINE, [])
 
 
 def _read_description(file: Path) -> str:

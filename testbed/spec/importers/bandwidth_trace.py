@@ -17,11 +17,11 @@ from pathlib import Path
 from testbed.spec.importers.mahimahi import read_mahimahi
 from testbed.spec.parsing.csv_table import Table, read_table
 from testbed.spec.parsing.diagnostics import value_error
-from testbed.spec.parsing.encoding import refused
+from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.locale_numbers import is_number
-from testbed.spec.parsing.units import DURATION, RATE, parse
+from testbed.spec.parsing.units import DURATION, RATE, parse_quantity
 
-SHORTEST = 1e-3
+MIN_DURATION = 1e-3
 """Minimum trace duration in seconds. Traces loop, so a shorter one would flood the run with link changes."""
 HEADER = '"time_s,mbit_per_s"'
 _TIMESTAMP_RANGES = {1.0: (1e11, 1e14, "time_ms"), 1e-3: (1e9, 4e9, "time_s")}
@@ -42,7 +42,7 @@ def read_trace(path: Path) -> Steps:
     """
     table = read_table(path)
     if not table.rows:
-        raise refused(path, None, f"file is empty; expected a header such as {HEADER}.")
+        raise file_error(path, None, f"file is empty; expected a header such as {HEADER}.")
     first = table.rows[0].cells
     if len(first) == 1 and is_number(first[0]) and "," not in first[0]:  # "0,12" is a CSV row with no header
         return read_mahimahi(table)
@@ -51,7 +51,7 @@ def read_trace(path: Path) -> Steps:
 
 def _read_rates(table: Table) -> Steps:
     """Parse a table of increasing times and the bandwidth that takes effect at each."""
-    (time_col, time_unit), (rate_col, rate_unit) = table.column(DURATION, HEADER), table.column(RATE, HEADER)
+    (time_col, time_unit), (rate_col, rate_unit) = table.find_column(DURATION, HEADER), table.find_column(RATE, HEADER)
     times: list[Decimal] = []
     rates: list[float] = []
     for row in table.body:
@@ -61,23 +61,23 @@ def _read_rates(table: Table) -> Steps:
             if rate or row is not table.body[-1]:
                 rates.append(_parse_rate(table, rate, rate_unit))
         except ValueError as error:
-            raise refused(table.path, row.line, str(error)) from None
+            raise file_error(table.path, row.line, str(error)) from None
     if len(times) == len(rates) > 1:
         times.append(times[-1] + times[-1] - times[-2])
-    seconds = [parse(f"{time - times[0]} {time_unit}", DURATION) for time in times]
+    seconds = [parse_quantity(f"{time - times[0]} {time_unit}", DURATION) for time in times]
     if problem := _check_trace(seconds, rates):
-        raise refused(table.path, table.rows[-1].line, f"invalid trace: {problem}.")
+        raise file_error(table.path, table.rows[-1].line, f"invalid trace: {problem}.")
     return tuple(zip(seconds, [*rates, 0.0], strict=True))
 
 
 def _parse_time(table: Table, cell: str, unit: str, previous: Sequence[Decimal]) -> Decimal:
     """Parse a timestamp in the column's unit and check that it follows the previous ones."""
-    time, cell_unit = table.with_unit(cell, unit)
+    time, cell_unit = table.split_unit(cell, unit)
     if cell_unit != unit:
         raise value_error(f"a time in the column's unit ({unit})", cell)
     if previous and time <= previous[-1]:
         raise ValueError(f"times must be strictly increasing, got {cell} after {previous[-1]}.")
-    low, high, heading = _TIMESTAMP_RANGES.get(parse(f"1 {unit}", DURATION), (math.inf, math.inf, ""))
+    low, high, heading = _TIMESTAMP_RANGES.get(parse_quantity(f"1 {unit}", DURATION), (math.inf, math.inf, ""))
     if low < time < high:
         raise ValueError(f'{cell} looks like a Unix timestamp, but not in {unit}; use "{heading}" or start at 0.')
     return time
@@ -87,8 +87,8 @@ def _parse_rate(table: Table, cell: str, unit: str) -> float:
     """Parse a bandwidth in bit/s, allowing 0 for an outage."""
     if not cell:
         raise ValueError("missing bandwidth; use 0 for an outage.")
-    number, unit = table.with_unit(cell, unit)
-    return parse(f"{number} {unit}", RATE) if number else 0.0
+    number, unit = table.split_unit(cell, unit)
+    return parse_quantity(f"{number} {unit}", RATE) if number else 0.0
 
 
 def _check_trace(seconds: Sequence[float], rates: Sequence[float]) -> str:
@@ -97,4 +97,4 @@ def _check_trace(seconds: Sequence[float], rates: Sequence[float]) -> str:
         return "at least two rows are required; the last may omit the bandwidth to mark the end"
     if not any(rates):
         return "the bandwidth is always 0; for a permanent outage, use an event with cut: true"
-    return "" if seconds[-1] >= SHORTEST else f"the duration must be at least {SHORTEST:g} s"
+    return "" if seconds[-1] >= MIN_DURATION else f"the duration must be at least {MIN_DURATION:g} s"

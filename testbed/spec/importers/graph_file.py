@@ -16,11 +16,11 @@ from topohub.graph import haversine
 
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
-from testbed.spec.importers.site_names import numbered, other_names, site_name_fault, tidy
+from testbed.spec.importers.site_names import build_aliases, check_site_name, clean_name, make_unique
 from testbed.spec.importers.topohub import SECONDS_PER_KM
-from testbed.spec.parsing.diagnostics import SpecError, shown
-from testbed.spec.parsing.encoding import read_text, refused
-from testbed.spec.parsing.units import RATE, parse
+from testbed.spec.parsing.diagnostics import SpecError, quote
+from testbed.spec.parsing.encoding import file_error, read_text
+from testbed.spec.parsing.units import RATE, parse_quantity
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -37,7 +37,7 @@ Rates: TypeAlias = dict[tuple[Hashable, Hashable], float | None]
 """Bandwidth in bit/s by (source, target); None if unspecified."""
 
 
-def from_graph_file(path: Path) -> Backbone:
+def load_graph(path: Path) -> Backbone:
     """Load the sites that have coordinates, and the links between them.
 
     Raises:
@@ -53,19 +53,19 @@ def from_graph_file(path: Path) -> Backbone:
     missing = [key for key in nodes if key not in coords and not _has(nodes[key], "hyperedge", "1")]
     if transit := [k for k in missing if not _has(nodes[k], "internal", "0") and _is_transit(k, coords, rates)]:
         problem = f"cannot compute link delays: no coordinates for {_format_nodes(transit, nodes)}"
-        raise refused(path, None, f"{problem}; add a longitude and latitude or remove the node and its links.")
+        raise file_error(path, None, f"{problem}; add a longitude and latitude or remove the node and its links.")
     rates = {(a, b): rate for (a, b), rate in rates.items() if a in coords and b in coords}
     _check_connected(path, coords, rates, nodes)
     labels = [_get_name(key, nodes[key]) for key in coords]
-    names = dict(zip(coords, numbered(labels), strict=True))
-    for problem in filter(None, map(site_name_fault, names.values())):
-        raise refused(path, None, problem)
+    names = dict(zip(coords, make_unique(labels), strict=True))
+    for problem in filter(None, map(check_site_name, names.values())):
+        raise file_error(path, None, problem)
     return Backbone(
         path.stem,
         tuple(names.values()),
         _build_links(rates, coords, names),
         {names[key]: position for key, position in coords.items()},
-        others=other_names(labels, list(names.values())),
+        aliases=build_aliases(labels, list(names.values())),
         note=f"{path.name} without {_format_nodes(missing, nodes)}: no coordinates" if missing else "",
     )
 
@@ -80,15 +80,15 @@ def _read(path: Path) -> nx.Graph[Any]:
         # The Zoo's files have parallel links without declaring a multigraph.
         text = re.sub(r"(^|\s)graph\s*\[", r"\1graph [ multigraph 1 ", read_text(path), count=1)
         if not text.isprintable() and re.search("[\udc80-\udcff]", text):
-            raise refused(path, None, "unknown encoding; save the file as UTF-8.")
+            raise file_error(path, None, "unknown encoding; save the file as UTF-8.")
         return nx.parse_gml(text.split("\n"), label="id")
     except SpecError:
         raise
     except OSError as error:
-        raise refused(path, None, f"cannot read file: {error.strerror or error}.") from None
+        raise file_error(path, None, f"cannot read file: {error.strerror or error}.") from None
     except (nx.NetworkXError, ParseError, ValueError, KeyError, TypeError, AttributeError) as error:
         kind = "GraphML" if path.suffix.lower() == ".graphml" else "GML"
-        raise refused(path, None, f"invalid {kind}: {error}.") from None
+        raise file_error(path, None, f"invalid {kind}: {error}.") from None
 
 
 def _has(node: Node, key: str, value: str) -> bool:
@@ -125,7 +125,7 @@ def _add_link(rates: Rates, a: Hashable, b: Hashable, rate: float | None) -> Non
 def _parse_rate(edge: Mapping[str, Any]) -> float | None:
     try:
         raw = float(edge.get("LinkSpeedRaw", 0))
-        return raw if raw > 0 else parse(str(edge.get("LinkLabel", "")), RATE)
+        return raw if raw > 0 else parse_quantity(str(edge.get("LinkLabel", "")), RATE)
     except ValueError:
         return None
 
@@ -150,7 +150,7 @@ def _is_transit(node: Hashable, coords: Mapping[Hashable, Any], rates: Rates) ->
 def _check_connected(path: Path, coords: Mapping[Hashable, Any], rates: Rates, nodes: Mapping[Hashable, Node]) -> None:
     """Raise `SpecError` unless the sites form a connected graph with at least two nodes."""
     if len(coords) < 2:
-        raise refused(path, None, f"expected at least two nodes with a longitude and latitude, got {len(coords)}.")
+        raise file_error(path, None, f"expected at least two nodes with a longitude and latitude, got {len(coords)}.")
     import networkx as nx
 
     graph: nx.Graph[Any] = nx.Graph()
@@ -159,8 +159,8 @@ def _check_connected(path: Path, coords: Mapping[Hashable, Any], rates: Rates, n
     largest, *others = sorted(nx.connected_components(graph), key=len, reverse=True)
     if others:
         unreachable = [key for key in coords if key not in largest]
-        problem = f"no path from {shown(_get_name(next(iter(largest)), nodes[next(iter(largest))]))} to"
-        raise refused(path, None, f"{problem} {_format_nodes(unreachable, nodes)}; add a link or remove the node.")
+        problem = f"no path from {quote(_get_name(next(iter(largest)), nodes[next(iter(largest))]))} to"
+        raise file_error(path, None, f"{problem} {_format_nodes(unreachable, nodes)}; add a link or remove the node.")
 
 
 def _build_links(
@@ -176,11 +176,11 @@ def _build_links(
 
 
 def _get_name(key: Hashable, node: Node) -> str:
-    name = tidy(str(node.get("label", "")))
+    name = clean_name(str(node.get("label", "")))
     return f"site{key}" if name in _EMPTY_LABELS else name
 
 
 def _format_nodes(keys: list[Hashable], nodes: Mapping[Hashable, Node]) -> str:
     """Format an abbreviated node list, such as `"GEANT" (node 5), "VIX" (node 9) and 3 more`."""
-    names = [f"{shown(_get_name(key, nodes[key]))} (node {key})" for key in keys[:_MAX_LISTED]]
+    names = [f"{quote(_get_name(key, nodes[key]))} (node {key})" for key in keys[:_MAX_LISTED]]
     return ", ".join(names) + (f" and {len(keys) - _MAX_LISTED} more" if len(keys) > _MAX_LISTED else "")

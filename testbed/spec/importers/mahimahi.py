@@ -16,16 +16,16 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from testbed.spec.parsing.csv_table import Table
-from testbed.spec.parsing.diagnostics import format_expected, shown
-from testbed.spec.parsing.encoding import refused
+from testbed.spec.parsing.diagnostics import format_expected, quote
+from testbed.spec.parsing.encoding import file_error
 
-BITS = 8 * 1500
+PACKET_BITS = 8 * 1500
 """Bits per delivery opportunity."""
-CLOSE = 100
+TOLERANCE_MS = 100
 """Maximum timing error of a packet."""
-OUTAGE = 1000
+OUTAGE_MS = 1000
 """Gap length above which the link is considered down."""
-MOST_DIGITS = 9
+MAX_DIGITS = 9
 """Maximum number of digits in a timestamp (about eleven days)."""
 
 
@@ -38,18 +38,18 @@ def read_mahimahi(table: Table) -> tuple[tuple[float, float], ...]:
     times = [0]
     for line, (cell,) in table.rows:
         if not cell.isdecimal():
-            raise refused(table.path, line, format_expected("a Mahimahi timestamp in integer milliseconds", cell))
-        if len(cell) > MOST_DIGITS:
-            raise refused(table.path, line, f"{shown(cell)} ms exceeds the limit of eleven days; shorten the trace.")
+            raise file_error(table.path, line, format_expected("a Mahimahi timestamp in integer milliseconds", cell))
+        if len(cell) > MAX_DIGITS:
+            raise file_error(table.path, line, f"{quote(cell)} ms exceeds the limit of eleven days; shorten the trace.")
         if int(cell) < times[-1]:
-            raise refused(table.path, line, f"{cell} ms comes after {times[-1]} ms; sort the lines by time.")
+            raise file_error(table.path, line, f"{cell} ms comes after {times[-1]} ms; sort the lines by time.")
         times.append(int(cell))
     if not times[-1]:
-        raise refused(table.path, table.rows[-1].line, "invalid trace: the last timestamp must be greater than 0.")
-    return rates(times[1:])
+        raise file_error(table.path, table.rows[-1].line, "invalid trace: the last timestamp must be greater than 0.")
+    return fit_rates(times[1:])
 
 
-def rates(times: Sequence[int]) -> tuple[tuple[float, float], ...]:
+def fit_rates(times: Sequence[int]) -> tuple[tuple[float, float], ...]:
     """Fit a piecewise-constant bandwidth that delivers exactly as many packets as the trace.
 
     Args:
@@ -63,7 +63,7 @@ def rates(times: Sequence[int]) -> tuple[tuple[float, float], ...]:
     times = [*times[first:], *[end] * first]  # time 0 coincides with the end of the previous loop
     steps, start = [], 0.0
     for stop, packets in [(end, len(times))] if _is_uniform(times, 0, end) else _split_intervals(times):
-        steps.append((start / 1000, packets * BITS * 1000 / (stop - start)))
+        steps.append((start / 1000, packets * PACKET_BITS * 1000 / (stop - start)))
         start = stop
     return (*steps, (end / 1000, 0.0))
 
@@ -72,10 +72,12 @@ def _split_intervals(times: Sequence[int]) -> Iterator[tuple[float, int]]:
     """Yield the end time and packet count of each interval."""
     start, first = 0, 0
     for index, (previous, time) in enumerate(pairwise([0, *times])):
-        if time - previous > OUTAGE:
+        if time - previous > OUTAGE_MS:
             yield from _bisect_interval(times[first:index], start, previous)
             after = bisect_right(times, time)
-            lead = min(CLOSE, times[after] - time) if after < len(times) else CLOSE  # reuse the next packet gap
+            lead = (
+                min(TOLERANCE_MS, times[after] - time) if after < len(times) else TOLERANCE_MS
+            )  # reuse the next packet gap
             start, first = time - lead, index
             yield start, 0
     yield from _bisect_interval(times[first:], start, times[-1])
@@ -96,4 +98,4 @@ def _bisect_interval(times: Sequence[int], start: float, end: float) -> Iterator
 def _is_uniform(times: Sequence[int], start: float, end: float) -> bool:
     """Return whether all `times` are within the tolerance of an even spacing over the interval."""
     gap = (end - start) / max(1, len(times))
-    return all(abs(start + index * gap - time) <= CLOSE for index, time in enumerate(times, 1))
+    return all(abs(start + index * gap - time) <= TOLERANCE_MS for index, time in enumerate(times, 1))

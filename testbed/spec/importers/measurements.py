@@ -21,15 +21,15 @@ from typing import TypeAlias
 
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
-from testbed.spec.importers.site_names import other_names, site_name_fault, tidy
-from testbed.spec.parsing.csv_header import Heading, heading
+from testbed.spec.importers.site_names import build_aliases, check_site_name, clean_name
+from testbed.spec.parsing.csv_header import Heading, parse_heading
 from testbed.spec.parsing.csv_table import Table, read_table
-from testbed.spec.parsing.diagnostics import Fault, SpecError, format_expected, shown
-from testbed.spec.parsing.encoding import refused
+from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, format_expected, quote
+from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.units import DURATION, RATE
 
 HEADER = '"a,b,rtt_ms,gbit_per_s" for an edge list or "one_way_ms,paris,tokyo" for a square matrix'
-EITHER = '"rtt_ms" (round trip) or "one_way_ms"'
+DELAY_HEADINGS = '"rtt_ms" (round trip) or "one_way_ms"'
 _ROUND_TRIP, _ONE_WAY = re.compile(r"\brtt|\bping|\bround.?trip"), re.compile(r"\bowd\b|\bone.?way")
 _FROM = {"a", "from", "source", "src", "origin", "start"}
 _TO = {"b", "to", "target", "destination", "dst", "dest", "end"}
@@ -37,7 +37,7 @@ _IGNORED = {Heading(name, "") for name in ("date", "time", "timestamp", "id", "n
 _UNSUPPORTED = re.compile(r"loss|jitter|queue|dev\b")
 _RATE = re.compile(r"\brate|bandwidth|throughput|goodput|capacity|speed")
 
-Refuse: TypeAlias = Callable[[int, str], None]
+Reporter: TypeAlias = Callable[[int, str], None]
 """Callback that records an error message for a line."""
 
 
@@ -54,11 +54,11 @@ class Direction:
 
 Directions: TypeAlias = dict[tuple[str, str], Direction]
 """Measurements by (source, target)."""
-Measured: TypeAlias = tuple[tuple[str, ...], Directions]
+Measurements: TypeAlias = tuple[tuple[str, ...], Directions]
 """Site names and their pairwise measurements."""
 
 
-def from_measurements(path: Path) -> Backbone:
+def load_measurements(path: Path) -> Backbone:
     """Load a full mesh of sites from a table.
 
     Raises:
@@ -66,27 +66,27 @@ def from_measurements(path: Path) -> Backbone:
     """
     table = read_table(path)
     if not table.rows:
-        raise refused(path, None, f"file is empty; expected a header such as {HEADER}.")
-    errors: list[Fault] = []
+        raise file_error(path, None, f"file is empty; expected a header such as {HEADER}.")
+    errors: list[Diagnostic] = []
 
     def report(line: int, message: str) -> None:
-        errors.append(Fault(str(path), line, (), message))
+        errors.append(Diagnostic(str(path), line, (), message))
 
     header = table.rows[0]
     sites, directions = (_parse_square if _is_square(table) else _parse_pairs)(table, report)
     if not errors and 2 in map(_count_trips, header.cells):
         for (a, b), direction in directions.items():
             if not direction.delay and (b, a) in directions and directions[b, a].delay:
-                report(direction.line, f"RTT from {shown(a)} to {shown(b)} is 0, but the reverse RTT is not.")
+                report(direction.line, f"RTT from {quote(a)} to {quote(b)} is 0, but the reverse RTT is not.")
     if not errors and len(sites) < 2:
         report(header.line, f"expected at least two sites, got {len(sites)}.")
-    for problem in filter(None, map(site_name_fault, sites)):
+    for problem in filter(None, map(check_site_name, sites)):
         report(header.line, problem)
     if errors:
         raise SpecError(errors)
     # Measurements describe direct paths, so use them even if a detour has lower latency.
-    aliases = other_names(sites, sites)
-    return Backbone(path.stem, sites, tuple(_build_links(directions)), routes="fewest-links", others=aliases)
+    aliases = build_aliases(sites, sites)
+    return Backbone(path.stem, sites, tuple(_build_links(directions)), routes="fewest-links", aliases=aliases)
 
 
 def _build_links(directions: Directions) -> Iterator[Link]:
@@ -99,7 +99,7 @@ def _build_links(directions: Directions) -> Iterator[Link]:
 
 def _count_trips(cell: str) -> int:
     """Return 2 for an RTT heading, 1 for a one-way delay heading and 0 otherwise."""
-    name = heading(cell).name
+    name = parse_heading(cell).name
     return 2 if _ROUND_TRIP.search(name) else 1 if _ONE_WAY.search(name) else 0
 
 
@@ -114,7 +114,7 @@ def _is_square(table: Table) -> bool:
     return bool(_count_trips(first)) and not (labels and all(label[:1].isdigit() for label in labels))
 
 
-def _parse_pairs(table: Table, report: Refuse) -> Measured:
+def _parse_pairs(table: Table, report: Reporter) -> Measurements:
     """Parse an edge list with two sites, a delay and an optional bandwidth per row."""
     header = table.rows[0]
     columns = _find_columns(table, report)
@@ -124,7 +124,7 @@ def _parse_pairs(table: Table, report: Refuse) -> Measured:
     names: dict[str, str] = {}
     directions: Directions = {}
     for row in table.body:
-        a, b = (tidy(row.cells[column]) for column in (source, target))
+        a, b = (clean_name(row.cells[column]) for column in (source, target))
         if not a or not b:
             report(row.line, "missing site name; expected two per row.")
             continue
@@ -133,38 +133,42 @@ def _parse_pairs(table: Table, report: Refuse) -> Measured:
         if a == b:
             continue  # ignore intra-site measurements
         if (a, b) in directions:
-            report(row.line, f"duplicate pair {shown(a)}, {shown(b)}, first defined on line {directions[a, b].line}.")
+            report(row.line, f"duplicate pair {quote(a)}, {quote(b)}, first defined on line {directions[a, b].line}.")
         directions[a, b] = Direction(row.line, 0.0)
         try:
             latency = _parse_delay(table, row.cells[delay], header.cells[delay])
-            bps = None if rate is None else table.quantity(row.cells[rate], heading(header.cells[rate]).unit, RATE)
+            bps = (
+                None
+                if rate is None
+                else table.parse_cell(row.cells[rate], parse_heading(header.cells[rate]).unit, RATE)
+            )
             directions[a, b] = Direction(row.line, latency, bps)
         except ValueError as error:
             report(row.line, str(error))
     for a, b in combinations(names.values(), 2):
         if (a, b) not in directions and (b, a) not in directions:
-            report(table.body[-1].line, f"missing row for the pair {shown(a)}, {shown(b)}.")
+            report(table.body[-1].line, f"missing row for the pair {quote(a)}, {quote(b)}.")
     return tuple(names.values()), directions
 
 
-def _find_columns(table: Table, report: Refuse) -> tuple[int, int, int, int | None] | None:
+def _find_columns(table: Table, report: Reporter) -> tuple[int, int, int, int | None] | None:
     """Return the source, target, delay and optional bandwidth column indices, or None for an invalid header."""
     header = table.rows[0]
-    headings = {i: heading(cell) for i, cell in enumerate(header.cells) if cell}
+    headings = {i: parse_heading(cell) for i, cell in enumerate(header.cells) if cell}
     delays = [i for i in headings if _count_trips(header.cells[i])]
     rates = [i for i in headings if i not in delays and _is_rate(headings[i])]
     others = [i for i in headings if i not in delays + rates and headings[i] not in _IGNORED]
     if unsupported := [header.cells[i] for i in others if _UNSUPPORTED.search(headings[i].name)]:
-        report(header.line, f"{shown(unsupported[0])} is not supported in a table; remove the column.")
+        report(header.line, f"{quote(unsupported[0])} is not supported in a table; remove the column.")
         return None
     sites = _find_site_columns({i: headings[i].name for i in others}, min(delays + rates, default=0))
     if len(sites) == 2 and len(delays) == 1 and len(rates) <= 1:
         return sites[0], sites[1], delays[0], rates[0] if rates else None
     durations = [header.cells[i] for i in others if headings[i].unit in DURATION.units]
     if not delays and durations:
-        report(header.line, f"ambiguous delay column {shown(durations[0])}; use {EITHER}.")
+        report(header.line, f"ambiguous delay column {quote(durations[0])}; use {DELAY_HEADINGS}.")
     else:
-        report(header.line, f"invalid header {shown(','.join(header.cells))}; use {HEADER}.")
+        report(header.line, f"invalid header {quote(','.join(header.cells))}; use {HEADER}.")
     return None
 
 
@@ -182,28 +186,28 @@ def _find_site_columns(names: Mapping[int, str], first_numeric: int) -> list[int
     return [] if sources or targets else [i for i in names if i < first_numeric]
 
 
-def _parse_square(table: Table, report: Refuse) -> Measured:
+def _parse_square(table: Table, report: Reporter) -> Measurements:
     """Parse a square matrix of delays from each row's site to each column's site."""
     header = table.rows[0]
     if not _count_trips(header.cells[0]):
-        report(header.line, format_expected(f"{EITHER} in the first cell", header.cells[0]))
+        report(header.line, format_expected(f"{DELAY_HEADINGS} in the first cell", header.cells[0]))
         return (), {}
-    columns = [tidy(cell) for cell in header.cells[1:]]
+    columns = [clean_name(cell) for cell in header.cells[1:]]
     if "" in columns:
         report(header.line, "missing site name in the header.")
     names: dict[str, str] = {}
     for site in columns:
         if site.casefold() in names:
-            report(header.line, f"duplicate column {shown(site)}.")
+            report(header.line, f"duplicate column {quote(site)}.")
         names[site.casefold()] = site
     lines: dict[str, int] = {}
     directions: Directions = {}
     for row in table.body:
-        label = tidy(row.cells[0])
+        label = clean_name(row.cells[0])
         site = names.get(label.casefold(), "")
         if not site or site in lines:
             problem = f"is already defined on line {lines[site]}" if site else "has no matching column"
-            report(row.line, f"row {shown(label)} {problem}; expected one row per column.")
+            report(row.line, f"row {quote(label)} {problem}; expected one row per column.")
             continue
         lines[site] = row.line
         for other, cell in zip(columns, row.cells[1:], strict=True):
@@ -211,15 +215,15 @@ def _parse_square(table: Table, report: Refuse) -> Measured:
                 if cell and other != site:
                     directions[site, other] = Direction(row.line, _parse_delay(table, cell, header.cells[0]))
             except ValueError as error:
-                report(row.line, f"column {shown(other)}: {error}")
+                report(row.line, f"column {quote(other)}: {error}")
                 directions[site, other] = Direction(row.line, 0.0)
     if missing := [site for site in columns if site not in lines]:
-        report(table.rows[-1].line, f"missing row for {shown(missing[0])}.")
+        report(table.rows[-1].line, f"missing row for {quote(missing[0])}.")
     return tuple(columns), _check_cells(directions, tuple(columns), lines, report)
 
 
 def _check_cells(
-    directions: Directions, sites: tuple[str, ...], lines: Mapping[str, int], report: Refuse
+    directions: Directions, sites: tuple[str, ...], lines: Mapping[str, int], report: Reporter
 ) -> Directions:
     """Check a matrix for missing cells. For a triangular matrix, drop the empty or zero half instead."""
 
@@ -231,13 +235,13 @@ def _check_cells(
         return {pair: direction for pair, direction in directions.items() if direction.delay}
     for a, b in permutations(sites, 2):
         if (a, b) not in directions and a in lines:
-            report(lines[a], f"column {shown(b)}: missing delay.")
+            report(lines[a], f"column {quote(b)}: missing delay.")
     return directions
 
 
 def _parse_delay(table: Table, cell: str, header: str) -> float:
     """Parse a cell as a one-way delay in seconds."""
-    return table.quantity(cell, heading(header).unit, DURATION) / _count_trips(header)
+    return table.parse_cell(cell, parse_heading(header).unit, DURATION) / _count_trips(header)
 
 
 def _is_rate(header: Heading) -> bool:

@@ -10,35 +10,35 @@ import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from testbed.spec.parsing.diagnostics import shown
+from testbed.spec.parsing.diagnostics import quote
 
-LONGEST_SITE = 100
+MAX_SITE_NAME = 100
 """Maximum length of a site name. Real names have up to 60 characters; far longer ones indicate a parsing error."""
 _LEGACY_LENGTH = 10
 _RESERVED_NAME = re.compile(r"server|w\d+")
 _REGION = re.compile(r".*-(?:north|south|east|west|central)-\d+")
 
 
-def tidy(label: str) -> str:
+def clean_name(label: str) -> str:
     """Normalise a name: composed letters, single spaces, no control or format characters."""
     visible = "".join(char for char in label if char.isspace() or unicodedata.category(char) not in ("Cc", "Cf"))
     return unicodedata.normalize("NFC", " ".join(visible.split()))
 
 
-def site_name_fault(name: str) -> str:
+def check_site_name(name: str) -> str:
     """Return an error message if `name` is not a valid site name, or an empty string."""
     if not name:
         return "site names must not be empty."
-    if name != tidy(name):
-        return f"invalid site name {shown(name)}: extra spaces or invisible characters; use {shown(tidy(name))}."
+    if name != clean_name(name):
+        return f"invalid site name {quote(name)}: extra spaces or invisible characters; use {quote(clean_name(name))}."
     if ">" in name:
-        return f'invalid site name {shown(name)}: ">" is reserved for link directions in results.'
-    if len(name) > LONGEST_SITE:
-        return f"site name {shown(name)} has {len(name)} characters; the maximum is {LONGEST_SITE}."
+        return f'invalid site name {quote(name)}: ">" is reserved for link directions in results.'
+    if len(name) > MAX_SITE_NAME:
+        return f"site name {quote(name)} has {len(name)} characters; the maximum is {MAX_SITE_NAME}."
     return ""
 
 
-def numbered(labels: Sequence[str]) -> tuple[str, ...]:
+def make_unique(labels: Sequence[str]) -> tuple[str, ...]:
     """Make duplicate labels unique by numbering them, as in `Valencia 1` and `Valencia 2`."""
     count, used, names = Counter(labels), set(labels), []
     for label in labels:
@@ -51,7 +51,7 @@ def numbered(labels: Sequence[str]) -> tuple[str, ...]:
     return tuple(names)
 
 
-def former_names(labels: Iterable[str]) -> tuple[str, ...]:
+def make_legacy_names(labels: Iterable[str]) -> tuple[str, ...]:
     """Return the site names that version 0.1.0 derived from `labels`, such as `new-york` for "New York".
 
     These consist of at most ten lower-case ASCII letters, digits and hyphens. Duplicates get a suffix, as in
@@ -73,7 +73,7 @@ def former_names(labels: Iterable[str]) -> tuple[str, ...]:
     return tuple(names)
 
 
-def other_names(labels: Sequence[str], sites: Sequence[str]) -> dict[str, str]:
+def build_aliases(labels: Sequence[str], sites: Sequence[str]) -> dict[str, str]:
     """Map case-folded and legacy names to their sites.
 
     Ambiguous aliases are omitted, such as `washington` for both Washington and Washington DC. So are legacy names that
@@ -82,7 +82,7 @@ def other_names(labels: Sequence[str], sites: Sequence[str]) -> dict[str, str]:
     candidates: dict[str, set[str]] = {}
     for site in sites:
         candidates.setdefault(site.casefold(), set()).add(site)
-    for legacy, site in zip(former_names(labels), sites, strict=True):
+    for legacy, site in zip(make_legacy_names(labels), sites, strict=True):
         if not _REGION.fullmatch(legacy):
             candidates.setdefault(legacy, set()).add(site)
     return {label: matches.pop() for label, matches in candidates.items() if len(matches) == 1}

@@ -9,11 +9,11 @@ import math
 from pathlib import Path
 
 from testbed.spec.parsing.csv_table import read_table
-from testbed.spec.parsing.encoding import refused
+from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.units import DURATION
 
 HEADER = '"seconds", followed by one step time per line'
-MOST = 10_000
+MAX_STEPS = 10_000
 """Maximum trace length, limited because every run spec stores the trace."""
 
 
@@ -25,17 +25,19 @@ def read_step_trace(path: Path) -> tuple[float, ...]:
     """
     table = read_table(path)
     if not table.rows:
-        raise refused(path, None, f"file is empty; expected {HEADER}.")
-    column, unit = table.column(DURATION, HEADER)
+        raise file_error(path, None, f"file is empty; expected {HEADER}.")
+    column, unit = table.find_column(DURATION, HEADER)
     times = []
     for row in table.body:
         try:
-            times.append(table.quantity(row.cells[column], unit, DURATION))
+            times.append(table.parse_cell(row.cells[column], unit, DURATION))
         except ValueError as error:
-            raise refused(path, row.line, str(error)) from None
+            raise file_error(path, row.line, str(error)) from None
         if not 0 < times[-1] < 1e9:
-            raise refused(path, row.line, f"step time must be greater than 0 and less than 1e9 s, got {times[-1]:g} s.")
-    if not 2 <= len(times) <= MOST:
-        raise refused(path, table.rows[-1].line, f"expected 2 to {MOST:,} steps, got {len(times):,}.")
+            raise file_error(
+                path, row.line, f"step time must be greater than 0 and less than 1e9 s, got {times[-1]:g} s."
+            )
+    if not 2 <= len(times) <= MAX_STEPS:
+        raise file_error(path, table.rows[-1].line, f"expected 2 to {MAX_STEPS:,} steps, got {len(times):,}.")
     mean = math.fsum(times) / len(times)
     return tuple(time / mean for time in times)

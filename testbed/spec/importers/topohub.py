@@ -9,15 +9,15 @@ import topohub
 
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
-from testbed.spec.importers.site_names import numbered, other_names, tidy
-from testbed.spec.parsing.diagnostics import nearest, shown
+from testbed.spec.importers.site_names import build_aliases, clean_name, make_unique
+from testbed.spec.parsing.diagnostics import find_closest, quote
 
 SECONDS_PER_KM = 4.9e-6
 """One-way propagation delay in fibre with a refractive index of 1.47."""
 
 
 @cache
-def hub_names() -> tuple[str, ...]:
+def list_topohub_names() -> tuple[str, ...]:
     """Return the names of all topohub networks, such as "topozoo/Abilene"."""
     names, folders = [], [("", resources.files(topohub) / "data")]
     while folders:
@@ -34,23 +34,23 @@ def looks_like_topohub(name: object) -> bool:
     """Return whether `name` starts with a topohub collection such as "topozoo/", even if the rest is misspelt."""
     if not isinstance(name, str) or "/" not in name:
         return False
-    return name.partition("/")[0] in {known.partition("/")[0] for known in hub_names()}
+    return name.partition("/")[0] in {known.partition("/")[0] for known in list_topohub_names()}
 
 
-def from_topohub(name: str) -> Backbone:
+def load_topohub(name: str) -> Backbone:
     """Load a topohub network. Its links have delays but no bandwidths.
 
     Raises:
         ValueError: If there is no such network.
     """
-    if name not in hub_names():
-        closest = nearest(name, hub_names()) or nearest(f"topozoo/{name}", hub_names())
+    if name not in list_topohub_names():
+        closest = find_closest(name, list_topohub_names()) or find_closest(f"topozoo/{name}", list_topohub_names())
         guess = f'did you mean "{closest}"?' if closest else 'use e.g. "topozoo/Abilene" or "sndlib/polska".'
-        raise ValueError(f"{shown(name)} is not a topohub network; {guess} See www.topohub.org for the full list.")
+        raise ValueError(f"{quote(name)} is not a topohub network; {guess} See www.topohub.org for the full list.")
     data = topohub.get(name)
     nodes = {node["id"]: node for node in data["nodes"]}
-    labels = [tidy(node.get("name") or f"site{node_id}") for node_id, node in nodes.items()]
-    names = numbered(labels)
+    labels = [clean_name(node.get("name") or f"site{node_id}") for node_id, node in nodes.items()]
+    names = make_unique(labels)
     sites = dict(zip(nodes, names, strict=True))
     links = []
     for edge in data["edges"]:
@@ -58,4 +58,4 @@ def from_topohub(name: str) -> Backbone:
         links.append(Link(sites[edge["source"]], sites[edge["target"]], channel, channel))
     # topohub gives longitude first
     coords = {site: (nodes[node_id]["pos"][1], nodes[node_id]["pos"][0]) for node_id, site in sites.items()}
-    return Backbone(name.replace("/", "-"), names, tuple(links), coords, others=other_names(labels, names))
+    return Backbone(name.replace("/", "-"), names, tuple(links), coords, aliases=build_aliases(labels, names))

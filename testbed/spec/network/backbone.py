@@ -12,15 +12,23 @@ from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator, ValidationInfo
 
-from testbed.network.backbone import Backbone, by_rank, round_robin, with_hosts
+from testbed.network.backbone import Backbone, assign_round_robin, place_hosts, sort_by_rank
 from testbed.network.model import Network
-from testbed.spec.importers.graph_file import SUFFIXES, from_graph_file
-from testbed.spec.importers.measurements import from_measurements
-from testbed.spec.importers.site_names import tidy
-from testbed.spec.importers.topohub import from_topohub
+from testbed.spec.importers.graph_file import SUFFIXES, load_graph
+from testbed.spec.importers.measurements import load_measurements
+from testbed.spec.importers.site_names import clean_name
+from testbed.spec.importers.topohub import load_topohub
 from testbed.spec.network.events import Events
-from testbed.spec.network.presets import MOST_WORKERS, Preset
-from testbed.spec.parsing.diagnostics import Issue, format_expected, raise_issues, refusal, shown, unknown, value_error
+from testbed.spec.network.presets import MAX_WORKERS, Preset
+from testbed.spec.parsing.diagnostics import (
+    Issue,
+    field_error,
+    format_expected,
+    format_unknown,
+    quote,
+    raise_issues,
+    value_error,
+)
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.units import Rate
 
@@ -34,14 +42,14 @@ def _parse_workers(value: Any) -> int | dict[str, int]:
     raise_issues(
         (loc, format_expected(_WORKERS_SYNTAX, count))
         for loc, count in counts.items()
-        if type(count) is not int or not 0 <= count <= MOST_WORKERS
+        if type(count) is not int or not 0 <= count <= MAX_WORKERS
     )
     if not sum(counts.values()):
         raise ValueError(f"at least one worker is required; use {_WORKERS_SYNTAX}.")
     return value  # type: ignore[no-any-return]  # checked above
 
 
-class OnBackbone(Preset):
+class BackboneSection(Preset):
     """A network on a backbone; by default with one worker per site and the server at the first worker's site.
 
     `bandwidth` overrides the bandwidth of every backbone link, and `slow` divides it.
@@ -56,49 +64,52 @@ class OnBackbone(Preset):
     """Network name; defaults to the name of the backbone."""
 
     @abstractmethod
-    def backbone(self) -> Backbone:
+    def get_backbone(self) -> Backbone:
         """Return the imported sites and links."""
 
-    def site_name(self, label: str) -> str:
+    def resolve_site(self, label: str) -> str:
         """Resolve a site name or alias. Unknown names are returned unchanged."""
-        backbone, name = self.backbone(), tidy(label)
-        return name if name in backbone.sites else backbone.others.get(name.casefold(), label)
+        backbone, name = self.get_backbone(), clean_name(label)
+        return name if name in backbone.sites else backbone.aliases.get(name.casefold(), label)
 
-    def network_events(self) -> Events:
-        return tuple(event.renamed(self.site_name) for event in self.events)
+    def resolve_events(self) -> Events:
+        return tuple(event.rename_sites(self.resolve_site) for event in self.events)
 
-    def attribution(self) -> str:
+    def format_source(self) -> str:
         """Format the data source and any changes made on import."""
-        return "; ".join(filter(None, [self.source, self.backbone().note]))
+        return "; ".join(filter(None, [self.source, self.get_backbone().note]))
 
-    def site_locations(self) -> dict[str, tuple[float, float]]:
+    def get_coordinates(self) -> dict[str, tuple[float, float]]:
         """Return the latitude and longitude by site, with `places` overriding the imported values."""
-        return {**self.backbone().places, **{self.site_name(site): pos for site, pos in self.places.items()}}
+        return {
+            **self.get_backbone().coordinates,
+            **{self.resolve_site(site): pos for site, pos in self.places.items()},
+        }
 
     def build(self) -> Network:
-        backbone = self.backbone()
+        backbone = self.get_backbone()
         workers = self._assign_workers()
-        server = self.server and self.site_name(self.server)
+        server = self.server and self.resolve_site(self.server)
         if server is not None and server not in backbone.sites:
-            raise refusal(unknown(server, _SITE, backbone.sites), "server")
+            raise field_error(format_unknown(server, _SITE, backbone.sites), "server")
         if server is None:
             first = next(site for site, count in workers.items() if count)
             server = "server" if "server" in backbone.sites else first
         name = self.name or backbone.name
-        return with_hosts(backbone.with_rates(self.rate, self.slow), workers, server, self.lan.channel(), name)
+        return place_hosts(backbone.with_rates(self.rate, self.slow), workers, server, self.lan.to_channel(), name)
 
     def _assign_workers(self) -> dict[str, int]:
-        sites = self.backbone().sites
+        sites = self.get_backbone().sites
         if not isinstance(self.workers, dict):
-            return round_robin(by_rank(sites), self.workers or len(sites))
+            return assign_round_robin(sort_by_rank(sites), self.workers or len(sites))
         issues: list[Issue] = []
         by_site: dict[str, int] = {}
         for label, count in self.workers.items():
-            site = self.site_name(label)
+            site = self.resolve_site(label)
             if site not in sites:
-                issues.append((("workers", label), unknown(label, _SITE, sites)))
+                issues.append((("workers", label), format_unknown(label, _SITE, sites)))
             elif site in by_site:
-                issues.append((("workers", label), f"duplicate site {shown(site)}."))
+                issues.append((("workers", label), f"duplicate site {quote(site)}."))
             by_site[site] = count
         raise_issues(issues)
         return by_site
@@ -107,44 +118,44 @@ class OnBackbone(Preset):
 def _load_matrix(value: Any, info: ValidationInfo) -> Backbone:
     """Load a measurement table, relative to the network file."""
     if isinstance(value, str) and value.lower().endswith(SUFFIXES):
-        raise refusal(f'{shown(value)} is a graph, not a table; use "graph: {value}".')
-    return read_relative(value, info.context, from_measurements, "a CSV file")
+        raise field_error(f'{quote(value)} is a graph, not a table; use "graph: {value}".')
+    return read_relative(value, info.context, load_measurements, "a CSV file")
 
 
-class Matrix(OnBackbone):
+class MatrixSection(BackboneSection):
     """Full mesh of sites built from pairwise measurements."""
 
     matrix: Annotated[Backbone, PlainValidator(_load_matrix), Field(examples=["regions.csv"])]
 
-    def backbone(self) -> Backbone:
+    def get_backbone(self) -> Backbone:
         return self.matrix
 
 
 def _load_graph(value: Any, info: ValidationInfo) -> Backbone:
     """Load a graph file, relative to the network file."""
-    return read_relative(value, info.context, from_graph_file, "a GML or GraphML file")
+    return read_relative(value, info.context, load_graph, "a GML or GraphML file")
 
 
-class Graph(OnBackbone):
+class GraphSection(BackboneSection):
     """GML or GraphML network, with delays derived from node coordinates and optional bandwidths."""
 
     graph: Annotated[Backbone, PlainValidator(_load_graph), Field(examples=["Abilene.gml"])]
 
-    def backbone(self) -> Backbone:
+    def get_backbone(self) -> Backbone:
         return self.graph
 
 
 def _load_topohub(value: Any) -> Backbone:
     if not isinstance(value, str):
         raise value_error('a topohub name such as "topozoo/Abilene"', value)
-    return from_topohub(value)
+    return load_topohub(value)
 
 
-class Hub(OnBackbone):
+class TopohubSection(BackboneSection):
     """Topohub network, with delays derived from link lengths and a user-specified bandwidth."""
 
     source: str = "topohub (MIT)"
     topohub: Annotated[Backbone, PlainValidator(_load_topohub), Field(examples=["topozoo/Abilene"])]
 
-    def backbone(self) -> Backbone:
+    def get_backbone(self) -> Backbone:
         return self.topohub

@@ -26,13 +26,13 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, model_v
 from testbed.network import dynamics
 from testbed.network.model import Network
 from testbed.spec.importers.bandwidth_trace import Steps, read_trace
-from testbed.spec.parsing.diagnostics import Issue, raise_issues, refusal, unknown, value_error
+from testbed.spec.parsing.diagnostics import Issue, field_error, format_unknown, raise_issues, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Rate
 
-SAMPLE = "{at: 60 s, between: [paris, tokyo], slow: 20}"
-Spell: TypeAlias = Annotated[Duration, Field(gt=0), Field(ge=1e-3)]
+EXAMPLE = "{at: 60 s, between: [paris, tokyo], slow: 20}"
+Interval: TypeAlias = Annotated[Duration, Field(gt=0), Field(ge=1e-3)]
 """Interval in seconds. Faster variation would dominate the run time and should be modelled as jitter."""
 
 
@@ -42,38 +42,38 @@ class Event(Section):
     between: Annotated[tuple[str, str] | None, Field(strict=False, examples=["[paris, tokyo]"])] = None
     site: Annotated[str | None, Field(examples=["tokyo"])] = None
 
-    def links(self, network: Network) -> tuple[tuple[str, str], ...]:
+    def select_links(self, network: Network) -> tuple[tuple[str, str], ...]:
         """Return the endpoints of the affected links."""
         ends = [(link.a, link.b) for link in network.links]
         if self.between is not None:
             return tuple(pair for pair in ends if set(pair) == set(self.between))
         return tuple(pair for pair in ends if self.site is None or self.site in pair)
 
-    def renamed(self, rename: Callable[[str], str]) -> Self:
+    def rename_sites(self, rename: Callable[[str], str]) -> Self:
         """Return a copy with `rename` applied to the site names."""
         between = None if self.between is None else (rename(self.between[0]), rename(self.between[1]))
         return self.model_copy(update={"between": between, "site": None if self.site is None else rename(self.site)})
 
     @abstractmethod
-    def parameters(self) -> tuple[str, dict[str, float]]:
+    def get_parameters(self) -> tuple[str, dict[str, float]]:
         """Return the event kind, one of `testbed.network.dynamics.KINDS`, and its parameters."""
 
-    def event(self, network: Network) -> dynamics.Event:
+    def to_event(self, network: Network) -> dynamics.Event:
         """Convert the section to a runtime event."""
-        kind, params = self.parameters()
-        return dynamics.Event(kind, self.links(network), params)
+        kind, params = self.get_parameters()
+        return dynamics.Event(kind, self.select_links(network), params)
 
-    def findings(self, network: Network) -> list[Issue]:
+    def check(self, network: Network) -> list[Issue]:
         """Return issues for sites or links that do not exist in `network`."""
         sites = [site.name for site in network.sites]
         if self.between is not None and self.site is not None:
             return [(("site",), 'cannot be combined with "between"; remove one.')]
         if self.site is not None and self.site not in sites:
-            return [(("site",), unknown(self.site, "a site of this network", sites))]
+            return [(("site",), format_unknown(self.site, "a site of this network", sites))]
         for index, end in enumerate(self.between or ()):
             if end not in sites:
-                return [(("between", index), unknown(end, "a site of this network", sites))]
-        if self.links(network):
+                return [(("between", index), format_unknown(end, "a site of this network", sites))]
+        if self.select_links(network):
             return []
         if self.between is None:
             return [((), "event matches no link; remove it.")]
@@ -81,7 +81,7 @@ class Event(Section):
         return [(("between",), f'no link between "{a}" and "{b}"; specify two adjacent sites.')]
 
 
-class Moment(Event):
+class TimedEvent(Event):
     """Link change at a fixed time, in both directions. Omitted properties are unchanged."""
 
     at: Annotated[Duration, Field(examples=["60 s"])]
@@ -95,18 +95,18 @@ class Moment(Event):
     loss: Annotated[Percent | None, Field(examples=["1 %"])] = None
     cut: Annotated[bool, Field(examples=["true"])] = False
     """Whether to drop all packets."""
-    flap: Annotated[Spell | None, Field(examples=["5 s"])] = None
+    flap: Annotated[Interval | None, Field(examples=["5 s"])] = None
     """Duration of each down and up phase of a flapping link."""
 
     @model_validator(mode="after")
     def _check_required(self) -> Self:
         if self.between is None and self.site is None:
-            raise refusal('no link selected; add e.g. "between: [paris, tokyo]" or "site: tokyo".')
+            raise field_error('no link selected; add e.g. "between: [paris, tokyo]" or "site: tokyo".')
         if not self.model_fields_set & {"slow", "rate", "delay", "loss", "cut", "flap"}:
-            raise refusal('event has no effect; set "slow", "bandwidth", "delay", "loss", "cut" or "flap".')
+            raise field_error('event has no effect; set "slow", "bandwidth", "delay", "loss", "cut" or "flap".')
         return self
 
-    def parameters(self) -> tuple[str, dict[str, float]]:
+    def get_parameters(self) -> tuple[str, dict[str, float]]:
         names = ("at", "lasts", "slow", "rate", "delay", "loss", "flap")
         params = {name: value for name in names if (value := getattr(self, name)) is not None}
         return "moment", {**params, "loss": 1.0} if self.cut else params
@@ -122,25 +122,25 @@ def _parse_range(value: Any) -> tuple[float, float]:
     return float(bounds[0]), float(bounds[1])
 
 
-class Wandering(Event):
+class RandomSlowdown(Event):
     """Slowdown of one random link at a time. The run's seed determines the link and the factor."""
 
-    every: Annotated[Spell, Field(examples=["5 min"])]
+    every: Annotated[Interval, Field(examples=["5 min"])]
     slow: Annotated[tuple[float, float], PlainValidator(_parse_range), Field(examples=["[2, 100]"])]
     after: Annotated[Duration, Field(examples=["60 s"])] = 0.0
     """Time of the first slowdown."""
 
-    def parameters(self) -> tuple[str, dict[str, float]]:
+    def get_parameters(self) -> tuple[str, dict[str, float]]:
         low, high = self.slow
         return "wandering", {"start": self.after, "period": self.every, "least": low, "most": high}
 
 
-class Bursts(Event):
+class LossBursts(Event):
     """Bursty packet loss, independent across links."""
 
-    bursts: Annotated[Spell, Field(examples=["60 s"])]
+    bursts: Annotated[Interval, Field(examples=["60 s"])]
     """Mean interval between bursts."""
-    last: Annotated[Spell, Field(examples=["2 s"])]
+    last: Annotated[Interval, Field(examples=["2 s"])]
     """Mean duration of a burst."""
     loss: Annotated[Percent, Field(gt=0, examples=["20 %"])]
     """Packet loss probability during a burst."""
@@ -148,10 +148,10 @@ class Bursts(Event):
     @model_validator(mode="after")
     def _check_duration(self) -> Self:
         if self.last >= self.bursts:
-            raise refusal("must be less than the interval between bursts.", "last")
+            raise field_error("must be less than the interval between bursts.", "last")
         return self
 
-    def parameters(self) -> tuple[str, dict[str, float]]:
+    def get_parameters(self) -> tuple[str, dict[str, float]]:
         return "bursts", {"every": self.bursts, "last": self.last, "loss": self.loss}
 
 
@@ -160,14 +160,14 @@ def _load_trace(value: Any, info: ValidationInfo) -> Steps:
     return read_relative(value, info.context, read_trace, "a bandwidth trace")
 
 
-class Daily(Event):
+class DiurnalCycle(Event):
     """Diurnal bandwidth cycle with its minimum half a period after the start."""
 
-    day: Annotated[Spell, Field(examples=["24 h"])]
+    day: Annotated[Interval, Field(examples=["24 h"])]
     slow: Annotated[float, Field(ge=1, examples=["3"])]
     """Divisor of the bandwidth at the minimum."""
 
-    def parameters(self) -> tuple[str, dict[str, float]]:
+    def get_parameters(self) -> tuple[str, dict[str, float]]:
         return "daily", {"day": self.day, "slow": self.slow}
 
 
@@ -176,35 +176,35 @@ class Trace(Event):
 
     trace: Annotated[Steps, PlainValidator(_load_trace), Field(examples=["./lte.csv"])]
 
-    def parameters(self) -> tuple[str, dict[str, float]]:
+    def get_parameters(self) -> tuple[str, dict[str, float]]:
         return "trace", {}
 
-    def event(self, network: Network) -> dynamics.Event:
-        return replace(super().event(network), steps=self.trace)
+    def to_event(self, network: Network) -> dynamics.Event:
+        return replace(super().to_event(network), steps=self.trace)
 
 
-KINDS: dict[str, type[Event]] = {"every": Wandering, "bursts": Bursts, "day": Daily, "trace": Trace}
+KINDS: dict[str, type[Event]] = {"every": RandomSlowdown, "bursts": LossBursts, "day": DiurnalCycle, "trace": Trace}
 """Event class for each identifying key; the default is `TimedEvent`."""
 
 
 def _parse_event(value: Any, info: ValidationInfo) -> Event:
     if not isinstance(value, dict):
-        raise value_error(f"an event such as {SAMPLE}", value)
-    kind = next((kind for key, kind in KINDS.items() if key in value), Moment)
+        raise value_error(f"an event such as {EXAMPLE}", value)
+    kind = next((kind for key, kind in KINDS.items() if key in value), TimedEvent)
     return kind.model_validate(value, context=info.context)
 
 
 def _parse_events(value: Any, info: ValidationInfo) -> tuple[Event, ...]:
     if not isinstance(value, list):
-        raise value_error(f"a list of events such as [{SAMPLE}]", value)
+        raise value_error(f"a list of events such as [{EXAMPLE}]", value)
     adapter = TypeAdapter(list[Annotated[Event, PlainValidator(_parse_event)]])
     return tuple(adapter.validate_python(value, context=info.context))
 
 
-Events: TypeAlias = Annotated[tuple[Event, ...], PlainValidator(_parse_events), Field(examples=[f"[{SAMPLE}]"])]
+Events: TypeAlias = Annotated[tuple[Event, ...], PlainValidator(_parse_events), Field(examples=[f"[{EXAMPLE}]"])]
 """Events in file order."""
 
 
 def validate_events(events: Events, network: Network) -> None:
     """Raise a `ValidationError` under `events` for references to unknown links or sites."""
-    raise_issues((("events", i, *loc), text) for i, event in enumerate(events) for loc, text in event.findings(network))
+    raise_issues((("events", i, *loc), text) for i, event in enumerate(events) for loc, text in event.check(network))

@@ -7,8 +7,8 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import Field, PlainValidator, model_validator
 
-from testbed.network.model import SMALLEST_QUEUE, Channel
-from testbed.spec.parsing.diagnostics import Issue, raise_issues, refusal
+from testbed.network.model import MIN_QUEUE_SIZE, Channel
+from testbed.spec.parsing.diagnostics import Issue, field_error, raise_issues
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import (
     DURATION,
@@ -17,7 +17,7 @@ from testbed.spec.parsing.units import (
     NegativeQuantityError,
     Percent,
     Rate,
-    parse,
+    parse_quantity,
 )
 
 FULL_FRAME = 1514
@@ -32,11 +32,11 @@ _REQUIRED: dict[str, tuple[str, str]] = {
 def _parse_queue(text: Any) -> int | float:
     """Parse a queue limit as a size in bytes (int) or a drain time in seconds (float)."""
     try:
-        return parse(text, DURATION)
+        return parse_quantity(text, DURATION)
     except NegativeQuantityError:
         raise
     except ValueError:
-        return int(parse(text, SIZE))
+        return int(parse_quantity(text, SIZE))
 
 
 class ChannelSection(Section):
@@ -50,14 +50,14 @@ class ChannelSection(Section):
     queue: Annotated[int | float | None, PlainValidator(_parse_queue), Field(examples=["64 kB"])] = None
     discipline: Annotated[Literal["fifo", "red", "fq_codel"], Field(examples=["fifo"])] = "fifo"
 
-    def values(self) -> dict[str, float | str]:
+    def to_kwargs(self) -> dict[str, float | str]:
         """Return the explicitly set keys as keyword arguments for `Channel`."""
         keys = self.model_fields_set & Channel.__dataclass_fields__.keys()
         return {key: getattr(self, key) for key in sorted(keys)}
 
-    def channel(self) -> Channel:
+    def to_channel(self) -> Channel:
         """Build and validate a channel from this section alone."""
-        return checked_channel(self.values())
+        return build_channel(self.to_kwargs())
 
 
 class LanSection(ChannelSection):
@@ -65,11 +65,11 @@ class LanSection(ChannelSection):
 
     @model_validator(mode="after")
     def _check_consistency(self) -> Self:
-        self.channel()
+        self.to_channel()
         return self
 
 
-def checked_channel(values: Mapping[str, float | str], *loc: str) -> Channel:
+def build_channel(values: Mapping[str, float | str], *loc: str) -> Channel:
     """Build a channel.
 
     Raises:
@@ -77,7 +77,7 @@ def checked_channel(values: Mapping[str, float | str], *loc: str) -> Channel:
     """
     rate, queue = values.get("rate"), values.get("queue")
     if isinstance(rate, float) and isinstance(queue, float):
-        values = {**values, "queue": max(SMALLEST_QUEUE, round(rate * queue / 8))}
+        values = {**values, "queue": max(MIN_QUEUE_SIZE, round(rate * queue / 8))}
     channel = Channel(**values)  # type: ignore[arg-type]
     issues: list[Issue] = []
     if channel.jitter and not channel.delay:
@@ -90,7 +90,7 @@ def checked_channel(values: Mapping[str, float | str], *loc: str) -> Channel:
     return channel
 
 
-class TwoWay(ChannelSection):
+class DuplexLink(ChannelSection):
     """Bidirectional link. Subclasses add keys that override the settings of each direction."""
 
     rtt: Annotated[Duration | None, Field(examples=["40 ms"])] = None
@@ -100,30 +100,32 @@ class TwoWay(ChannelSection):
 
     @model_validator(mode="after")
     def _check_consistency(self) -> Self:
-        self.directions()
+        self.to_channels()
         return self
 
-    def directions(self) -> tuple[Channel, Channel]:
+    def to_channels(self) -> tuple[Channel, Channel]:
         """Build the channels of both directions, in the order of `direction_keys`."""
-        shared, (first, second) = self.values(), self.direction_keys
+        shared, (first, second) = self.to_kwargs(), self.direction_keys
         if self.rtt is not None:
             if "delay" in shared:
-                raise refusal('cannot be combined with "delay" (one-way); remove one.', "rtt")
+                raise field_error('cannot be combined with "delay" (one-way); remove one.', "rtt")
             shared["delay"] = self.rtt / 2
         return self._build_direction(shared, first), self._build_direction(shared, second)
 
     def _build_direction(self, shared: dict[str, float | str], key: str) -> Channel:
         section: ChannelSection | None = getattr(self, key)
-        override = section.values() if section else {}
+        override = section.to_kwargs() if section else {}
         if self.rtt is not None and "delay" in override:
-            raise refusal('cannot be combined with "rtt"; set a delay per direction and remove "rtt".', key, "delay")
+            raise field_error(
+                'cannot be combined with "rtt"; set a delay per direction and remove "rtt".', key, "delay"
+            )
         values = shared | override
         loc = (key,) if section else ()
         raise_issues(((*loc, name), message) for field, (name, message) in _REQUIRED.items() if field not in values)
-        return checked_channel(values, *(loc if {"jitter", "queue"} & override.keys() else ()))
+        return build_channel(values, *(loc if {"jitter", "queue"} & override.keys() else ()))
 
 
-class UpDownLink(TwoWay):
+class UpDownLink(DuplexLink):
     """Link of a preset; `up` is the direction towards the server."""
 
     up: ChannelSection | None = None
@@ -131,7 +133,7 @@ class UpDownLink(TwoWay):
     direction_keys = ("up", "down")
 
 
-class JoiningLink(TwoWay):
+class SiteLink(DuplexLink):
     """Link between two named sites; `forward` is the direction from the first to the second."""
 
     between: Annotated[tuple[str, str], Field(strict=False, examples=["[paris, tokyo]"])]

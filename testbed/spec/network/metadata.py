@@ -9,14 +9,14 @@ from pydantic import Field, PlainValidator
 from testbed.spec.parsing.diagnostics import raise_issues, value_error
 from testbed.spec.parsing.section import Section
 
-SAMPLE = "{paris: [48.9, 2.4]}"
+EXAMPLE = "{paris: [48.9, 2.4]}"
 
 
 def _parse_coordinates(value: Any) -> dict[str, tuple[float, float]]:
     """Parse a mapping from sites to latitude and longitude."""
     if not isinstance(value, dict):
-        raise value_error(f"a mapping of sites to coordinates such as {SAMPLE}", value)
-    message = f"expected a latitude (-90 to 90) and a longitude (-180 to 180), e.g. {SAMPLE}."
+        raise value_error(f"a mapping of sites to coordinates such as {EXAMPLE}", value)
+    message = f"expected a latitude (-90 to 90) and a longitude (-180 to 180), e.g. {EXAMPLE}."
     raise_issues(((site,), message) for site, position in value.items() if not _is_valid_position(position))
     return {site: (float(position[0]), float(position[1])) for site, position in value.items()}
 
@@ -28,15 +28,15 @@ def _is_valid_position(position: Any) -> bool:
     return bool(abs(latitude) <= 90 and abs(longitude) <= 180)
 
 
-Places: TypeAlias = Annotated[
-    dict[str, tuple[float, float]], PlainValidator(_parse_coordinates), Field(examples=[SAMPLE])
+Coordinates: TypeAlias = Annotated[
+    dict[str, tuple[float, float]], PlainValidator(_parse_coordinates), Field(examples=[EXAMPLE])
 ]
 
 
-class Described(Section):
+class NetworkMetadata(Section):
     """Metadata keys shared by all network sections."""
 
     source: Annotated[str, Field(examples=["measured in May 2025"])] = ""
     """Data source and licence, displayed with the network."""
-    places: Places = Field(default_factory=dict)
+    places: Coordinates = Field(default_factory=dict)
     """Latitude and longitude of sites, for maps."""

@@ -13,31 +13,31 @@ from testbed.network.presets import mesh, ring, star, two_racks
 from testbed.spec.network.events import Events, validate_events
 from testbed.spec.network.forwarding import Forwarding
 from testbed.spec.network.links import LanSection, UpDownLink
-from testbed.spec.network.metadata import Described
-from testbed.spec.network.roles import Roles, unknown_hosts, with_roles
+from testbed.spec.network.metadata import NetworkMetadata
+from testbed.spec.network.roles import Roles, check_role_hosts, with_roles
 from testbed.spec.network.tcp import TcpSection
-from testbed.spec.network.traffic import OtherTraffic, validate_traffic
-from testbed.spec.parsing.diagnostics import raise_issues, refusal, value_error
+from testbed.spec.network.traffic import Flows, validate_traffic
+from testbed.spec.parsing.diagnostics import field_error, raise_issues, value_error
 
-UP_DOWN = "{bandwidth: 100 Mbit/s, delay: 20 ms}"
-MOST_WORKERS = 10_000
+LINK_EXAMPLE = "{bandwidth: 100 Mbit/s, delay: 20 ms}"
+MAX_WORKERS = 10_000
 """Limit that stops a typo from exhausting memory; higher than any engine can run."""
-MOST_IN_A_MESH = 200
+MAX_MESH_WORKERS = 200
 """Maximum number of workers in a full mesh (19,900 links)."""
 
 
-class Preset(Described):
+class Preset(NetworkMetadata):
     """Keys shared by all presets."""
 
     lan: LanSection = LanSection()
     roles: Roles = Field(default_factory=dict)
     forwarding: Forwarding = "routed"
     events: Events = ()
-    traffic: OtherTraffic = ()
+    traffic: Flows = ()
     tcp: TcpSection = TcpSection()
     name: str
 
-    def network_events(self) -> Events:
+    def resolve_events(self) -> Events:
         """Return the events with site aliases resolved."""
         return self.events
 
@@ -45,22 +45,22 @@ class Preset(Described):
     def build(self) -> Network:
         """Build the network without role placements, raising `ValidationError` for inconsistent settings."""
 
-    def network(self) -> Network:
+    def to_network(self) -> Network:
         """Build the network, including its forwarding mode and roles."""
         return with_roles(replace(self.build(), forwarding=self.forwarding), self.roles)
 
     @model_validator(mode="after")
     def _check_references(self) -> Self:
-        network = self.network()
+        network = self.to_network()
         validate_roles(self.roles, network)
-        validate_events(self.network_events(), network)
+        validate_events(self.resolve_events(), network)
         validate_traffic(self.traffic, network)
         return self
 
 
 def validate_roles(roles: dict[str, tuple[str, ...]], network: Network) -> None:
     """Raise a `ValidationError` under `roles` for unknown hosts."""
-    raise_issues((("roles", *loc), message) for loc, message in unknown_hosts(roles, network.hosts))
+    raise_issues((("roles", *loc), message) for loc, message in check_role_hosts(roles, network.hosts))
 
 
 def _parse_links(value: Any) -> UpDownLink | tuple[UpDownLink, ...]:
@@ -69,64 +69,64 @@ def _parse_links(value: Any) -> UpDownLink | tuple[UpDownLink, ...]:
         return UpDownLink.model_validate(value)
     if isinstance(value, list):
         return TypeAdapter(tuple[UpDownLink, ...]).validate_python(value)
-    raise value_error(f"a link such as {UP_DOWN} or a list with one per worker", value)
+    raise value_error(f"a link such as {LINK_EXAMPLE} or a list with one per worker", value)
 
 
 class Star(Preset):
     """Star with the server at the hub and one site per worker. `links` are in rank order."""
 
     preset: Literal["star"]
-    workers: Annotated[int, Field(ge=1, le=MOST_WORKERS, examples=["8"])] | None = None
-    links: Annotated[UpDownLink | tuple[UpDownLink, ...], PlainValidator(_parse_links), Field(examples=[UP_DOWN])]
+    workers: Annotated[int, Field(ge=1, le=MAX_WORKERS, examples=["8"])] | None = None
+    links: Annotated[UpDownLink | tuple[UpDownLink, ...], PlainValidator(_parse_links), Field(examples=[LINK_EXAMPLE])]
     name: str = "star"
 
     def build(self) -> Network:
         if isinstance(self.links, UpDownLink):
             if self.workers is None:
-                raise refusal('missing required key; use e.g. "workers: 8".', "workers")
+                raise field_error('missing required key; use e.g. "workers: 8".', "workers")
             links = (self.links,) * self.workers
         elif self.workers not in (None, len(self.links)) or not self.links:
             problem = f"expected one link per worker ({self.workers or 'at least 1'}), got {len(self.links)}"
-            raise refusal(f"{problem}; for identical links, use a single mapping.", "links")
+            raise field_error(f"{problem}; for identical links, use a single mapping.", "links")
         else:
             links = self.links
-        return star([link.directions() for link in links], self.lan.channel(), self.name)
+        return star([link.to_channels() for link in links], self.lan.to_channel(), self.name)
 
 
 class TwoRacks(Preset):
     """Two LANs connected by one link, each with half of the workers. The server is in the first."""
 
     preset: Literal["two-racks"]
-    workers: Annotated[int, Field(ge=2, le=MOST_WORKERS, examples=["8"])]
-    link: Annotated[UpDownLink, Field(examples=[UP_DOWN])]
+    workers: Annotated[int, Field(ge=2, le=MAX_WORKERS, examples=["8"])]
+    link: Annotated[UpDownLink, Field(examples=[LINK_EXAMPLE])]
     name: str = "two-racks"
 
     def build(self) -> Network:
-        return two_racks(self.workers, self.lan.channel(), self.link.directions(), self.name)
+        return two_racks(self.workers, self.lan.to_channel(), self.link.to_channels(), self.name)
 
 
 class Ring(Preset):
     """Ring with one site per worker. The server is colocated with `w1`."""
 
     preset: Literal["ring"]
-    workers: Annotated[int, Field(ge=3, le=MOST_WORKERS, examples=["8"])]
-    link: Annotated[UpDownLink, Field(examples=[UP_DOWN])]
+    workers: Annotated[int, Field(ge=3, le=MAX_WORKERS, examples=["8"])]
+    link: Annotated[UpDownLink, Field(examples=[LINK_EXAMPLE])]
     name: str = "ring"
 
     def build(self) -> Network:
-        return ring(self.workers, self.lan.channel(), self.link.directions(), self.name)
+        return ring(self.workers, self.lan.to_channel(), self.link.to_channels(), self.name)
 
 
 class Mesh(Preset):
     """Full mesh with one site per worker. The server is colocated with `w1`."""
 
     preset: Literal["mesh"]
-    workers: Annotated[int, Field(ge=2, le=MOST_IN_A_MESH, examples=["8"])]
-    link: Annotated[UpDownLink, Field(examples=[UP_DOWN])]
+    workers: Annotated[int, Field(ge=2, le=MAX_MESH_WORKERS, examples=["8"])]
+    link: Annotated[UpDownLink, Field(examples=[LINK_EXAMPLE])]
     name: str = "mesh"
 
     def build(self) -> Network:
-        return mesh(self.workers, self.lan.channel(), self.link.directions(), self.name)
+        return mesh(self.workers, self.lan.to_channel(), self.link.to_channels(), self.name)
 
 
 PRESETS: dict[str, type[Preset]] = {"star": Star, "two-racks": TwoRacks, "ring": Ring, "mesh": Mesh}

@@ -14,15 +14,15 @@ from typing import Annotated, Any, TypeAlias
 from pydantic import Field, PlainValidator
 
 from testbed.network.model import Network, Placement
-from testbed.spec.parsing.diagnostics import Issue, format_expected, raise_issues, shown, unknown, value_error
+from testbed.spec.parsing.diagnostics import Issue, format_expected, format_unknown, quote, raise_issues, value_error
 
-SAMPLE = "{monitor: w1}"
+EXAMPLE = "{monitor: w1}"
 
 
 def _parse_roles(value: Any) -> dict[str, tuple[str, ...]]:
     """Parse a mapping from roles to a host or a list of hosts."""
     if not isinstance(value, dict):
-        raise value_error(f"a mapping of roles to hosts such as {SAMPLE}", value)
+        raise value_error(f"a mapping of roles to hosts such as {EXAMPLE}", value)
     raise_issues(((role, *loc), text) for role, hosts in value.items() for loc, text in _check_role(role, hosts))
     return {role: (hosts,) if isinstance(hosts, str) else tuple(hosts) for role, hosts in value.items()}
 
@@ -31,7 +31,7 @@ def _check_role(role: str, hosts: Any) -> list[Issue]:
     if role in ("worker", "workers"):
         return [((), 'reserved role name; list workers under "network.workers".')]
     if not role.isidentifier() or keyword.iskeyword(role):
-        return [((), f'invalid role {shown(role)}; use the name of an algorithm method, e.g. "monitor".')]
+        return [((), f'invalid role {quote(role)}; use the name of an algorithm method, e.g. "monitor".')]
     if isinstance(hosts, str):
         return []
     if not isinstance(hosts, list) or not hosts:
@@ -45,14 +45,14 @@ def _check_role(role: str, hosts: Any) -> list[Issue]:
     return issues
 
 
-Roles: TypeAlias = Annotated[dict[str, tuple[str, ...]], PlainValidator(_parse_roles), Field(examples=[SAMPLE])]
+Roles: TypeAlias = Annotated[dict[str, tuple[str, ...]], PlainValidator(_parse_roles), Field(examples=[EXAMPLE])]
 """Hosts of each explicitly placed role, in rank order."""
 
 
-def unknown_hosts(roles: Mapping[str, tuple[str, ...]], hosts: Collection[str]) -> list[Issue]:
+def check_role_hosts(roles: Mapping[str, tuple[str, ...]], hosts: Collection[str]) -> list[Issue]:
     """Return an issue for each host in `roles` that is not in `hosts`."""
     return [
-        ((role,) if len(members) == 1 else (role, rank), unknown(host, "a host of this network", hosts))
+        ((role,) if len(members) == 1 else (role, rank), format_unknown(host, "a host of this network", hosts))
         for role, members in roles.items()
         for rank, host in enumerate(members)
         if host not in hosts

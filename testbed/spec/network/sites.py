@@ -9,15 +9,15 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, ValidationInfo, field_validator, model_validator
 
 from testbed.network.model import Link, Network, Site
-from testbed.spec.importers.site_names import site_name_fault
+from testbed.spec.importers.site_names import check_site_name
 from testbed.spec.network.events import Events, validate_events
 from testbed.spec.network.forwarding import Forwarding
-from testbed.spec.network.links import JoiningLink, LanSection
-from testbed.spec.network.metadata import Described
-from testbed.spec.network.roles import Roles, unknown_hosts, with_roles
+from testbed.spec.network.links import LanSection, SiteLink
+from testbed.spec.network.metadata import NetworkMetadata
+from testbed.spec.network.roles import Roles, check_role_hosts, with_roles
 from testbed.spec.network.tcp import TcpSection
-from testbed.spec.network.traffic import OtherTraffic, validate_traffic
-from testbed.spec.parsing.diagnostics import Issue, Place, raise_issues, refusal, shown, unknown
+from testbed.spec.network.traffic import Flows, validate_traffic
+from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, raise_issues
 from testbed.spec.parsing.section import Section
 
 _MAX_HOST_NAME = 10
@@ -33,7 +33,7 @@ class SiteSection(Section):
     lan: LanSection = LanSection()
 
 
-class Sites(Described):
+class Sites(NetworkMetadata):
     """Explicit sites and links. By default, all hosts except servers are workers, ranked in file order.
 
     `server: s1` is shorthand for `roles: {server: s1}`. With `routes: fewest-links`, adjacent sites use their direct
@@ -41,14 +41,14 @@ class Sites(Described):
     """
 
     sites: Annotated[dict[str, SiteSection], Field(examples=["{paris: {hosts: [w1]}}"])]
-    links: Annotated[tuple[JoiningLink, ...], Field(strict=False, validate_default=True)] = ()
+    links: Annotated[tuple[SiteLink, ...], Field(strict=False, validate_default=True)] = ()
     server: Annotated[str | None, Field(examples=["s1"])] = None
     roles: Roles = Field(default_factory=dict)
     workers: Annotated[tuple[str, ...] | None, Field(strict=False, examples=["[w1, w2]"])] = None
     routes: Annotated[Literal["least-delay", "fewest-links"], Field(examples=["least-delay"])] = "least-delay"
     forwarding: Forwarding = "routed"
     events: Events = ()
-    traffic: OtherTraffic = ()
+    traffic: Flows = ()
     name: str = "custom"
     tcp: TcpSection = TcpSection()
 
@@ -58,12 +58,12 @@ class Sites(Described):
         issues: list[Issue] = []
         seen: dict[str, str] = {}
         for site, section in sites.items():
-            names: list[tuple[Place, str]] = [((site, "hosts", i), host) for i, host in enumerate(section.hosts)]
+            names: list[tuple[KeyPath, str]] = [((site, "hosts", i), host) for i, host in enumerate(section.hosts)]
             for loc, name in [((site,), site), *names]:
                 is_site = len(loc) == 1
                 if name.casefold() in seen:
                     issues.append((loc, f'name "{name}" is already used by a {seen[name.casefold()]}.'))
-                elif problem := site_name_fault(name) if is_site else _check_host_name(name):
+                elif problem := check_site_name(name) if is_site else _check_host_name(name):
                     issues.append((loc, problem))
                 seen.setdefault(name.casefold(), "site" if is_site else "host")
         raise_issues(issues)
@@ -71,7 +71,7 @@ class Sites(Described):
 
     @field_validator("links")
     @classmethod
-    def _check_links(cls, links: tuple[JoiningLink, ...], info: ValidationInfo) -> tuple[JoiningLink, ...]:
+    def _check_links(cls, links: tuple[SiteLink, ...], info: ValidationInfo) -> tuple[SiteLink, ...]:
         sites: dict[str, SiteSection] | None = info.data.get("sites")
         if sites is None:
             return links
@@ -80,7 +80,7 @@ class Sites(Described):
         for index, link in enumerate(links):
             loc, ends = (index, "between"), frozenset(link.between)
             invalid = [(i, end) for i, end in enumerate(link.between) if end not in sites]
-            issues += [((*loc, i), unknown(end, "a site of this network", sites)) for i, end in invalid]
+            issues += [((*loc, i), format_unknown(end, "a site of this network", sites)) for i, end in invalid]
             if len(ends) == 1:
                 issues.append((loc, f'cannot link "{link.between[0]}" to itself.'))
             elif ends in seen:
@@ -96,13 +96,13 @@ class Sites(Described):
         sites = info.data.get("sites")
         if server is None or sites is None or server in _list_hosts(sites):
             return server
-        raise refusal(unknown(server, "a host of this network", _list_hosts(sites)))
+        raise field_error(format_unknown(server, "a host of this network", _list_hosts(sites)))
 
     @field_validator("roles")
     @classmethod
     def _check_roles(cls, roles: dict[str, tuple[str, ...]], info: ValidationInfo) -> dict[str, tuple[str, ...]]:
         sites, server = info.data.get("sites"), info.data.get("server")
-        issues = [] if sites is None else unknown_hosts(roles, _list_hosts(sites))
+        issues = [] if sites is None else check_role_hosts(roles, _list_hosts(sites))
         if server is not None and "server" in roles:
             issues.append((("server",), f'cannot be combined with "server: {server}"; remove one.'))
         raise_issues(issues)
@@ -119,7 +119,7 @@ class Sites(Described):
         issues: list[Issue] = []
         for rank, worker in enumerate(workers):
             if worker not in known:
-                issues.append(((rank,), unknown(worker, "a host of this network", hosts)))
+                issues.append(((rank,), format_unknown(worker, "a host of this network", hosts)))
             elif worker in seen:
                 issues.append(((rank,), f'duplicate worker "{worker}".'))
             seen.add(worker)
@@ -130,9 +130,9 @@ class Sites(Described):
     def _check_network(self) -> Self:
         if not self._list_workers():
             if self.workers is None and "server" in self.roles:
-                raise refusal("all hosts are servers; leave at least one as a worker.", "roles", "server")
-            raise refusal("at least one worker is required.", "workers")
-        network = self.network()
+                raise field_error("all hosts are servers; leave at least one as a worker.", "roles", "server")
+            raise field_error("at least one worker is required.", "workers")
+        network = self.to_network()
         validate_events(self.events, network)
         validate_traffic(self.traffic, network)
         return self
@@ -144,10 +144,10 @@ class Sites(Described):
         servers = {self.server, *self.roles.get("server", ())}
         return tuple(host for host in _list_hosts(self.sites) if host not in servers)
 
-    def network(self) -> Network:
+    def to_network(self) -> Network:
         """Build the network, including its roles."""
-        sites = tuple(Site(name, site.hosts, site.lan.channel()) for name, site in self.sites.items())
-        links = tuple(Link(*link.between, *link.directions()) for link in self.links)
+        sites = tuple(Site(name, site.hosts, site.lan.to_channel()) for name, site in self.sites.items())
+        links = tuple(Link(*link.between, *link.to_channels()) for link in self.links)
         network = Network(
             self.name, sites, links, self._list_workers(), self.server, routes=self.routes, forwarding=self.forwarding
         )
@@ -157,14 +157,14 @@ class Sites(Described):
 def _check_host_name(name: str) -> str:
     if _HOST.fullmatch(name) and len(name) <= _MAX_HOST_NAME:
         return ""
-    return f"invalid host name {shown(name)}; {_HOST_RULE}"
+    return f"invalid host name {quote(name)}; {_HOST_RULE}"
 
 
 def _list_hosts(sites: dict[str, SiteSection]) -> list[str]:
     return [host for site in sites.values() for host in site.hosts]
 
 
-def _check_connected(sites: list[str], links: tuple[JoiningLink, ...]) -> list[Issue]:
+def _check_connected(sites: list[str], links: tuple[SiteLink, ...]) -> list[Issue]:
     """Return an issue if any site is unreachable from the first."""
     neighbours: dict[str, list[str]] = {site: [] for site in sites}
     for link in links:
@@ -176,5 +176,5 @@ def _check_connected(sites: list[str], links: tuple[JoiningLink, ...]) -> list[I
         frontier = [site for site in neighbours[stack.pop()] if site not in visited]
         visited |= dict.fromkeys(frontier)
         stack += frontier
-    names = ", ".join(shown(site) for site in sites if site not in visited)
+    names = ", ".join(quote(site) for site in sites if site not in visited)
     return [((), f'no path from "{sites[0]}" to {names}; add a link.')] if names else []

@@ -9,9 +9,9 @@ from pydantic import Field, PlainValidator
 from testbed.network.model import Tcp
 from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, STOCK_SEND_BUFFER
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import SIZE, parse
+from testbed.spec.parsing.units import SIZE, parse_quantity
 
-MOST_STREAMS = 64
+MAX_STREAMS = 64
 """Maximum number of parallel streams. More bring no benefit, and their buffers would exhaust guest memory."""
 
 
@@ -20,7 +20,7 @@ def _parse_buffer(value: object) -> int | str:
     if value == "default":
         return "default"
     try:
-        return int(parse(value, SIZE))
+        return int(parse_quantity(value, SIZE))
     except ValueError as error:
         raise ValueError(f'{error} For stock Linux limits, use "default".') from None
 
@@ -31,10 +31,10 @@ class TcpSection(Section):
     congestion: Annotated[Literal["cubic", "bbr", "reno"], Field(examples=["cubic"])] = "cubic"
     slow_start_after_idle: Annotated[bool, Field(examples=["false"])] = True
     buffer: Annotated[int | Literal["default"] | None, PlainValidator(_parse_buffer), Field(examples=["4 MB"])] = None
-    streams: Annotated[int, Field(ge=1, le=MOST_STREAMS, examples=["4"])] = 1
+    streams: Annotated[int, Field(ge=1, le=MAX_STREAMS, examples=["4"])] = 1
     """Number of parallel connections over which each vector is striped."""
 
-    def tcp(self) -> Tcp:
+    def to_tcp(self) -> Tcp:
         """Convert the section to `Tcp` settings."""
         if self.buffer != "default":
             return Tcp(self.congestion, self.slow_start_after_idle, self.buffer, self.streams)

@@ -14,23 +14,23 @@ from testbed.network.model import Network, Tcp
 from testbed.network.traffic import Traffic
 from testbed.spec.importers.graph_file import SUFFIXES as GRAPHS
 from testbed.spec.importers.topohub import looks_like_topohub
-from testbed.spec.network.backbone import Graph, Hub, Matrix, OnBackbone
+from testbed.spec.network.backbone import BackboneSection, GraphSection, MatrixSection, TopohubSection
 from testbed.spec.network.presets import PRESETS, Preset
 from testbed.spec.network.sites import Sites
 from testbed.spec.parsing.diagnostics import (
     SpecError,
+    field_error,
+    find_closest,
     format_expected,
-    from_other_file,
-    nearest,
-    prefixed,
+    format_unknown,
+    prefix_errors,
+    quote,
     raise_issues,
-    refusal,
-    shown,
-    unknown,
+    wrap_spec_error,
 )
 from testbed.spec.parsing.key_aliases import merge_keys
 from testbed.spec.parsing.paths import is_file
-from testbed.spec.parsing.yaml_loader import Document, read, validated
+from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 
 YAML = (".yaml", ".yml")
 TABLES = (".csv", ".tsv", ".txt", ".xlsx", ".xls", ".ods")
@@ -46,33 +46,33 @@ class Topology:
     traffic: tuple[Traffic, ...] = ()
     source: str = ""
     """Attribution of the network's data."""
-    places: Mapping[str, tuple[float, float]] = field(default_factory=dict)
+    coordinates: Mapping[str, tuple[float, float]] = field(default_factory=dict)
     """Latitude and longitude by site, where known."""
-    former: Mapping[str, str] = field(default_factory=dict)
+    legacy_names: Mapping[str, str] = field(default_factory=dict)
     """Current site name for each legacy name that is still accepted."""
 
     @property
     def lacks_rates(self) -> bool:
         """Whether any link has no bandwidth."""
-        return self.without_rate > 0
+        return self.num_missing_rates > 0
 
     @property
-    def without_rate(self) -> int:
+    def num_missing_rates(self) -> int:
         """Number of links with no bandwidth in at least one direction."""
         return sum(link.lacks_rate for link in self.network.links)
 
 
-FORMS: dict[str, type[Preset] | type[Sites]] = {
+SCHEMAS: dict[str, type[Preset] | type[Sites]] = {
     "preset": Preset,
     "sites": Sites,
-    "matrix": Matrix,
-    "topohub": Hub,
-    "graph": Graph,
+    "matrix": MatrixSection,
+    "topohub": TopohubSection,
+    "graph": GraphSection,
 }
 """Section class for each identifying key. The key `use` refers to a file instead."""
 
 
-def topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
+def parse_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
     """Parse a `network` section.
 
     Args:
@@ -83,37 +83,37 @@ def topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> To
     Raises:
         ValidationError: If the section is invalid or a link has no bandwidth.
     """
-    result = partial_topology(value, folders, base_dir)
+    result = parse_partial_topology(value, folders, base_dir)
     if result.lacks_rates:
-        count = f"{result.without_rate} of the {len(result.network.links)} links"
+        count = f"{result.num_missing_rates} of the {len(result.network.links)} links"
         example = f"{{use: {value}, bandwidth: 100 Mbit/s}}" if isinstance(value, str) else "bandwidth: 100 Mbit/s"
-        raise refusal(f'missing for {count} of "{result.network.name}"; use e.g. "{example}".', "bandwidth")
+        raise field_error(f'missing for {count} of "{result.network.name}"; use e.g. "{example}".', "bandwidth")
     return result
 
 
-def partial_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
+def parse_partial_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
     """Parse a `network` section like `parse_topology`, but allow links without a bandwidth."""
     if not isinstance(value, str) and not (isinstance(value, dict) and "use" in value):
         return _build(value, base_dir)
     loc = () if isinstance(value, str) else ("use",)
     value = {"use": value} if isinstance(value, str) else value
     overrides = _resolve_traces({key: content for key, content in value.items() if key != "use"}, base_dir)
-    if forms := [form for form in FORMS if form in overrides]:
-        raise refusal('cannot be combined with "use"; remove one.', forms[0])
+    if forms := [form for form in SCHEMAS if form in overrides]:
+        raise field_error('cannot be combined with "use"; remove one.', forms[0])
     if _has_suffix(value["use"], GRAPHS):
         return _build({"graph": value["use"], **overrides}, base_dir)
     if _has_suffix(value["use"], TABLES):
         matrix = f"{{matrix: {value['use'].removeprefix('./')}}}"
-        raise refusal(f'{shown(value["use"])} is a latency table; use "{matrix}".', *loc)
+        raise field_error(f'{quote(value["use"])} is a latency table; use "{matrix}".', *loc)
     if looks_like_topohub(value["use"]) and not _has_suffix(value["use"], YAML):
         return _build({"topohub": value["use"], **overrides}, base_dir)
     try:
         path = _find_file(value["use"], folders, base_dir)
         original = load_topology(path)
     except ValidationError as error:
-        raise prefixed(error, *loc) from None
+        raise prefix_errors(error, *loc) from None
     except SpecError as error:
-        raise prefixed(from_other_file(error), *loc) from None
+        raise prefix_errors(wrap_spec_error(error), *loc) from None
     return _load_with_overrides(path, overrides) if overrides else original
 
 
@@ -124,11 +124,11 @@ def load_topology(path: Path) -> Topology:
         SpecError: If the file is invalid.
     """
     key = "matrix" if _has_suffix(path.name, TABLES) else "graph" if _has_suffix(path.name, GRAPHS) else ""
-    document = Document(str(path), {key: path.name}) if key and is_file(path) else read(path)
-    return validated(document, lambda: _build(document.value, path.parent, path.stem))
+    document = Document(str(path), {key: path.name}) if key and is_file(path) else read_yaml(path)
+    return validate_document(document, lambda: _build(document.value, path.parent, path.stem))
 
 
-def as_section(name: str) -> Any:
+def to_network_section(name: str) -> Any:
     """Convert a network argument from the command line to a `network` section."""
     return {"matrix": name} if _has_suffix(name, TABLES) else {"graph": name} if _has_suffix(name, GRAPHS) else name
 
@@ -158,7 +158,7 @@ def _resolve_traces(overrides: dict[str, Any], base_dir: Path) -> dict[str, Any]
 
 def _load_with_overrides(path: Path, overrides: dict[str, Any]) -> Topology:
     """Load a network file with top-level keys overridden. Roles are merged individually."""
-    original = read(path).value
+    original = read_yaml(path).value
     if "server" in overrides:
         original.get("roles", {}).pop("server", None)
     roles = overrides.get("roles")
@@ -172,20 +172,20 @@ def _load_with_overrides(path: Path, overrides: dict[str, Any]) -> Topology:
 def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
     """Build a topology from an inline definition, with `name` as its default name."""
     if not isinstance(value, dict) or not value:
-        raise refusal(format_expected('a network name or a mapping with "preset" or "sites"', value))
+        raise field_error(format_expected('a network name or a mapping with "preset" or "sites"', value))
     if name is not None:
         value = {"name": name, **value}
     section = _select_schema(value).model_validate(value, context=base_dir)
-    network = section.network()
+    network = section.to_network()
     coords, network_events, source, legacy = section.places, section.events, section.source, {}
-    if isinstance(section, OnBackbone):
-        coords, network_events, source = section.site_locations(), section.network_events(), section.attribution()
-        legacy = {alias: site for alias, site in section.backbone().others.items() if alias != site.casefold()}
+    if isinstance(section, BackboneSection):
+        coords, network_events, source = section.get_coordinates(), section.resolve_events(), section.format_source()
+        legacy = {alias: site for alias, site in section.get_backbone().aliases.items() if alias != site.casefold()}
     sites = [site.name for site in network.sites]
-    raise_issues((("places", s), unknown(s, "a site of this network", sites)) for s in coords if s not in sites)
-    traffic = tuple(sender.traffic() for sender in section.traffic)
-    events = tuple(event.event(network) for event in network_events)
-    return Topology(network, section.tcp.tcp(), events, traffic, source, coords, legacy)
+    raise_issues((("places", s), format_unknown(s, "a site of this network", sites)) for s in coords if s not in sites)
+    traffic = tuple(sender.to_traffic() for sender in section.traffic)
+    events = tuple(event.to_event(network) for event in network_events)
+    return Topology(network, section.tcp.to_tcp(), events, traffic, source, coords, legacy)
 
 
 def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
@@ -193,28 +193,28 @@ def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
     if "preset" in value:
         preset = value["preset"]
         if not isinstance(preset, str) or preset not in PRESETS:
-            raise refusal(unknown(str(preset), "a preset", PRESETS), "preset")
+            raise field_error(format_unknown(str(preset), "a preset", PRESETS), "preset")
         return PRESETS[preset]
-    for key, form in FORMS.items():
+    for key, form in SCHEMAS.items():
         if key in value:
             return form
     if "algorithms" in value:
-        raise refusal('expected a network file, got an experiment; use "testbed check".', "algorithms")
+        raise field_error('expected a network file, got an experiment; use "testbed check".', "algorithms")
     if "use" in value:
-        raise refusal("only allowed in experiments; network files cannot include each other.", "use")
-    known = [*FORMS, "use"]
-    if typos := [key for key in value if nearest(key, known)]:
-        raise refusal(unknown(typos[0], "a known key", known), typos[0])
-    raise refusal('missing "preset" or "sites"; add one of them or use a network name.')
+        raise field_error("only allowed in experiments; network files cannot include each other.", "use")
+    known = [*SCHEMAS, "use"]
+    if typos := [key for key in value if find_closest(key, known)]:
+        raise field_error(format_unknown(typos[0], "a known key", known), typos[0])
+    raise field_error('missing "preset" or "sites"; add one of them or use a network name.')
 
 
 def _find_file(name: Any, folders: Iterable[Path], base_dir: Path) -> Path:
     """Resolve a path against `base_dir`, or search `folders` in order for a named network."""
     if not isinstance(name, str):
-        raise refusal(format_expected('a path or a network name such as "star"', name))
+        raise field_error(format_expected('a path or a network name such as "star"', name))
     if _has_suffix(name, YAML):
         if not is_file(base_dir / name):
-            raise refusal(f"no such network file: {shown(name)}; paths are relative to {base_dir.resolve()}.")
+            raise field_error(f"no such network file: {quote(name)}; paths are relative to {base_dir.resolve()}.")
         return base_dir / name
     files: dict[str, Path] = {}
     for folder in folders:
@@ -223,5 +223,5 @@ def _find_file(name: Any, folders: Iterable[Path], base_dir: Path) -> Path:
             files.setdefault(path.stem, path)
     if name not in files:
         hint = f' For the local file, use "./{name}.yaml".' if is_file(base_dir / f"{name}.yaml") else ""
-        raise refusal(unknown(name, "a built-in network", files) + hint)
+        raise field_error(format_unknown(name, "a built-in network", files) + hint)
     return files[name]

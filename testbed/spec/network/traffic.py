@@ -15,11 +15,11 @@ from pydantic import Field, PlainValidator, TypeAdapter, model_validator
 
 from testbed.network.model import Network
 from testbed.network.traffic import Traffic
-from testbed.spec.parsing.diagnostics import Issue, Place, raise_issues, refusal, unknown, value_error
+from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, raise_issues, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Rate, Size
 
-SAMPLE = "{between: [w1, w5], bandwidth: 10 Mbit/s}"
+EXAMPLE = "{between: [w1, w5], bandwidth: 10 Mbit/s}"
 
 
 class TrafficSection(Section):
@@ -37,35 +37,35 @@ class TrafficSection(Section):
     def _check_pattern(self) -> Self:
         if (self.on is None) != (self.off is None):
             key = "off" if self.off is None else "on"
-            raise refusal('"on" and "off" must be set together, e.g. "on: 5 s, off: 20 s".', key)
+            raise field_error('"on" and "off" must be set together, e.g. "on: 5 s, off: 20 s".', key)
         if self.size is not None and self.on is not None:
-            raise refusal('cannot be combined with "on": sized transfers start at random times; remove one.', "size")
+            raise field_error(
+                'cannot be combined with "on": sized transfers start at random times; remove one.', "size"
+            )
         return self
 
-    def traffic(self) -> Traffic:
+    def to_traffic(self) -> Traffic:
         """Convert the section to a `Traffic` source."""
         return Traffic(*self.between, self.rate, self.on or math.inf, self.off or 0.0, self.size)
 
 
 def _parse_flows(value: Any) -> tuple[TrafficSection, ...]:
     if not isinstance(value, list):
-        raise value_error(f"a list of flows such as [{SAMPLE}]", value)
+        raise value_error(f"a list of flows such as [{EXAMPLE}]", value)
     return tuple(TypeAdapter(list[TrafficSection]).validate_python(value))
 
 
-OtherTraffic: TypeAlias = Annotated[
-    tuple[TrafficSection, ...], PlainValidator(_parse_flows), Field(examples=[f"[{SAMPLE}]"])
-]
+Flows: TypeAlias = Annotated[tuple[TrafficSection, ...], PlainValidator(_parse_flows), Field(examples=[f"[{EXAMPLE}]"])]
 """Background flows in file order."""
 
 
-def validate_traffic(senders: OtherTraffic, network: Network) -> None:
+def validate_traffic(senders: Flows, network: Network) -> None:
     """Raise a `ValidationError` under `traffic` unless each flow connects two distinct hosts of the network."""
     issues: list[Issue] = []
     for index, sender in enumerate(senders):
-        loc: Place = ("traffic", index, "between")
+        loc: KeyPath = ("traffic", index, "between")
         unknown_ends = [(i, end) for i, end in enumerate(sender.between) if end not in network.hosts]
-        issues += [((*loc, i), unknown(end, "a host of this network", network.hosts)) for i, end in unknown_ends]
+        issues += [((*loc, i), format_unknown(end, "a host of this network", network.hosts)) for i, end in unknown_ends]
         if len(set(sender.between)) == 1:
             issues.append((loc, f'source and destination must differ, got "{sender.between[0]}" for both.'))
     raise_issues(issues)

@@ -10,7 +10,7 @@ import re
 import unicodedata
 from dataclasses import dataclass
 
-from testbed.spec.parsing.unit_aliases import data_unit
+from testbed.spec.parsing.unit_aliases import normalise_unit
 from testbed.spec.parsing.units import DURATION, RATE
 
 _IN_BRACKETS = re.compile(r"(.*?)\s*[(\[]\s*([^()\[\]]+?)\s*[)\]]")
@@ -29,7 +29,7 @@ class Heading:
     unit: str
 
 
-def heading(cell: str) -> Heading:
+def parse_heading(cell: str) -> Heading:
     """Split a heading into name and unit. Bracketed units are validated later, by `Table.parse_cell`."""
     text = _PER.sub("/", unicodedata.normalize("NFKC", cell))  # NFKC also converts full-width CJK brackets
     if match := _IN_BRACKETS.fullmatch(text):
@@ -48,7 +48,7 @@ def _normalise_name(name: str) -> str:
 
 def _match_unit(word: str) -> str:
     """Return the canonical spelling of a unit, or an empty string. Time units are case-insensitive."""
-    unit = data_unit(word)
+    unit = normalise_unit(word)
     if unit in RATE.units or unit in DURATION.units:
         return unit
     times = (unit for unit in DURATION.units if unit.casefold() == word.casefold())

@@ -17,12 +17,12 @@ from itertools import islice, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from testbed.spec.parsing.csv_header import heading
-from testbed.spec.parsing.diagnostics import Fault, SpecError, shown
-from testbed.spec.parsing.encoding import read_text, refused
-from testbed.spec.parsing.locale_numbers import decimal_separators, is_number, number
-from testbed.spec.parsing.unit_aliases import possible_units
-from testbed.spec.parsing.units import DURATION, RATE, Quantity, parse
+from testbed.spec.parsing.csv_header import parse_heading
+from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, quote
+from testbed.spec.parsing.encoding import file_error, read_text
+from testbed.spec.parsing.locale_numbers import detect_separators, is_number, parse_number
+from testbed.spec.parsing.unit_aliases import list_unit_candidates
+from testbed.spec.parsing.units import DURATION, RATE, Quantity, parse_quantity
 
 _ERROR = re.compile(
     r"#[^\sa-z]*[!?]|#[^\W\da-z]+/[^\W\da-z]+(?: N/A)?|#n/a|#(?:NV|YOK|HIÁNYZIK|GETTING_DATA|##+)|Err:\d{3}"
@@ -73,11 +73,11 @@ class Table:
             problem = f"expected {width} values as in the header on line {header.line}, got"
             hint = "name every column and format numbers as 1234.5"
             raise SpecError(
-                Fault(str(self.path), row.line, (), f"{problem} {_count_columns([row])}; {hint}.") for row in wide
+                Diagnostic(str(self.path), row.line, (), f"{problem} {_count_columns([row])}; {hint}.") for row in wide
             )
         return tuple(Row(row.line, row.cells[:width]) for row in self.rows[1:])
 
-    def number(self, cell: str) -> Decimal:
+    def parse_number(self, cell: str) -> Decimal:
         """Parse a cell as a number.
 
         If the decimal separator cannot be inferred, comma-separated and single-column tables default to a point.
@@ -88,40 +88,40 @@ class Table:
         separators = self._decimal_separators
         if not separators and self.separator in ("", ",") and "," not in cell:
             separators = {"."}
-        return number(cell, separators)
+        return parse_number(cell, separators)
 
-    def with_unit(self, cell: str, unit: str) -> tuple[Decimal, str]:
+    def split_unit(self, cell: str, unit: str) -> tuple[Decimal, str]:
         """Split a cell into its number and unit, which defaults to the column's `unit`."""
         match = _WITH_UNIT.fullmatch(cell)
         digits, cell_unit = (match[1], match[2]) if match and not is_number(cell) else (cell, "")
-        return self.number(digits), cell_unit or unit
+        return self.parse_number(digits), cell_unit or unit
 
-    def quantity(self, cell: str, unit: str, kind: Quantity) -> float:
+    def parse_cell(self, cell: str, unit: str, kind: Quantity) -> float:
         """Convert a cell to seconds, bit/s or bytes, using the column's `unit` if the cell has none."""
-        number, unit = self.with_unit(cell, unit)
+        number, unit = self.split_unit(cell, unit)
         if not unit:
             raise ValueError(f'{number} has no unit; add one to the heading, e.g. "({kind.example.split()[1]})".')
-        return parse(f"{number} {unit}", kind)
+        return parse_quantity(f"{number} {unit}", kind)
 
-    def column(self, kind: Quantity, header: str) -> tuple[int, str]:
+    def find_column(self, kind: Quantity, header: str) -> tuple[int, str]:
         """Return the index and unit of the only column of this kind.
 
         Raises:
             SpecError: If there is not exactly one such column. `header` is quoted as an example.
         """
         row = self.rows[0]
-        columns = [(i, unit) for i, cell in enumerate(row.cells) if _is_unit(kind, unit := heading(cell).unit)]
+        columns = [(i, unit) for i, cell in enumerate(row.cells) if _is_unit(kind, unit := parse_heading(cell).unit)]
         if len(columns) > 1:
-            names = " and ".join(shown(row.cells[i]) for i, _ in columns)
-            raise refused(self.path, row.line, f"multiple {kind.name} columns: {names}; keep only one.")
+            names = " and ".join(quote(row.cells[i]) for i, _ in columns)
+            raise file_error(self.path, row.line, f"multiple {kind.name} columns: {names}; keep only one.")
         if not columns:
-            problem = f"no column with a {kind.name} unit in {shown(', '.join(filter(None, row.cells)))}"
-            raise refused(self.path, row.line, f"{problem}; expected a header such as {header}.")
+            problem = f"no column with a {kind.name} unit in {quote(', '.join(filter(None, row.cells)))}"
+            raise file_error(self.path, row.line, f"{problem}; expected a header such as {header}.")
         return columns[0]
 
     @cached_property
     def _decimal_separators(self) -> set[str]:
-        return decimal_separators(cell for row in self.rows for cell in row.cells)
+        return detect_separators(cell for row in self.rows for cell in row.cells)
 
 
 def read_table(path: Path) -> Table:
@@ -143,7 +143,7 @@ def read_table(path: Path) -> Table:
     if suspect:
         rows = [row for row in rows if not _is_comment(row.cells[0])]
         errors = [
-            Fault(str(path), line, (), error) for line, cells in rows for error in map(_check_cell, cells) if error
+            Diagnostic(str(path), line, (), error) for line, cells in rows for error in map(_check_cell, cells) if error
         ]
         if errors:
             raise SpecError(errors)
@@ -169,7 +169,7 @@ def _count_title_rows(rows: Sequence[Row]) -> int:
 
 
 def _has_unit(cell: str) -> bool:
-    return any(_is_unit(kind, heading(cell).unit) for kind in (DURATION, RATE))
+    return any(_is_unit(kind, parse_heading(cell).unit) for kind in (DURATION, RATE))
 
 
 def _is_measurement(cell: str) -> bool:
@@ -218,14 +218,14 @@ def _split_quoted(path: Path, lines: Sequence[str], separator: str) -> Iterator[
             yield Row(line, tuple(" ".join(cell.split()) for cell in cells))
             line = reader.line_num + 1
     except csv.Error:
-        raise refused(path, line, "unclosed quotation mark; quotes must enclose an entire cell.") from None
+        raise file_error(path, line, "unclosed quotation mark; quotes must enclose an entire cell.") from None
 
 
 def _check_cell(cell: str) -> str:
     if _ERROR.fullmatch(cell):
-        return f"spreadsheet error {shown(cell)}; fix the formula or remove the row."
+        return f"spreadsheet error {quote(cell)}; fix the formula or remove the row."
     if _UNDECODED.search(cell):
-        return f'unknown encoding in {shown(_UNDECODED.sub("?", cell))}; save the file as UTF-8 (Excel: "CSV UTF-8").'
+        return f'unknown encoding in {quote(_UNDECODED.sub("?", cell))}; save the file as UTF-8 (Excel: "CSV UTF-8").'
     return ""
 
 
@@ -236,5 +236,5 @@ def _count_columns(rows: Sequence[Row]) -> int:
 
 def _is_unit(kind: Quantity, unit: str) -> bool:
     """Return whether `unit` belongs to `kind`. Ambiguous units such as "KB/s" match and are reported later."""
-    ambiguous = kind is RATE and "/" in unit and possible_units(unit, rate=True)
+    ambiguous = kind is RATE and "/" in unit and list_unit_candidates(unit, rate=True)
     return unit in kind.units or bool(ambiguous)

@@ -17,15 +17,15 @@ from pydantic_core import ErrorDetails, InitErrorDetails, PydanticCustomError
 
 from testbed.errors import UserError
 
-Place: TypeAlias = tuple[str | int, ...]
+KeyPath: TypeAlias = tuple[str | int, ...]
 """Path from the root of a document to a value, as mapping keys and list indices."""
-Issue: TypeAlias = tuple[Place, str]
+Issue: TypeAlias = tuple[KeyPath, str]
 """Error location, relative to the value being validated, and message."""
 
 
-MOST_KNOWN = 60
+MAX_CHOICES = 60
 """Maximum number of valid choices listed in a message."""
-LONG = 20
+MAX_CHOICES_WITH_HINT = 20
 """Maximum number of valid choices listed next to a suggestion; longer lists are omitted."""
 SYNONYMS = {
     "throughput": "bandwidth", "latency": "delay", "packet_loss": "loss",
@@ -35,36 +35,36 @@ SYNONYMS = {
 
 
 @dataclass(frozen=True)
-class Fault:
+class Diagnostic:
     """Error at a location in a file."""
 
     file: str
     line: int | None
     """1-based line number, or None if the error concerns the entire file."""
-    loc: Place
+    loc: KeyPath
     message: str
     place = property(lambda self: self.loc, doc="Backward-compatible alias of `loc`.")
 
     def __str__(self) -> str:
         position = _escape(self.file) + ("" if self.line is None else f":{self.line}")
-        return ": ".join(filter(None, (position, dotted(self.loc), self.message)))
+        return ": ".join(filter(None, (position, format_key_path(self.loc), self.message)))
 
 
 class SpecError(UserError):
     """Invalid input file. `diagnostics` (alias `faults`) lists all errors in file order."""
 
-    def __init__(self, diagnostics: Iterable[Fault]) -> None:
+    def __init__(self, diagnostics: Iterable[Diagnostic]) -> None:
         self.diagnostics = self.faults = tuple(diagnostics)
         super().__init__("\n".join(map(str, self.diagnostics)))
 
 
-def refuse_if_any(diagnostics: Iterable[Fault], file: str) -> None:
+def raise_diagnostics(diagnostics: Iterable[Diagnostic], file: str) -> None:
     """Raise `SpecError` if there are diagnostics, sorted by line, with `file` before the files it references."""
     if ordered := sorted(dict.fromkeys(diagnostics), key=lambda item: (item.file != file, item.file, item.line or 0)):
         raise SpecError(ordered)
 
 
-def dotted(loc: Place) -> str:
+def format_key_path(loc: KeyPath) -> str:
     """Format a location in dotted notation, such as `network.links[0].delay` or `algorithms[0]["./mine.py"].beta`."""
     return "".join(map(_format_component, loc)).removeprefix(".")
 
@@ -81,7 +81,7 @@ def _escape(text: str) -> str:
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
-def shown(value: Any) -> str:
+def quote(value: Any) -> str:
     """Format a YAML value for an error message, abbreviating long values and collections."""
     if isinstance(value, str):
         return f'"{_escape(value)}"' if len(value) <= 60 else f'"{_escape(value[:60])}..."'
@@ -94,7 +94,7 @@ def shown(value: Any) -> str:
     return "an empty value" if value is None else str(value)
 
 
-def nearest(word: str, choices: Iterable[str]) -> str | None:
+def find_closest(word: str, choices: Iterable[str]) -> str | None:
     """Return the choice most similar to `word`, or None if there is no close match."""
     words = list(choices)
     for candidate in words:
@@ -105,20 +105,20 @@ def nearest(word: str, choices: Iterable[str]) -> str | None:
     return next(iter(difflib.get_close_matches(word, words, n=1, cutoff=0.6)), None)
 
 
-def unknown(word: str, kind: str, choices: Iterable[str]) -> str:
+def format_unknown(word: str, kind: str, choices: Iterable[str]) -> str:
     """Format an error for an unknown name, with a suggestion and the valid choices. `kind` is e.g. "an engine"."""
     words = sorted(choices)
-    closest = nearest(word, words)
-    if closest and len(words) > LONG:
-        return f'{shown(word)} is not {kind}; did you mean "{closest}"?'
+    closest = find_closest(word, words)
+    if closest and len(words) > MAX_CHOICES_WITH_HINT:
+        return f'{quote(word)} is not {kind}; did you mean "{closest}"?'
     guess = f'; did you mean "{closest}"?' if closest else "."
-    remainder = f" and {len(words) - MOST_KNOWN} more" if len(words) > MOST_KNOWN else ""
-    return f"{shown(word)} is not {kind}{guess} Choices: {', '.join(words[:MOST_KNOWN]) or 'none'}{remainder}."
+    remainder = f" and {len(words) - MAX_CHOICES} more" if len(words) > MAX_CHOICES else ""
+    return f"{quote(word)} is not {kind}{guess} Choices: {', '.join(words[:MAX_CHOICES]) or 'none'}{remainder}."
 
 
 def format_expected(expected: str, value: Any) -> str:
     """Format an "expected ..., got ..." message."""
-    return f"expected {expected}, got {shown(value)}."
+    return f"expected {expected}, got {quote(value)}."
 
 
 def value_error(expected: str, value: Any) -> ValueError:
@@ -126,50 +126,54 @@ def value_error(expected: str, value: Any) -> ValueError:
     return ValueError(format_expected(expected, value))
 
 
-def refusal(message: str, *loc: str | int) -> ValidationError:
+def field_error(message: str, *loc: str | int) -> ValidationError:
     """Build a `ValidationError` with one message at `loc`, relative to the value being validated."""
-    return refusals([(loc, message)])
+    return field_errors([(loc, message)])
 
 
-def refusals(issues: Iterable[Issue]) -> ValidationError:
+def field_errors(issues: Iterable[Issue]) -> ValidationError:
     """Build a `ValidationError` with one entry per issue."""
-    return ValidationError.from_exception_data("spec", [finding(*issue) for issue in issues])
+    return ValidationError.from_exception_data("spec", [make_details(*issue) for issue in issues])
 
 
 def raise_issues(issues: Iterable[Issue]) -> None:
     """Raise a `ValidationError` unless `issues` is empty."""
     if issues := list(issues):
-        raise refusals(issues)
+        raise field_errors(issues)
 
 
-def from_other_file(error: SpecError) -> ValidationError:
+def wrap_spec_error(error: SpecError) -> ValidationError:
     """Wrap the errors of a referenced file in a `ValidationError`, preserving their file names and lines."""
-    return ValidationError.from_exception_data("spec", [finding((), str(error), error.diagnostics)])
+    return ValidationError.from_exception_data("spec", [make_details((), str(error), error.diagnostics)])
 
 
-def prefixed(error: ValidationError, *prefix: str | int) -> ValidationError:
+def prefix_errors(error: ValidationError, *prefix: str | int) -> ValidationError:
     """Return a copy of `error` with `prefix` prepended to every location."""
-    return ValidationError.from_exception_data("spec", [reworded(e, prefix) for e in error.errors(include_url=False)])
+    return ValidationError.from_exception_data(
+        "spec", [convert_error(e, prefix) for e in error.errors(include_url=False)]
+    )
 
 
-def reworded(error: ErrorDetails, prefix: Place = ()) -> InitErrorDetails:
+def convert_error(error: ErrorDetails, prefix: KeyPath = ()) -> InitErrorDetails:
     """Replace the message of a pydantic error with ours and prepend `prefix` to its location."""
-    return finding(prefix + tuple(error["loc"]), describe(error), error.get("ctx", {}).get("nested", ()))
+    return make_details(prefix + tuple(error["loc"]), describe_error(error), error.get("ctx", {}).get("nested", ()))
 
 
-def finding(loc: Place, message: str, nested: tuple[Fault, ...] = ()) -> InitErrorDetails:
+def make_details(loc: KeyPath, message: str, nested: tuple[Diagnostic, ...] = ()) -> InitErrorDetails:
     """Build a pydantic error entry. `nested` holds the diagnostics of a referenced file."""
     # The message may contain braces, so pass it as a value rather than as the template.
     kind = PydanticCustomError("diagnostic", "{message}", {"message": message, "nested": nested})
     return InitErrorDetails(type=kind, loc=loc, input=None)
 
 
-def faults_of(error: ValidationError, file: str, get_line: Callable[[Place], int]) -> list[Fault]:
+def to_diagnostics(error: ValidationError, file: str, get_line: Callable[[KeyPath], int]) -> list[Diagnostic]:
     """Convert a `ValidationError` to diagnostics for `file`, using `get_line` to look up line numbers."""
-    diagnostics: list[Fault] = []
+    diagnostics: list[Diagnostic] = []
     for details in error.errors(include_url=False):
         loc = tuple(details["loc"])
-        diagnostics += details.get("ctx", {}).get("nested") or [Fault(file, get_line(loc), loc, describe(details))]
+        diagnostics += details.get("ctx", {}).get("nested") or [
+            Diagnostic(file, get_line(loc), loc, describe_error(details))
+        ]
     return diagnostics
 
 
@@ -192,7 +196,7 @@ _MESSAGES: dict[str, str] = {
 }
 
 
-def describe(error: ErrorDetails) -> str:
+def describe_error(error: ErrorDetails) -> str:
     """Return the user-facing message for a pydantic error."""
     kind, value, context = error["type"], error["input"], error.get("ctx", {})
     if kind == "diagnostic":
@@ -200,23 +204,23 @@ def describe(error: ErrorDetails) -> str:
     if kind == "value_error":
         return str(context["error"])
     if kind == "string_type":
-        hint = f'; quote it: "{shown(value)}"' if isinstance(value, (bool, int, float)) else ""
-        return f"expected a string, got {shown(value)}{hint}."
+        hint = f'; quote it: "{quote(value)}"' if isinstance(value, (bool, int, float)) else ""
+        return f"expected a string, got {quote(value)}{hint}."
     if kind in ("int_type", "float_type", "bool_type") and isinstance(value, str) and _is_scalar(value):
-        return f"unexpected string {shown(value)}; remove the quotes: {value}."
+        return f"unexpected string {quote(value)}; remove the quotes: {value}."
     if kind in ("float_type", "float_parsing") and (with_unit := _WITH_UNIT.fullmatch(str(value))):
         number, unit = with_unit.groups()
         hint = f"use {float(number) / 100:g}" if unit == "%" else "remove the unit"
-        return f"expected a number, got {shown(value)}; {hint}."
+        return f"expected a number, got {quote(value)}; {hint}."
     if kind in ("literal_error", "enum"):
         choices = str(context["expected"]).replace("'", "").replace(" or ", ", ").split(", ")
         if isinstance(value, str):
-            return unknown(value, "a valid value", choices)
-        return f"{shown(value)} is not a valid value. Choices: {', '.join(sorted(choices))}."
+            return format_unknown(value, "a valid value", choices)
+        return f"{quote(value)} is not a valid value. Choices: {', '.join(sorted(choices))}."
     if kind in _MESSAGES:
         limits = {name: f"{v:g}" if isinstance(v, float) else v for name, v in context.items()}
-        return _MESSAGES[kind].format(input=shown(value), **limits)
-    return f"{shown(value)}: {error['msg']}."
+        return _MESSAGES[kind].format(input=quote(value), **limits)
+    return f"{quote(value)}: {error['msg']}."
 
 
 def _is_scalar(text: str) -> bool:

@@ -13,9 +13,9 @@ import zipfile
 from contextlib import suppress
 from pathlib import Path
 
-from testbed.spec.parsing.diagnostics import Fault, SpecError
+from testbed.spec.parsing.diagnostics import Diagnostic, SpecError
 
-LARGEST = 100_000_000
+MAX_FILE_BYTES = 100_000_000
 _AS_CSV = 'export it as "CSV UTF-8"'
 _MAGIC_BYTES = {
     b"\xd0\xcf\x11\xe0": ("a legacy Excel workbook", _AS_CSV),
@@ -38,9 +38,9 @@ _INVISIBLE = dict.fromkeys(map(ord, "\ufeff\u200b\u200c\u200d\u200e\u200f\u2060"
 _SPACES = dict.fromkeys(map(ord, "\xa0\u2007\u2009\u202f\u3000"), " ")
 
 
-def refused(path: Path | str, line: int | None, message: str) -> SpecError:
+def file_error(path: Path | str, line: int | None, message: str) -> SpecError:
     """Build a `SpecError` for a file or for one of its lines."""
-    return SpecError([Fault(str(path), line, (), message)])
+    return SpecError([Diagnostic(str(path), line, (), message)])
 
 
 def read_text(path: Path, hint: str = "") -> str:
@@ -51,19 +51,19 @@ def read_text(path: Path, hint: str = "") -> str:
             replaces the default advice on converting the file to CSV.
     """
     try:
-        if path.stat().st_size > LARGEST:
-            raise refused(path, None, f"file exceeds the size limit of {LARGEST // 1_000_000} MB.")
+        if path.stat().st_size > MAX_FILE_BYTES:
+            raise file_error(path, None, f"file exceeds the size limit of {MAX_FILE_BYTES // 1_000_000} MB.")
         data = path.read_bytes()
     except OSError as error:
-        raise refused(path, None, f"cannot read file: {error.strerror or error}.") from None
+        raise file_error(path, None, f"cannot read file: {error.strerror or error}.") from None
     if detected := _detect_format(data):
-        raise refused(path, None, f"expected plain text, got {detected[0]}; {hint or detected[1]}.")
+        raise file_error(path, None, f"expected plain text, got {detected[0]}; {hint or detected[1]}.")
     text = _decode(data)
     if text is None or "\0" in text:
-        raise refused(path, None, f"expected plain text, got binary data; {hint or _AS_CSV}.")
+        raise file_error(path, None, f"expected plain text, got binary data; {hint or _AS_CSV}.")
     text = text.translate(_INVISIBLE | _SPACES).removesuffix("\x1a")  # DOS end-of-file marker
     if text.lstrip()[:20].lower().startswith(_MARKUP):
-        raise refused(path, None, f"expected plain text, got HTML or XML; {hint or _AS_CSV}.")
+        raise file_error(path, None, f"expected plain text, got HTML or XML; {hint or _AS_CSV}.")
     return unicodedata.normalize("NFC", io.StringIO(text, newline=None).read())
 
 

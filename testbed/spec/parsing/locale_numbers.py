@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterable
 from decimal import Decimal
 
-from testbed.spec.parsing.diagnostics import shown, value_error
+from testbed.spec.parsing.diagnostics import quote, value_error
 
 _NUMBER = re.compile(r"([-+]?)(\d(?:[\d., ']*\d)?\.?|[.,]\d+)([eE][-+]?\d{1,3})?", re.ASCII)
 _GROUPED = re.compile(r"[1-9]\d{0,2}([., '])\d{3}(?:\1\d{3})*", re.ASCII)
@@ -23,14 +23,14 @@ def is_number(text: str) -> bool:
     return match is not None and bool(_interpret(match[2]))
 
 
-def decimal_separators(cells: Iterable[str]) -> set[str]:
+def detect_separators(cells: Iterable[str]) -> set[str]:
     """Return the characters that are unambiguously used as a decimal separator in at least one cell."""
     punctuated = (cell for cell in cells if "." in cell or "," in cell)
     candidates = [_interpret(match[2]) for cell in punctuated if (match := _NUMBER.match(cell))]
     return {separator for parses in candidates if len(parses) == 1 for separator in parses}
 
 
-def number(text: str, separators: Collection[str]) -> Decimal:
+def parse_number(text: str, separators: Collection[str]) -> Decimal:
     """Parse a number, given the decimal separators used in its table.
 
     Raises:
@@ -46,7 +46,7 @@ def number(text: str, separators: Collection[str]) -> Decimal:
     if len(values) == 2 and len(separators) == 1:
         values = [parses[separator] for separator in separators]
     if len(values) == 2:
-        raise ValueError(f"ambiguous number {shown(text)}; use {values[1]} or {values[0]}0.")
+        raise ValueError(f"ambiguous number {quote(text)}; use {values[1]} or {values[0]}0.")
     return Decimal(f"{match[1]}{values[0]}{match[3] or ''}")
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-from testbed.spec.parsing.diagnostics import SpecError, from_other_file, shown
+from testbed.spec.parsing.diagnostics import SpecError, quote, wrap_spec_error
 
 T = TypeVar("T")
 
@@ -21,8 +21,8 @@ def read_relative(value: Any, folder: Path | None, read: Callable[[Path], T], ki
     """Call `read` on the path `value`, relative to `folder`. `kind` describes the file in error messages."""
     base_dir = folder or Path()
     if not isinstance(value, str) or not is_file(base_dir / value):
-        raise ValueError(f"no such file: {shown(value)}; expected {kind}, relative to {base_dir.resolve()}.")
+        raise ValueError(f"no such file: {quote(value)}; expected {kind}, relative to {base_dir.resolve()}.")
     try:
         return read(base_dir / value)
     except SpecError as error:
-        raise from_other_file(error) from None
+        raise wrap_spec_error(error) from None

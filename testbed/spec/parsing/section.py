@@ -10,7 +10,14 @@ from typing import Any, ClassVar, Self
 
 from pydantic import BaseModel, ConfigDict, ModelWrapValidatorHandler, ValidationError, model_validator
 
-from testbed.spec.parsing.diagnostics import finding, format_expected, nearest, refusal, reworded, unknown
+from testbed.spec.parsing.diagnostics import (
+    convert_error,
+    field_error,
+    find_closest,
+    format_expected,
+    format_unknown,
+    make_details,
+)
 from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED
 
 
@@ -36,41 +43,41 @@ class Section(BaseModel):
         if isinstance(value, cls):
             return value
         if not isinstance(value, dict):
-            raise refusal(format_expected(f"a mapping such as {cls.example()}", value))
+            raise field_error(format_expected(f"a mapping such as {cls.format_example()}", value))
         fields, errors, data = cls._map_keys(), [], {}
         spellings: dict[str | int, str] = {}
         for key, item in value.items():
             if key not in fields:
-                errors.append(finding((key,), cls.unexpected(key)))
+                errors.append(make_details((key,), cls.format_unknown_key(key)))
             elif (first := spellings.setdefault(fields[key], key)) != key:
-                errors.append(finding((key,), f'duplicate key: "{first}" and "{key}" are aliases; remove one.'))
+                errors.append(make_details((key,), f'duplicate key: "{first}" and "{key}" are aliases; remove one.'))
             elif item is None and not cls.allows_null:
-                errors.append(finding((key,), f"missing value{cls._format_hint(key)}"))
+                errors.append(make_details((key,), f"missing value{cls._format_hint(key)}"))
             else:
                 data[fields[key]] = item
         try:
             section = handler(data)
         except ValidationError as error:
-            attempted = {fields.get(key) or fields.get(nearest(key, fields) or "") for key in value}
+            attempted = {fields.get(key) or fields.get(find_closest(key, fields) or "") for key in value}
             for details in error.errors(include_url=False):
                 loc = details["loc"]
                 if details["type"] != "missing" or len(loc) != 1:
                     details["loc"] = loc and (spellings.get(loc[0], loc[0]), *loc[1:])
-                    errors.append(reworded(details))
+                    errors.append(convert_error(details))
                 elif loc[0] not in attempted:
                     key = next(key for key in reversed(fields) if fields[key] == loc[0])  # prefer the alias
-                    errors.append(finding((key,), f"missing required key{cls._format_hint(key)}"))
+                    errors.append(make_details((key,), f"missing required key{cls._format_hint(key)}"))
         if errors:
             raise ValidationError.from_exception_data(cls.__name__, errors)
         return section
 
     @classmethod
-    def unexpected(cls, key: str) -> str:
+    def format_unknown_key(cls, key: str) -> str:
         """Return the error message for an unknown key."""
-        return unknown(key, cls.key_kind, (*cls._map_keys(), *cls.consumed_keys))
+        return format_unknown(key, cls.key_kind, (*cls._map_keys(), *cls.consumed_keys))
 
     @classmethod
-    def example(cls) -> str:
+    def format_example(cls) -> str:
         """Return an example mapping with the required keys, or with the first two keys if none is required."""
         keys = [key for key, field in cls.model_fields.items() if field.is_required()] or list(cls.model_fields)[:2]
         return "{" + ", ".join(f"{PREFERRED.get(key, key)}: {cls._get_example(key) or '...'}" for key in keys) + "}"

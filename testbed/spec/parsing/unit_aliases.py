@@ -21,7 +21,7 @@ _AMBIGUOUS = re.compile(r"([kmgt]?)(i?)(b|bytes?|)(/s|ps|)", re.IGNORECASE)
 _PREFIXES = {"": "", "k": "k", "m": "M", "g": "G", "t": "T"}
 
 
-def data_unit(text: str) -> str:
+def normalise_unit(text: str) -> str:
     """Return the canonical spelling of an unambiguous unit, such as Mbit/s or kB.
 
     Other units are returned unchanged, except that "per second" becomes "/s".
@@ -36,7 +36,7 @@ def data_unit(text: str) -> str:
     return _get_prefix(match) + ("bit" if match["base"].lower() == "bit" else "B") + ("/s" if match["rate"] else "")
 
 
-def possible_units(unit: str, rate: bool) -> list[str]:
+def list_unit_candidates(unit: str, rate: bool) -> list[str]:
     """Return the possible meanings of an ambiguous unit, as a data rate if `rate` is true and otherwise as a size."""
     match = _AMBIGUOUS.fullmatch(unit)
     if match is None or not unit:

@@ -16,9 +16,9 @@ from typing import Annotated, Any
 
 from pydantic import PlainValidator
 
-from testbed.spec.parsing.diagnostics import format_expected, shown, value_error
-from testbed.spec.parsing.locale_numbers import number as parse_decimal
-from testbed.spec.parsing.unit_aliases import data_unit, possible_units
+from testbed.spec.parsing.diagnostics import format_expected, quote, value_error
+from testbed.spec.parsing.locale_numbers import parse_number as parse_decimal
+from testbed.spec.parsing.unit_aliases import list_unit_candidates, normalise_unit
 
 _TIMES = {"ns": "1e-9", "us": "1e-6", "ms": "1e-3", "s": "1", "min": "60", "h": "3600"}
 _BITS = {"bit": "1", "kbit": "1e3", "Mbit": "1e6", "Gbit": "1e9", "Tbit": "1e12"}
@@ -77,7 +77,7 @@ DURATION = Quantity(
     "20 ms", tuple(_TIMES.items())[:4],
 )  # fmt: skip
 SIZE = Quantity("size", _make_sizes(byte="1"), "64 kB", tuple(_BYTES.items()))
-SHARE = Quantity(
+PERCENTAGE = Quantity(
     "percentage", _add_aliases({"%": Decimal("0.01"), "percent": Decimal("0.01")}), "80%", (("%", "0.01"),)
 )
 POWER = Quantity(
@@ -93,14 +93,14 @@ ENERGY_PER_DATA = Quantity(
     },
     "5 J/MB", (("J/MB", "1e-6"),),
 )  # fmt: skip
-_KINDS = (RATE, DURATION, SIZE, SHARE, POWER, ENERGY_PER_DATA)
+_KINDS = (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_DATA)
 
 # Limit the exponent to bound the cost of decimal arithmetic.
 _QUANTITY = re.compile(r"([-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,3})?)\s*([^\d\s].*)?")
 _WITH_COMMA = re.compile(r"([-+]?\d[\d., ']*,\d[\d., ']*?)\s*([^\d\s.,'].*)?")
 
 
-def parse(text: Any, kind: Quantity) -> float:
+def parse_quantity(text: Any, kind: Quantity) -> float:
     """Parse a quantity and convert it to the base unit of `kind`.
 
     Raises:
@@ -114,7 +114,7 @@ def parse(text: Any, kind: Quantity) -> float:
     match = _QUANTITY.fullmatch(stripped)
     if match is None:
         raise value_error(_describe(kind), text)
-    number, unit = match[1], data_unit(re.sub(r"\s*/\s*", "/", match[2] or "").strip())
+    number, unit = match[1], normalise_unit(re.sub(r"\s*/\s*", "/", match[2] or "").strip())
     if not unit:
         raise ValueError(_format_missing_unit(number, kind))
     if kind is RATE and unit.endswith("bit"):  # `tc` notation, which is unambiguous
@@ -128,7 +128,7 @@ def _parse_comma_number(digits: str) -> Decimal:
     """Parse "12,5" or "1,234.5", but reject "4,750", which is 4.75 or 4750 depending on the locale."""
     first, second = (parse_decimal(digits, separator) for separator in ".,")
     if first != second:
-        raise ValueError(f"ambiguous number {shown(digits)}; use {first} or {second}.")
+        raise ValueError(f"ambiguous number {quote(digits)}; use {first} or {second}.")
     return first
 
 
@@ -146,13 +146,13 @@ def format_quantity(value: float, kind: Quantity) -> str:
 def _check_range(text: str, value: Decimal, kind: Quantity) -> float:
     number = float(value)
     if number < 0:
-        raise NegativeQuantityError(f"must not be negative, got {shown(text)}.")
+        raise NegativeQuantityError(f"must not be negative, got {quote(text)}.")
     if not math.isfinite(number):
-        raise ValueError(f"{shown(text)} is too large; expected {_describe(kind)}.")
+        raise ValueError(f"{quote(text)} is too large; expected {_describe(kind)}.")
     if kind is RATE and number == 0:
-        raise ValueError(f"must be greater than 0, got {shown(text)}.")
-    if kind is SHARE and number > 1:
-        raise ValueError(f"must be at most 100%, got {shown(text)}.")
+        raise ValueError(f"must be greater than 0, got {quote(text)}.")
+    if kind is PERCENTAGE and number > 1:
+        raise ValueError(f"must be at most 100%, got {quote(text)}.")
     if kind is SIZE and value != value.to_integral_value():
         raise value_error("an integer number of bytes", text)
     return int(value) if kind is SIZE else number
@@ -163,7 +163,7 @@ def _describe(kind: Quantity) -> str:
 
 
 def _format_missing_unit(number: str, kind: Quantity) -> str:
-    if kind is SHARE and re.fullmatch(r"0?\.\d+", number):
+    if kind is PERCENTAGE and re.fullmatch(r"0?\.\d+", number):
         percent = (Decimal(number) * 100).normalize()
         return f'{number} has no unit; did you mean "{percent:f}%" or "{number}%"?'
     return f"{number} has no unit; expected {_describe(kind)}."
@@ -172,21 +172,23 @@ def _format_missing_unit(number: str, kind: Quantity) -> str:
 def _format_invalid_unit(text: str, number: str, unit: str, kind: Quantity) -> str:
     for other in _KINDS:
         if unit in other.units:
-            return f"{shown(text)} is a {other.name}; expected {_describe(kind)}."
+            return f"{quote(text)} is a {other.name}; expected {_describe(kind)}."
     candidates = _list_candidates(unit, kind)
     if len(candidates) > 1:
-        return f"ambiguous unit in {shown(text)}; use {' or '.join(f'{number} {name}' for name in candidates)}."
+        return f"ambiguous unit in {quote(text)}; use {' or '.join(f'{number} {name}' for name in candidates)}."
     if guess := candidates or _suggest_unit(unit, kind):
-        return f'unknown unit in {shown(text)}; did you mean "{guess[0]}"?'
+        return f'unknown unit in {quote(text)}; did you mean "{guess[0]}"?'
     return format_expected(_describe(kind), text)
 
 
 def _list_candidates(unit: str, kind: Quantity) -> list[str]:
     """Return the valid units that `unit` could denote."""
     if kind in (RATE, SIZE):
-        return possible_units(unit, rate=kind is RATE)
+        return list_unit_candidates(unit, rate=kind is RATE)
     energy, _, size = unit.partition("/")
-    per_data = [f"{energy}/{name}" for name in possible_units(size, rate=False)] if kind is ENERGY_PER_DATA else []
+    per_data = (
+        [f"{energy}/{name}" for name in list_unit_candidates(size, rate=False)] if kind is ENERGY_PER_DATA else []
+    )
     return [name for name in per_data if name in kind.units] or _match_loosely(unit, kind)
 
 
@@ -213,15 +215,15 @@ def _canonicalise(name: str, kind: Quantity) -> str:
     return next(unit for unit, factor in kind.units.items() if factor == kind.units[name])
 
 
-Rate = Annotated[float, PlainValidator(lambda text: parse(text, RATE))]
+Rate = Annotated[float, PlainValidator(lambda text: parse_quantity(text, RATE))]
 """Positive data rate in bit/s."""
-Duration = Annotated[float, PlainValidator(lambda text: parse(text, DURATION))]
+Duration = Annotated[float, PlainValidator(lambda text: parse_quantity(text, DURATION))]
 """Non-negative duration in seconds."""
-Size = Annotated[int, PlainValidator(lambda text: parse(text, SIZE))]
+Size = Annotated[int, PlainValidator(lambda text: parse_quantity(text, SIZE))]
 """Size in bytes."""
-Percent = Annotated[float, PlainValidator(lambda text: parse(text, SHARE))]
+Percent = Annotated[float, PlainValidator(lambda text: parse_quantity(text, PERCENTAGE))]
 """Fraction in [0, 1]."""
-Watts = Annotated[float, PlainValidator(lambda text: parse(text, POWER))]
+Watts = Annotated[float, PlainValidator(lambda text: parse_quantity(text, POWER))]
 """Non-negative power in watts."""
-JoulesPerByte = Annotated[float, PlainValidator(lambda text: parse(text, ENERGY_PER_DATA))]
+JoulesPerByte = Annotated[float, PlainValidator(lambda text: parse_quantity(text, ENERGY_PER_DATA))]
 """Non-negative energy in joules per byte."""

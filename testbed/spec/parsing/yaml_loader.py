@@ -19,8 +19,15 @@ from yaml import MappingNode, MarkedYAMLError, Node, ScalarNode, SequenceNode, Y
 from yaml.cyaml import CParser
 from yaml.resolver import BaseResolver
 
-from testbed.spec.parsing.diagnostics import Fault, Place, SpecError, faults_of, nearest, refuse_if_any
-from testbed.spec.parsing.encoding import read_text, refused
+from testbed.spec.parsing.diagnostics import (
+    Diagnostic,
+    KeyPath,
+    SpecError,
+    find_closest,
+    raise_diagnostics,
+    to_diagnostics,
+)
+from testbed.spec.parsing.encoding import file_error, read_text
 
 T = TypeVar("T")
 
@@ -72,15 +79,15 @@ class Document:
 
     file: str
     value: Any
-    keys: dict[Place, int] = field(default_factory=dict)
+    keys: dict[KeyPath, int] = field(default_factory=dict)
     """The line of each mapping key."""
-    values: dict[Place, int] = field(default_factory=dict)
+    values: dict[KeyPath, int] = field(default_factory=dict)
     """The first line of each value."""
-    diagnostics: tuple[Fault, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
     """Recoverable errors, such as duplicate keys and unsupported tags."""
     faults = property(lambda self: self.diagnostics, doc="Backward-compatible alias of `diagnostics`.")
 
-    def line(self, loc: Place) -> int:
+    def line(self, loc: KeyPath) -> int:
         """Return the line to report for `loc`, or for its nearest existing ancestor.
 
         Mappings, lists and null values are reported at the line of their key.
@@ -94,7 +101,7 @@ class Document:
         return self.keys.get(loc, line) if value is None or isinstance(value, (dict, list)) else line
 
 
-def read(path: Path) -> Document:
+def read_yaml(path: Path) -> Document:
     """Read a YAML file.
 
     Raises:
@@ -102,23 +109,23 @@ def read(path: Path) -> Document:
     """
     try:
         if path.is_dir():
-            raise refused(path, None, "expected a YAML file, got a directory.")
+            raise file_error(path, None, "expected a YAML file, got a directory.")
         if not path.exists():
             files = {file.stem: file for file in sorted(path.parent.glob("*.y*ml"))}
-            closest = nearest(path.stem, files)
+            closest = find_closest(path.stem, files)
             hint = f'did you mean "{files[closest]}"?' if closest else "check the path."
-            raise refused(path, None, f"no such file; {hint}")
+            raise file_error(path, None, f"no such file; {hint}")
         if not path.is_file():
-            raise refused(path, None, "not a regular file; expected a YAML file.")
+            raise file_error(path, None, "not a regular file; expected a YAML file.")
         if path.stat().st_size > _MAX_BYTES:
-            raise refused(path, None, f"file exceeds {_MAX_BYTES // 1_000_000} MB; move large tables to CSV files.")
+            raise file_error(path, None, f"file exceeds {_MAX_BYTES // 1_000_000} MB; move large tables to CSV files.")
     except (OSError, ValueError) as error:
-        raise refused(path, None, f"cannot read file: {getattr(error, 'strerror', None) or error}.") from None
+        raise file_error(path, None, f"cannot read file: {getattr(error, 'strerror', None) or error}.") from None
     text = read_text(path, hint="use a UTF-8 encoded YAML file")
-    return parse(text.translate(_UNDECODED), str(path))
+    return parse_yaml(text.translate(_UNDECODED), str(path))
 
 
-def parse(text: str, file: str) -> Document:
+def parse_yaml(text: str, file: str) -> Document:
     """Parse YAML text, using `file` as its name in messages.
 
     Raises:
@@ -127,21 +134,21 @@ def parse(text: str, file: str) -> Document:
     text = _TABS.sub(lambda gap: " " * len(gap[0]), text)
     if illegal := _ILLEGAL_CHARACTER.search(text):
         line = text.count("\n", 0, illegal.start()) + 1
-        raise refused(file, line, f"character {illegal[0]!r} is not allowed; remove it.")
+        raise file_error(file, line, f"character {illegal[0]!r} is not allowed; remove it.")
     try:
         node = compose(text)
         builder = _Builder(file)
         value = None if node is None else builder.build(node, ())
     except RecursionError:
-        raise refused(file, None, "maximum nesting depth exceeded.") from None
+        raise file_error(file, None, "maximum nesting depth exceeded.") from None
     except MarkedYAMLError as error:
         raise _convert_syntax_error(text, file, error) from None
     except (YAMLError, ValueError) as error:
-        raise refused(file, None, f"invalid YAML: {error}.") from None
+        raise file_error(file, None, f"invalid YAML: {error}.") from None
     return Document(file, value, builder.keys, builder.values, tuple(builder.diagnostics))
 
 
-def validated(document: Document, validate: Callable[[], T]) -> T:
+def validate_document(document: Document, validate: Callable[[], T]) -> T:
     """Return the result of `validate()`.
 
     Raises:
@@ -150,15 +157,15 @@ def validated(document: Document, validate: Callable[[], T]) -> T:
     try:
         result = validate()
     except ValidationError as error:
-        refuse_if_any([*document.diagnostics, *faults_of(error, document.file, document.line)], document.file)
+        raise_diagnostics([*document.diagnostics, *to_diagnostics(error, document.file, document.line)], document.file)
         raise
-    refuse_if_any(document.diagnostics, document.file)
+    raise_diagnostics(document.diagnostics, document.file)
     return result
 
 
 def _convert_syntax_error(text: str, file: str, error: MarkedYAMLError) -> SpecError:
     if "nesting" in str(error.problem):
-        return refused(file, None, "maximum nesting depth exceeded.")
+        return file_error(file, None, "maximum nesting depth exceeded.")
     mark = error.problem_mark or error.context_mark
     lines = text.splitlines() or [""]
     if mark and mark.line >= len(lines) and error.context_mark:
@@ -167,7 +174,7 @@ def _convert_syntax_error(text: str, file: str, error: MarkedYAMLError) -> SpecE
     content = lines[line - 1]
     indent = content[: len(content) - len(content.lstrip())]
     if "\t" in indent or "\\t" in str(error.problem):
-        return refused(file, line, "tabs are not allowed in indentation; use spaces.")
+        return file_error(file, line, "tabs are not allowed in indentation; use spaces.")
     problem = " ".join(str(error.problem or error.context).split())
     if "mapping values are not allowed" in problem:
         problem += " (check for a second colon or inconsistent indentation)"
@@ -175,7 +182,7 @@ def _convert_syntax_error(text: str, file: str, error: MarkedYAMLError) -> SpecE
     if "flow" in str(error.context) and start and start.line + 1 < line:
         problem += f" (unclosed bracket on line {start.line + 1})"
     excerpt = content.strip()[:_MAX_EXCERPT] + ("..." if len(content.strip()) > _MAX_EXCERPT else "")
-    return refused(file, line, f"invalid YAML: {problem}. Offending line: {excerpt}")
+    return file_error(file, line, f"invalid YAML: {problem}. Offending line: {excerpt}")
 
 
 class _Builder:
@@ -183,17 +190,17 @@ class _Builder:
 
     def __init__(self, file: str) -> None:
         self.file = file
-        self.keys: dict[Place, int] = {}
-        self.values: dict[Place, int] = {}
-        self.diagnostics: list[Fault] = []
+        self.keys: dict[KeyPath, int] = {}
+        self.values: dict[KeyPath, int] = {}
+        self.diagnostics: list[Diagnostic] = []
         self._ancestors: set[int] = set()
 
-    def build(self, node: Node, loc: Place) -> Any:
+    def build(self, node: Node, loc: KeyPath) -> Any:
         self.values[loc] = node.start_mark.line + 1
         if len(self.values) > _MAX_VALUES:
-            raise refused(self.file, self.values[loc], f"more than {_MAX_VALUES:,} values after alias expansion.")
+            raise file_error(self.file, self.values[loc], f"more than {_MAX_VALUES:,} values after alias expansion.")
         if id(node) in self._ancestors:
-            raise refused(self.file, self.values[loc], "recursive aliases are not supported.")
+            raise file_error(self.file, self.values[loc], "recursive aliases are not supported.")
         if str(node.tag).removeprefix("tag:yaml.org,2002:") not in _TAGS:
             self._report(self.values[loc], loc, f"tag {node.tag} is not supported; remove it.")
         self._ancestors.add(id(node))
@@ -206,7 +213,7 @@ class _Builder:
         finally:
             self._ancestors.discard(id(node))
 
-    def _build_mapping(self, node: MappingNode, loc: Place) -> dict[str, Any]:
+    def _build_mapping(self, node: MappingNode, loc: KeyPath) -> dict[str, Any]:
         result: dict[str, Any] = {}
         previous: Node | None = None
         for key_node, value_node in node.value:
@@ -234,7 +241,7 @@ class _Builder:
             previous = value_node
         return result
 
-    def _build_scalar(self, node: Node, loc: Place) -> Any:
+    def _build_scalar(self, node: Node, loc: KeyPath) -> Any:
         text, tag = str(node.value), str(node.tag).rpartition(":")[2]
         self._check_encoding(text, self.values[loc])
         if tag == "null":
@@ -252,10 +259,12 @@ class _Builder:
 
     def _check_encoding(self, text: str, line: int) -> None:
         if match := _UNDECODED_CHARACTER.search(text):
-            raise refused(self.file, line, f"byte {ord(match[0]) - 0xF700:#04x} is not UTF-8; save the file as UTF-8.")
+            raise file_error(
+                self.file, line, f"byte {ord(match[0]) - 0xF700:#04x} is not UTF-8; save the file as UTF-8."
+            )
 
-    def _report(self, line: int, loc: Place, message: str) -> None:
-        self.diagnostics.append(Fault(self.file, line, loc, message))
+    def _report(self, line: int, loc: KeyPath, message: str) -> None:
+        self.diagnostics.append(Diagnostic(self.file, line, loc, message))
 
 
 def _format_candidates(before: str, after: str) -> str:

@@ -16,18 +16,18 @@ from typing import Annotated, Any, ClassVar
 from pydantic import Field, PydanticUserError, ValidationError, create_model
 from pydantic_core import InitErrorDetails
 
-from testbed.spec.catalogue import Context, KnownAlgorithm, is_path
+from testbed.spec.catalogue import AlgorithmSchema, Context, is_path
 from testbed.spec.folder_names import is_valid_name
 from testbed.spec.parsing.diagnostics import (
-    Place,
-    finding,
+    KeyPath,
+    convert_error,
+    field_error,
+    find_closest,
     format_expected,
-    nearest,
-    prefixed,
-    refusal,
-    reworded,
-    shown,
-    unknown,
+    format_unknown,
+    make_details,
+    prefix_errors,
+    quote,
     value_error,
 )
 from testbed.spec.parsing.section import Section
@@ -37,12 +37,12 @@ from testbed.spec.serialisation import to_plain
 LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 """Pattern of valid labels, which are used as directory names."""
 LABEL_RULE = 'use up to 64 letters, digits, ".", "_" and "-", and start with a letter or a digit.'
-MOST_LR = 1e6
+MAX_LR = 1e6
 _COLLECTIONS = (tuple, set, frozenset)
 _SYNTAX_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
 
 
-def choices(value: Any, context: Context) -> tuple[AlgorithmChoice, ...]:
+def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmChoice, ...]:
     """Parse the algorithm entries in file order, collecting all errors in one `ValidationError`."""
     if isinstance(value, str):
         value = [value]
@@ -55,17 +55,17 @@ def choices(value: Any, context: Context) -> tuple[AlgorithmChoice, ...]:
             choice = _parse_entry(entry, context)
             if any(choice.label == other.label for other in parsed):
                 example = f"{{use: {choice.file or choice.name}, label: {choice.name}-2}}"
-                raise refusal(f'duplicate label "{choice.label}"; set a unique one, e.g. {example}.')
+                raise field_error(f'duplicate label "{choice.label}"; set a unique one, e.g. {example}.')
             parsed.append(choice)
         except ValidationError as error:
-            errors += [reworded(e, (index,)) for e in error.errors(include_url=False)]
+            errors += [convert_error(e, (index,)) for e in error.errors(include_url=False)]
     if errors:
         raise ValidationError.from_exception_data("algorithms", errors)
     return tuple(parsed)
 
 
 def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
-    loc: Place
+    loc: KeyPath
     if isinstance(entry, str):
         name, settings, loc = entry, {}, ()
     elif isinstance(entry, dict) and "use" in entry:
@@ -73,42 +73,44 @@ def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
     elif isinstance(entry, dict) and len(entry) == 1:
         ((name, inner),) = entry.items()
         if "{" in name:  # YAML extended the key to the first colon inside the braces
-            raise refusal(f"missing colon after the name; {_SYNTAX_HINT}")
+            raise field_error(f"missing colon after the name; {_SYNTAX_HINT}")
         settings, loc = {} if inner is None else inner, (name,)
     else:
         flat = isinstance(entry, dict) and None in entry.values()
-        problem = "hyperparameters must be indented below the name" if flat else f"{shown(entry)} is not an algorithm"
-        raise refusal(f"{problem}; {_SYNTAX_HINT}")
+        problem = "hyperparameters must be indented below the name" if flat else f"{quote(entry)} is not an algorithm"
+        raise field_error(f"{problem}; {_SYNTAX_HINT}")
     try:
         if not isinstance(name, str):
-            raise refusal(unknown(str(name), "an algorithm", context.catalogue.algorithms))
+            raise field_error(format_unknown(str(name), "an algorithm", context.catalogue.algorithms))
         base, schema = _find(name, context)
         if not isinstance(settings, dict):
-            raise refusal(f"expected a mapping, got {shown(settings)}; {_SYNTAX_HINT}")
+            raise field_error(f"expected a mapping, got {quote(settings)}; {_SYNTAX_HINT}")
         return _apply_settings(base, dict(settings), schema)
     except ValidationError as error:
-        raise prefixed(error, *loc) from None
+        raise prefix_errors(error, *loc) from None
 
 
-def _find(name: str, context: Context) -> tuple[AlgorithmChoice, KnownAlgorithm]:
+def _find(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema]:
     """Look up an algorithm by name or path, and return its default configuration and schema."""
     algorithms = context.catalogue.algorithms
     if not is_path(name):
         if name not in algorithms:
-            raise refusal(unknown(name, "an algorithm", algorithms) + suggestion(name, context.folder, algorithms))
+            raise field_error(
+                format_unknown(name, "an algorithm", algorithms) + suggest_algorithm(name, context.folder, algorithms)
+            )
         try:
             return AlgorithmChoice(name, name), algorithms[name]
         except ValueError as error:
-            raise refusal(f"{error}.") from None
+            raise field_error(f"{error}.") from None
     stem = Path(name).stem
     try:
         file = (context.folder / name).resolve()
         return AlgorithmChoice(stem, stem, file=str(file)), context.catalogue.load(file)
     except (ValueError, OSError, RuntimeError) as error:  # includes invalid paths and symlink loops
-        raise refusal(f"{error}.{suggestion(name, context.folder, algorithms)}") from None
+        raise field_error(f"{error}.{suggest_algorithm(name, context.folder, algorithms)}") from None
 
 
-def suggestion(name: str, folder: Path, algorithms: Collection[str]) -> str:
+def suggest_algorithm(name: str, folder: Path, algorithms: Collection[str]) -> str:
     """Suggest a correction for an invalid algorithm name or path, relative to `folder`.
 
     Returns:
@@ -122,34 +124,34 @@ def suggestion(name: str, folder: Path, algorithms: Collection[str]) -> str:
         if (folder / f"{path}.py").is_file():
             return f' For the local file, use "{path}.py".'
         if is_path(name) and not (folder / name).exists():
-            similar = nearest(stem, sorted(file.stem for file in (folder / name).parent.glob("*.py")))
+            similar = find_closest(stem, sorted(file.stem for file in (folder / name).parent.glob("*.py")))
             return f' Did you mean "{Path(name).with_name(f"{similar}.py")}"?' if similar else ""
     return ""
 
 
-def _apply_settings(base: AlgorithmChoice, settings: dict[str, Any], schema: KnownAlgorithm) -> AlgorithmChoice:
+def _apply_settings(base: AlgorithmChoice, settings: dict[str, Any], schema: AlgorithmSchema) -> AlgorithmChoice:
     errors: list[InitErrorDetails] = []
     has_label = "label" in settings
     label = settings.pop("label", base.name)
     if not isinstance(label, str) or not is_valid_name(label, LABEL):
         rule = LABEL_RULE if has_label else f"set a label, e.g. {{use: {base.file}, label: mine}}."
-        errors.append(finding(("label",) if has_label else (), f"invalid label {shown(label)}; {rule}"))
+        errors.append(make_details(("label",) if has_label else (), f"invalid label {quote(label)}; {rule}"))
     values: dict[str, Any] = {}
     lr = None
     if "lr" in settings and "lr" not in {field.name for field in dataclasses.fields(schema.hyper)}:
         lr = settings.pop("lr")
-        if type(lr) not in (int, float) or not 0 < lr <= MOST_LR:
-            errors.append(finding(("lr",), format_expected(f"a learning rate in (0, {MOST_LR:g}]", lr)))
+        if type(lr) not in (int, float) or not 0 < lr <= MAX_LR:
+            errors.append(make_details(("lr",), format_expected(f"a learning rate in (0, {MAX_LR:g}]", lr)))
     try:
-        values = given_hyper(schema.hyper, settings)
+        values = validate_hyper(schema.hyper, settings)
     except ValidationError as error:
-        errors += [reworded(e) for e in error.errors(include_url=False)]
+        errors += [convert_error(e) for e in error.errors(include_url=False)]
     if errors:
         raise ValidationError.from_exception_data(base.name, errors)
     return dataclasses.replace(base, label=label, hyper=values, lr=None if lr is None else float(lr))
 
 
-def given_hyper(hyper: type, settings: dict[str, Any]) -> dict[str, Any]:
+def validate_hyper(hyper: type, settings: dict[str, Any]) -> dict[str, Any]:
     """Validate `settings` against the dataclass `hyper` and return them as plain values, without defaults.
 
     Raises:
@@ -159,13 +161,13 @@ def given_hyper(hyper: type, settings: dict[str, Any]) -> dict[str, Any]:
         model = _build_schema(hyper)
     except (PydanticUserError, NameError, TypeError, RuntimeError) as error:
         reason = str(error).splitlines()[0]
-        raise refusal(f"unsupported type in {hyper.__name__} ({reason}); use numbers, strings or lists.") from None
+        raise field_error(f"unsupported type in {hyper.__name__} ({reason}); use numbers, strings or lists.") from None
     section = model.model_validate(settings)
     values = {name: getattr(section, name) for name in model.model_fields if name in section.model_fields_set}
     try:
         hyper(**values)
     except Exception as error:  # a custom __post_init__ may raise anything
-        raise refusal(f"{error or type(error).__name__}.") from None
+        raise field_error(f"{error or type(error).__name__}.") from None
     return dict(to_plain(values))
 
 

@@ -26,53 +26,55 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, model_v
 
 from testbed.spec.catalogue import Context
 from testbed.spec.importers.step_trace import read_step_trace
-from testbed.spec.parsing.diagnostics import Issue, Place, refusal, shown, unknown, value_error
+from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import DURATION, Duration, parse
+from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
 from testbed.spec.run import AlgorithmChoice, Compute, Jitter, SpeedChange, Stragglers
-from testbed.spec.sections.profiles import PerSample, Profile, published, read_profile
+from testbed.spec.sections.profiles import Profile, StepModel, load_builtin_profiles, read_profile
 from testbed.spec.sections.throughput import CompressionKey, ThroughputKey
 from testbed.spec.throughput import Compression
 
-BEYOND = 100
+MAX_ROUND_RATIO = 100
 """Maximum ratio of a round's compute time to the horizon. Sweeps may include rounds that never finish."""
-SHORTEST = 1e-6
+MIN_STEP_TIME = 1e-6
 """Minimum step time in seconds; with shorter steps, virtual time would barely advance."""
 MEASURED: Literal["measured"] = "measured"
 """Value of `step` that selects the actual compute time on this machine."""
-Step: TypeAlias = float | PerSample | Profile | Literal["measured"]
+Step: TypeAlias = float | StepModel | Profile | Literal["measured"]
 """Seconds per mini-batch, or a source for that time."""
 
 
 def _parse_step(value: Any, info: ValidationInfo) -> Step:
     if isinstance(value, dict):
-        return PerSample.model_validate(value)
+        return StepModel.model_validate(value)
     if value == MEASURED:
         return MEASURED
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
-        profile = read_relative(value, Context.of(info).folder, read_profile, "a device profile")
-        if not profile.tells_time:
-            raise ValueError(f'profile {shown(value)} has no step time; add e.g. "step: {PerSample.example()}".')
+        profile = read_relative(value, Context.get(info).folder, read_profile, "a device profile")
+        if not profile.has_step_time:
+            raise ValueError(f'profile {quote(value)} has no step time; add e.g. "step: {StepModel.format_example()}".')
         return profile
     if isinstance(value, str) and value[:1].isalpha():
-        profiles = {name: profile for name, profile in published().items() if profile.tells_time}
+        profiles = {name: profile for name, profile in load_builtin_profiles().items() if profile.has_step_time}
         if value not in profiles:
-            raise ValueError(unknown(value, "a duration, profile path or built-in profile", [MEASURED, *profiles]))
+            raise ValueError(
+                format_unknown(value, "a duration, profile path or built-in profile", [MEASURED, *profiles])
+            )
         return profiles[value]
-    seconds = parse(value, DURATION)
-    if seconds < SHORTEST:
+    seconds = parse_quantity(value, DURATION)
+    if seconds < MIN_STEP_TIME:
         raise value_error("a step time of at least 1 us", value)
     return seconds
 
 
 def _load_trace(value: Any, info: ValidationInfo) -> tuple[float, ...]:
-    return read_relative(value, Context.of(info).folder, read_step_trace, "a step time trace")
+    return read_relative(value, Context.get(info).folder, read_step_trace, "a step time trace")
 
 
 class _JitterSection(Section):
     @classmethod
-    def example(cls) -> str:
+    def format_example(cls) -> str:
         return "{lognormal: 0.1}"
 
     lognormal: Annotated[float | None, Field(ge=0, le=5, examples=["0.1"])] = None
@@ -82,7 +84,9 @@ class _JitterSection(Section):
     @model_validator(mode="after")
     def _check_exclusive(self) -> Self:
         if [self.lognormal, self.pareto, self.trace].count(None) != 2:
-            raise refusal("expected exactly one distribution: {lognormal: 0.1}, {pareto: 2} or {trace: ./steps.csv}.")
+            raise field_error(
+                "expected exactly one distribution: {lognormal: 0.1}, {pareto: 2} or {trace: ./steps.csv}."
+            )
         return self
 
 
@@ -154,22 +158,22 @@ class ComputeSection(Section):
     compression: CompressionKey = None
     aggregation: ThroughputKey = None
 
-    def findings(self, workers: Sequence[str]) -> list[Issue]:
+    def check_workers(self, workers: Sequence[str]) -> list[Issue]:
         """Return issues for unknown workers and for a slowdown list of the wrong length."""
-        names: list[tuple[Place, str]] = [(("changes", i, "worker"), c.worker) for i, c in enumerate(self.changes)]
+        names: list[tuple[KeyPath, str]] = [(("changes", i, "worker"), c.worker) for i, c in enumerate(self.changes)]
         if isinstance(self.slowdown, dict):
             names += [(("slowdown", name), name) for name in self.slowdown]
-        issues = [(loc, unknown(name, "a worker", workers)) for loc, name in names if name not in workers]
+        issues = [(loc, format_unknown(name, "a worker", workers)) for loc, name in names if name not in workers]
         if isinstance(self.slowdown, tuple) and len(self.slowdown) != len(workers):
             problem = f"expected one factor per worker ({len(workers)}), got {len(self.slowdown)}"
             issues.append((("slowdown",), f'{problem}; to slow down selected workers, use e.g. "{{w3: 2}}".'))
         return issues
 
-    def compute(self, workers: Sequence[str], batch: int) -> Compute:
+    def to_compute(self, workers: Sequence[str], batch: int) -> Compute:
         """Build the compute model for `workers`, given in rank order, and the batch size `batch`."""
-        step = self.step.per_sample if isinstance(self.step, Profile) else self.step
-        if isinstance(step, PerSample):
-            seconds, base = step.of(batch), step.base
+        step = self.step.step_model if isinstance(self.step, Profile) else self.step
+        if isinstance(step, StepModel):
+            seconds, base = step.predict(batch), step.base
         else:
             seconds, base = step if isinstance(step, float) else 0.0, 0.0
         device = self.step if isinstance(self.step, Profile) else self
@@ -188,17 +192,17 @@ class ComputeSection(Section):
 
     def check_horizon(self, workers: Sequence[str], batch: int, end: float, choices: Iterable[AlgorithmChoice]) -> None:
         """Reject a horizon of `end` seconds that is shorter than a step or far shorter than a round."""
-        compute = self.compute(workers, batch)
+        compute = self.to_compute(workers, batch)
         for worker, factor in zip(workers, compute.slowdown, strict=True):
             if (step := compute.step * factor) > end:
                 problem = f"{end:g} s is too short for the first step of {worker} ({step:g} s)"
-                raise refusal(f"{problem}; increase the time or speed up the worker.", "time")
+                raise field_error(f"{problem}; increase the time or speed up the worker.", "time")
         step = compute.step * min(compute.slowdown, default=1.0)
         for choice in choices:
             steps = choice.hyper.get("local_steps")
-            if isinstance(steps, int) and steps > BEYOND * end / max(step, SHORTEST):
+            if isinstance(steps, int) and steps > MAX_ROUND_RATIO * end / max(step, MIN_STEP_TIME):
                 problem = f"{end:g} s is too short for a round of {choice.label} ({steps:,} steps, {steps * step:g} s)"
-                raise refusal(f"{problem}; increase the time or reduce local_steps.", "time")
+                raise field_error(f"{problem}; increase the time or reduce local_steps.", "time")
 
     def _expand_slowdown(self, workers: Sequence[str]) -> tuple[float, ...]:
         """Return the slowdown of each worker in rank order."""

@@ -19,12 +19,12 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo
 
 from testbed.network.model import Network
 from testbed.spec.catalogue import Context
-from testbed.spec.parsing.diagnostics import refusal, shown, unknown, value_error
+from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import JoulesPerByte, Watts
 from testbed.spec.sections.power import Power, PowerSection
-from testbed.spec.sections.profiles import published, read_profile
+from testbed.spec.sections.profiles import load_builtin_profiles, read_profile
 
 
 @dataclass(frozen=True)
@@ -39,13 +39,13 @@ class Energy:
     def check(self, network: Network) -> None:
         """Raise a `ValidationError` if the section does not match the hosts of `network`."""
         if isinstance(self.workers, tuple) and len(self.workers) != len(network.workers):
-            raise refusal(f"expected one entry per worker ({len(network.workers)}), got {len(self.workers)}.")
+            raise field_error(f"expected one entry per worker ({len(network.workers)}), got {len(self.workers)}.")
         if self.server is not None and network.server is None:
-            raise refusal("the network has no server; remove this key.", "server")
+            raise field_error("the network has no server; remove this key.", "server")
         if self.server is not None and network.server in network.workers:
-            raise refusal(f"{network.server} is already counted as a worker; remove this key.", "server")
+            raise field_error(f"{network.server} is already counted as a worker; remove this key.", "server")
 
-    def of(self, network: Network) -> dict[str, Power]:
+    def assign_to_hosts(self, network: Network) -> dict[str, Power]:
         """Return the power model of each metered host."""
         models = self.workers if isinstance(self.workers, tuple) else (self.workers,) * len(network.workers)
         server = {} if self.server is None or network.server is None else {network.server: self.server}
@@ -55,15 +55,19 @@ class Energy:
 def _load_device(value: Any, info: ValidationInfo) -> Power:
     """Load the power model of a built-in or custom device profile."""
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
-        custom = read_relative(value, Context.of(info).folder, read_profile, "a device profile")
+        custom = read_relative(value, Context.get(info).folder, read_profile, "a device profile")
         if custom.energy is None:
-            raise ValueError(f'{shown(value)} has no power data; add e.g. "energy: {PowerSection.example()}".')
+            raise ValueError(f'{quote(value)} has no power data; add e.g. "energy: {PowerSection.format_example()}".')
         return custom.energy.power
-    devices = {name: profile.energy.power for name, profile in published().items() if profile.energy}
+    devices = {name: profile.energy.power for name, profile in load_builtin_profiles().items() if profile.energy}
     if not isinstance(value, str):
-        raise value_error(f"a device such as {min(devices)} or a mapping such as {PowerSection.example()}", value)
+        raise value_error(
+            f"a device such as {min(devices)} or a mapping such as {PowerSection.format_example()}", value
+        )
     if value not in devices:
-        raise ValueError(unknown(value, f"a device or a mapping such as {PowerSection.example()}", devices))
+        raise ValueError(
+            format_unknown(value, f"a device or a mapping such as {PowerSection.format_example()}", devices)
+        )
     return devices[value]
 
 
@@ -116,7 +120,7 @@ class _RolesSection(Section):
     server: Annotated[Power | None, PlainValidator(_parse_server), Field(examples=["{waiting: 60 W}"])] = None
 
 
-def read_energy(value: Any, info: ValidationInfo) -> Energy:
+def parse_energy(value: Any, info: ValidationInfo) -> Energy:
     """Parse the `energy` section."""
     if isinstance(value, dict) and value.keys() & _RolesSection.model_fields.keys():
         section = _RolesSection.model_validate(value, context=info.context)

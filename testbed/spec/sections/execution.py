@@ -15,14 +15,14 @@ from testbed.spec.parsing.diagnostics import value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Size
 from testbed.spec.run import REAL_TIME, Fidelity, FlowModel
-from testbed.spec.sections.algorithms import MOST_LR
+from testbed.spec.sections.algorithms import MAX_LR
 from testbed.spec.sections.seeds import parse_seeds
 
-SMALLEST_MEMORY = 300_000_000
+MIN_WORKER_MEMORY = 300_000_000
 """Minimum container memory in bytes, most of which PyTorch uses."""
 MIN_GUEST_MEMORY = 256_000_000
 """Minimum memory in bytes for the guest kernel and the emulation."""
-LearningRate = Annotated[float, Field(gt=0, le=MOST_LR, strict=False)]
+LearningRate = Annotated[float, Field(gt=0, le=MAX_LR, strict=False)]
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*")
 
 
@@ -39,15 +39,15 @@ def _check_distinct(rates: tuple[float, ...]) -> tuple[float, ...]:
 def _resolve_image(name: str, info: ValidationInfo) -> str:
     """Make an image path absolute, or validate an image name."""
     if name.startswith(("./", "../", "/", "~/")) or name.endswith(".tar"):
-        return str((Context.of(info).folder / Path(name).expanduser()).resolve())
+        return str((Context.get(info).folder / Path(name).expanduser()).resolve())
     if not _IMAGE.fullmatch(name):
         raise value_error('an image path or a name such as "wan-testbed"', name)
     return name
 
 
 def _check_worker_memory(memory: int) -> int:
-    if memory < SMALLEST_MEMORY:
-        raise ValueError(f"a worker requires at least {SMALLEST_MEMORY / 1e6:g} MB.")
+    if memory < MIN_WORKER_MEMORY:
+        raise ValueError(f"a worker requires at least {MIN_WORKER_MEMORY / 1e6:g} MB.")
     return memory
 
 
@@ -69,7 +69,7 @@ class SimSection(Section):
 
     slow_start: Annotated[bool, Field(examples=["false"])] = True
 
-    def flow_model(self) -> FlowModel:
+    def to_flow_model(self) -> FlowModel:
         """Convert the section to a `FlowModel`."""
         return FlowModel(self.slow_start)
 
@@ -84,7 +84,7 @@ class FidelitySection(Section):
     memory: Annotated[Annotated[Size, AfterValidator(_check_guest_memory)] | None, Field(examples=["8 GB"])] = None
     """Guest memory on the virtual engine, overriding the amount derived from the experiment."""
 
-    def fidelity(self, engine: str) -> Fidelity:
+    def to_fidelity(self, engine: str) -> Fidelity:
         """Return the tolerances for `engine`. Real-time engines share the CPU and have looser defaults."""
         return replace(REAL_TIME if ENGINES[engine].real_time else Fidelity(), **self.model_dump(exclude_none=True))
 

@@ -8,31 +8,31 @@ from typing import Annotated, Any, TypeAlias
 from pydantic import Field, PlainValidator, TypeAdapter
 
 from testbed.network.model import Network
-from testbed.spec.parsing.diagnostics import Issue, unknown, value_error
+from testbed.spec.parsing.diagnostics import Issue, format_unknown, value_error
 from testbed.spec.parsing.units import Duration
 from testbed.spec.run import Failure
 
-SAMPLE = "{w3: 30 s}"
+EXAMPLE = "{w3: 30 s}"
 
 
 def _parse_failures(value: Any) -> tuple[Failure, ...]:
     """Parse a mapping from hosts to failure times."""
     if not isinstance(value, dict):
-        raise value_error(f"a mapping of hosts to times such as {SAMPLE}", value)
+        raise value_error(f"a mapping of hosts to times such as {EXAMPLE}", value)
     failures = [Failure(*item) for item in TypeAdapter(dict[str, Duration]).validate_python(value).items()]
     return tuple(sorted(failures, key=lambda failure: (failure.time, failure.host)))
 
 
-Failures: TypeAlias = Annotated[tuple[Failure, ...], PlainValidator(_parse_failures), Field(examples=[SAMPLE])]
+Failures: TypeAlias = Annotated[tuple[Failure, ...], PlainValidator(_parse_failures), Field(examples=[EXAMPLE])]
 """Failures sorted by time, then by host."""
 
 
-def failure_findings(failures: Sequence[Failure], network: Network | None, end: float | None) -> list[Issue]:
+def check_failures(failures: Sequence[Failure], network: Network | None, end: float | None) -> list[Issue]:
     """Return issues for hosts without a role and for times outside the run. A None argument skips its check."""
     issues: list[Issue] = []
     for failure in failures:
         if network is not None and failure.host not in (nodes := _list_participants(network)):
-            issues.append(((failure.host,), unknown(failure.host, "a participating host", nodes)))
+            issues.append(((failure.host,), format_unknown(failure.host, "a participating host", nodes)))
         if failure.time <= 0 or (end is not None and failure.time >= end):
             limit = "" if end is None else f" and less than horizon.time ({end:g} s)"
             issues.append(((failure.host,), f"must be greater than 0 s{limit}, got {failure.time:g} s."))

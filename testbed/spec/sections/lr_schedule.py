@@ -12,13 +12,13 @@ from pydantic import Field, PlainValidator
 
 from testbed.spec.parsing.diagnostics import Issue, format_expected, raise_issues, value_error
 
-SAMPLE = "{100000: 0.1}"
+EXAMPLE = "{100000: 0.1}"
 
 
 def _parse_lr_drops(value: Any) -> tuple[tuple[int, float], ...]:
     """Parse a mapping from sample counts to decay factors."""
     if not isinstance(value, dict) or not value:
-        raise value_error(f"a mapping of sample counts to factors such as {SAMPLE}", value)
+        raise value_error(f"a mapping of sample counts to factors such as {EXAMPLE}", value)
     issues: list[Issue] = []
     drops: list[tuple[int, float]] = []
     for samples, factor in value.items():  # YAML keys are always strings
@@ -32,5 +32,7 @@ def _parse_lr_drops(value: Any) -> tuple[tuple[int, float], ...]:
     return tuple(sorted(drops))
 
 
-LrDrops: TypeAlias = Annotated[tuple[tuple[int, float], ...], PlainValidator(_parse_lr_drops), Field(examples=[SAMPLE])]
+LrDrops: TypeAlias = Annotated[
+    tuple[tuple[int, float], ...], PlainValidator(_parse_lr_drops), Field(examples=[EXAMPLE])
+]
 """Sorted (sample count, factor) pairs."""

@@ -6,11 +6,11 @@ from typing import Annotated, Any, ClassVar, TypeAlias
 
 from pydantic import Field, PlainValidator
 
-from testbed.spec.parsing.diagnostics import shown, unknown, value_error
+from testbed.spec.parsing.diagnostics import format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.run import Partition
 
-WORDS = ("iid", "natural", "contiguous")
+SIMPLE_PARTITIONS = ("iid", "natural", "contiguous")
 """Partitions without a parameter: random, by sample origin, and consecutive blocks in dataset order."""
 
 
@@ -30,12 +30,12 @@ class _Skew(Section):
 
 
 def _parse_partition(value: Any) -> Partition:
-    if isinstance(value, str) and value in WORDS:
+    if isinstance(value, str) and value in SIMPLE_PARTITIONS:
         return value
     if isinstance(value, str):
         if value in _Skew.model_fields:
-            raise ValueError(f'{shown(value)} requires a parameter, e.g. "{{{value}: {_Skew._get_example(value)}}}".')
-        raise ValueError(unknown(value, "a partition", [*WORDS, *_Skew.model_fields]))
+            raise ValueError(f'{quote(value)} requires a parameter, e.g. "{{{value}: {_Skew._get_example(value)}}}".')
+        raise ValueError(format_unknown(value, "a partition", [*SIMPLE_PARTITIONS, *_Skew.model_fields]))
     if not isinstance(value, dict) or len(value) != 1:
         raise value_error('a single partition such as "iid" or {dirichlet: 0.1}', value)
     return _Skew.model_validate(value).model_dump(exclude_unset=True)

@@ -19,23 +19,23 @@ from typing import Annotated, Any, Self
 
 from pydantic import Field, PlainValidator, model_validator
 
-from testbed.spec.parsing.diagnostics import format_expected, refusal, value_error
+from testbed.spec.parsing.diagnostics import field_error, format_expected, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import DURATION, Duration, format_quantity
-from testbed.spec.parsing.yaml_loader import read, validated
+from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
 from testbed.spec.sections.power import PowerSection
 from testbed.spec.sections.throughput import CompressionKey, ThroughputKey
 
-PUBLISHED = Path(__file__).with_name("profiles.yaml")
+BUILTIN_PROFILES = Path(__file__).with_name("profiles.yaml")
 _EXAMPLE = "{32: 195, 64: 219}"
 
 
-def short(seconds: float) -> str:
+def format_step_time(seconds: float) -> str:
     """Format a duration with three significant digits, in experiment file syntax."""
     return format_quantity(float(f"{seconds:.3g}"), DURATION)
 
 
-class PerSample(Section):
+class StepModel(Section):
     """Linear step time model: base + sample x batch size."""
 
     base: Annotated[Duration, Field(examples=["10 ms"])]
@@ -44,18 +44,18 @@ class PerSample(Section):
     @model_validator(mode="after")
     def _check_positive(self) -> Self:
         if self.base + self.sample == 0:
-            raise refusal('must be greater than 0 if base is 0, e.g. "1 ms".', "sample")
+            raise field_error('must be greater than 0 if base is 0, e.g. "1 ms".', "sample")
         return self
 
-    def of(self, batch: int) -> float:
+    def predict(self, batch: int) -> float:
         """Return the step time in seconds for the batch size `batch`."""
         return self.base + self.sample * batch
 
     def __str__(self) -> str:
-        return (f"{short(self.base)} + " if self.base else "") + f"{short(self.sample)} x batch"
+        return (f"{format_step_time(self.base)} + " if self.base else "") + f"{format_step_time(self.sample)} x batch"
 
 
-def fitted(times: Mapping[int, float]) -> PerSample:
+def fit_step_model(times: Mapping[int, float]) -> StepModel:
     """Fit a linear model with non-negative coefficients to step times in seconds, keyed by batch size.
 
     The fit minimises squared relative errors, so all batch sizes have equal weight. With a single measurement, the base
@@ -68,7 +68,7 @@ def fitted(times: Mapping[int, float]) -> PerSample:
         base, sample = 0.0, seconds / batch
     else:
         (base, sample), _ = nnls([[1 / t, batch / t] for batch, t in times.items()], [1.0] * len(times))
-    return PerSample.model_construct(base=float(base), sample=float(sample))
+    return StepModel.model_construct(base=float(base), sample=float(sample))
 
 
 def _parse_throughput(value: Any) -> dict[int, float]:
@@ -77,13 +77,13 @@ def _parse_throughput(value: Any) -> dict[int, float]:
         raise value_error(f"samples per second by batch size, such as {_EXAMPLE}", value)
     for batch, rate in value.items():
         if not re.fullmatch(r"[1-9]\d{0,6}", str(batch)):
-            raise refusal(format_expected("a positive integer batch size", batch), batch)
+            raise field_error(format_expected("a positive integer batch size", batch), batch)
         if isinstance(rate, bool) or not isinstance(rate, (int, float)) or not 1e-6 <= rate <= 1e12:
-            raise refusal(format_expected("a throughput from 1e-6 to 1e12 samples/s", rate), batch)
+            raise field_error(format_expected("a throughput from 1e-6 to 1e12 samples/s", rate), batch)
     rates = {int(batch): float(rate) for batch, rate in sorted(value.items(), key=lambda entry: int(entry[0]))}
     times = [batch / rate for batch, rate in rates.items()]
     if times != sorted(times):
-        raise refusal("the implied step time decreases with the batch size; check the throughputs.")
+        raise field_error("the implied step time decreases with the batch size; check the throughputs.")
     return rates
 
 
@@ -92,7 +92,7 @@ class Profile(Section):
 
     device: Annotated[str, Field(examples=["Raspberry Pi 4"])]
     model: Annotated[str, Field(examples=["MobileNetV2"])] = ""
-    step: Annotated[PerSample | None, Field(examples=["{base: 10 ms, sample: 1 ms}"])] = None
+    step: Annotated[StepModel | None, Field(examples=["{base: 10 ms, sample: 1 ms}"])] = None
     samples_per_s: Annotated[dict[int, float] | None, PlainValidator(_parse_throughput), Field(examples=[_EXAMPLE])] = (
         None
     )
@@ -110,23 +110,25 @@ class Profile(Section):
 
     @model_validator(mode="after")
     def _check_step(self) -> Self:
-        if self.energy is not None and not self.tells_time:
+        if self.energy is not None and not self.has_step_time:
             return self
         if not self.model:
-            raise refusal('missing required key; use e.g. "model: MobileNetV2".', "model")
+            raise field_error('missing required key; use e.g. "model: MobileNetV2".', "model")
         if (self.step is None) == (self.samples_per_s is None):
-            raise refusal(f'expected exactly one of "step: {PerSample.example()}" and "samples_per_s: {_EXAMPLE}".')
+            raise field_error(
+                f'expected exactly one of "step: {StepModel.format_example()}" and "samples_per_s: {_EXAMPLE}".'
+            )
         return self
 
     @property
-    def tells_time(self) -> bool:
+    def has_step_time(self) -> bool:
         """Whether the profile specifies a step time."""
         return self.step is not None or self.samples_per_s is not None
 
     @property
-    def per_sample(self) -> PerSample:
+    def step_model(self) -> StepModel:
         """The step's time as a function of the batch size."""
-        return self.step or fitted({batch: batch / rate for batch, rate in (self.samples_per_s or {}).items()})
+        return self.step or fit_step_model({batch: batch / rate for batch, rate in (self.samples_per_s or {}).items()})
 
     @property
     def name(self) -> str:
@@ -140,11 +142,11 @@ def read_profile(path: Path) -> Profile:
     Raises:
         SpecError: If the file is invalid.
     """
-    document = read(path)
-    return validated(document, lambda: Profile.model_validate(document.value))
+    document = read_yaml(path)
+    return validate_document(document, lambda: Profile.model_validate(document.value))
 
 
 @cache
-def published() -> dict[str, Profile]:
+def load_builtin_profiles() -> dict[str, Profile]:
     """Return the built-in profiles by name."""
-    return {name: Profile.model_validate(value) for name, value in read(PUBLISHED).value.items()}
+    return {name: Profile.model_validate(value) for name, value in read_yaml(BUILTIN_PROFILES).value.items()}

@@ -12,7 +12,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, Valida
 
 from testbed.spec.catalogue import Context
 from testbed.spec.folder_names import is_valid_name
-from testbed.spec.parsing.diagnostics import refusal, shown, value_error
+from testbed.spec.parsing.diagnostics import field_error, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.run import AlgorithmChoice, OwnProgram
@@ -40,7 +40,7 @@ class ProgramSection(Section):
         try:
             argv = shlex.split(run)
         except ValueError as error:
-            raise ValueError(f"invalid command {shown(run)}: {str(error).lower()}.") from None
+            raise ValueError(f"invalid command {quote(run)}: {str(error).lower()}.") from None
         if not argv:
             raise ValueError('empty command; use e.g. "python train.py".')
         return run
@@ -56,10 +56,10 @@ _PROGRAMS = TypeAdapter(list[Annotated[ProgramSection, BeforeValidator(_expand_s
 
 def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
     """Parse a group of programs that run together, or a mapping from labels to groups to compare."""
-    folder = str(Context.of(info).folder.resolve())
+    folder = str(Context.get(info).folder.resolve())
     if isinstance(value, dict) and value and "run" not in value:
         if invalid := next((name for name in value if not is_valid_name(name, LABEL)), None):
-            raise refusal(f"invalid label {shown(invalid)}; {LABEL_RULE}", invalid)
+            raise field_error(f"invalid label {quote(invalid)}; {LABEL_RULE}", invalid)
         groups = _GROUPS.validate_python(value)
     else:
         group = _parse_group(value)
@@ -73,7 +73,7 @@ def _parse_group(value: Any) -> tuple[OwnProgram, ...]:
     elif isinstance(value, list) and value:
         sections = _PROGRAMS.validate_python(value)
     else:
-        raise value_error(f"a list of programs such as {SAMPLE}", value)
+        raise value_error(f"a list of programs such as {EXAMPLE}", value)
     return tuple(OwnProgram(program.run, program.on, program.after, program.service) for program in sections)
 
 
@@ -87,6 +87,6 @@ def _derive_label(programs: Sequence[OwnProgram]) -> str:
     return re.sub(r"[^\w.-]+|^[^A-Za-z0-9]+", "", os.path.basename(script).removesuffix(".py"))[:64] or "program"
 
 
-SAMPLE = "[python train.py]"
-Programs: TypeAlias = Annotated[tuple[AlgorithmChoice, ...], PlainValidator(_parse_programs), Field(examples=[SAMPLE])]
+EXAMPLE = "[python train.py]"
+Programs: TypeAlias = Annotated[tuple[AlgorithmChoice, ...], PlainValidator(_parse_programs), Field(examples=[EXAMPLE])]
 """Program groups, each of which is run like an algorithm."""

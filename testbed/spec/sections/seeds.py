@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from testbed.spec.parsing.diagnostics import Issue, Place, raise_issues, shown, value_error
+from testbed.spec.parsing.diagnostics import Issue, KeyPath, quote, raise_issues, value_error
 
-MOST_SEEDS = 10_000
-LARGEST_SEED = 2**63 - 1
+MAX_NUM_SEEDS = 10_000
+MAX_SEED = 2**63 - 1
 """Largest seed that fits the int64 columns of the result tables."""
 _SEED_RULE = 'use non-negative integers, e.g. "[1, 2]" or "1..3".'
 _RANGE = re.compile(r"(\d{1,18})\s*\.\.\s*(\d{1,18})")
@@ -18,20 +18,20 @@ def parse_seeds(value: Any) -> tuple[int, ...]:
     """Parse a list of seeds, a single seed, or an inclusive range such as `1..3`."""
     if isinstance(value, str) and (match := _RANGE.fullmatch(value.strip())):
         first, last = int(match[1]), int(match[2])
-        if not 0 <= last - first < MOST_SEEDS:
-            raise value_error(f'a range of 1 to {MOST_SEEDS} seeds such as "1..3"', value)
+        if not 0 <= last - first < MAX_NUM_SEEDS:
+            raise value_error(f'a range of 1 to {MAX_NUM_SEEDS} seeds such as "1..3"', value)
         return tuple(range(first, last + 1))
     entries = value if isinstance(value, list) else [value]
-    if len(entries) > MOST_SEEDS:
-        raise ValueError(f"expected at most {MOST_SEEDS} seeds, got {len(entries)}.")
+    if len(entries) > MAX_NUM_SEEDS:
+        raise ValueError(f"expected at most {MAX_NUM_SEEDS} seeds, got {len(entries)}.")
     seen: set[int] = set()
     issues: list[Issue] = []
     for index, seed in enumerate(entries):
-        loc: Place = (index,) if isinstance(value, list) else ()
+        loc: KeyPath = (index,) if isinstance(value, list) else ()
         if isinstance(seed, bool) or not isinstance(seed, int) or seed < 0:
-            issues.append((loc, f"invalid seed {shown(seed)}; {_SEED_RULE}"))
-        elif seed > LARGEST_SEED:
-            issues.append((loc, f"must be at most {LARGEST_SEED}, got {shown(seed)}."))
+            issues.append((loc, f"invalid seed {quote(seed)}; {_SEED_RULE}"))
+        elif seed > MAX_SEED:
+            issues.append((loc, f"must be at most {MAX_SEED}, got {quote(seed)}."))
         elif seed in seen:
             issues.append((loc, f"duplicate seed {seed}."))
         else:

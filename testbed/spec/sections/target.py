@@ -9,9 +9,9 @@ from typing import Annotated, Any, ClassVar, TypeAlias
 from pydantic import Field, PlainValidator, ValidationError
 
 from testbed.spec.metric import METRICS
-from testbed.spec.parsing.diagnostics import shown, unknown, value_error
+from testbed.spec.parsing.diagnostics import format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import SHARE, Percent, parse
+from testbed.spec.parsing.units import PERCENTAGE, Percent, parse_quantity
 
 
 class _TargetSection(Section):
@@ -27,9 +27,9 @@ class _TargetSection(Section):
 def _parse_target(value: Any) -> tuple[str, float]:
     """Parse a target into a metric name and a value."""
     if not isinstance(value, dict):
-        accuracy = parse(value, SHARE)
+        accuracy = parse_quantity(value, PERCENTAGE)
         if accuracy == 0:
-            raise ValueError(f"must be greater than 0, got {shown(value)}.")
+            raise ValueError(f"must be greater than 0, got {quote(value)}.")
         return "accuracy", accuracy
     if len(value) != 1:
         raise value_error('a single target such as "80%" or {loss: 0.5}', value)
@@ -37,12 +37,12 @@ def _parse_target(value: Any) -> tuple[str, float]:
     return metric, target
 
 
-Goal: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80 %"])]
+TargetKey: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80 %"])]
 
 _METRIC_AND_VALUE = re.compile(r"\{?\s*([A-Za-z_]+)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
 
 
-def read_goal(text: str, metric: str) -> tuple[str, float]:
+def parse_target_option(text: str, metric: str) -> tuple[str, float]:
     """Parse a command-line target such as "75%", "0.75", "loss 0.5" or "perplexity: 6".
 
     `metric` is the default if the text does not name one.
@@ -53,16 +53,16 @@ def read_goal(text: str, metric: str) -> tuple[str, float]:
     match = _METRIC_AND_VALUE.fullmatch(text.strip())
     name, value = (match[1], match[2]) if match else (metric, text.strip())
     if name not in METRICS:
-        raise ValueError(unknown(name, "a metric", METRICS))
-    if not match and value.endswith("%") and not METRICS[name].rises:
+        raise ValueError(format_unknown(name, "a metric", METRICS))
+    if not match and value.endswith("%") and not METRICS[name].higher_is_better:
         name = "accuracy"
     try:
         number = Decimal(value)
     except InvalidOperation:
         target: Any = value
     else:
-        is_fraction = METRICS[name].rises and number.is_finite() and 0 < number < 1
-        target = f"{100 * number:f} %" if is_fraction else value if METRICS[name].rises else float(number)
+        is_fraction = METRICS[name].higher_is_better and number.is_finite() and 0 < number < 1
+        target = f"{100 * number:f} %" if is_fraction else value if METRICS[name].higher_is_better else float(number)
     try:
         return _parse_target({name: target})
     except ValidationError as error:

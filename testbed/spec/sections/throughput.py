@@ -8,7 +8,7 @@ from pydantic import Field, PlainValidator
 
 from testbed.spec.parsing.diagnostics import value_error
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import RATE, parse
+from testbed.spec.parsing.units import RATE, parse_quantity
 from testbed.spec.throughput import COMPRESSION_METHODS, Compression
 
 MIN_THROUGHPUT = 8e3
@@ -16,7 +16,7 @@ MIN_THROUGHPUT = 8e3
 
 
 def _parse_throughput(value: Any) -> float:
-    rate = parse(value, RATE)
+    rate = parse_quantity(value, RATE)
     if rate < MIN_THROUGHPUT:
         raise value_error("a throughput of at least 1 kB/s", value)
     return rate

@@ -23,16 +23,16 @@ from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, Validatio
 
 from testbed.network.model import Network
 from testbed.spec.catalogue import Context
-from testbed.spec.parsing.diagnostics import refusal, unknown, value_error
+from testbed.spec.parsing.diagnostics import field_error, format_unknown, value_error
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import SIZE, parse
+from testbed.spec.parsing.units import SIZE, parse_quantity
 from testbed.spec.run import ADAPTIVE, Workload
 from testbed.spec.sections.lr_schedule import LrDrops
 from testbed.spec.sections.partition import PartitionKey
-from testbed.spec.user_code import is_user_code, resolved, unknown_name
+from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
 
-MOST_SAMPLES = 10**15
-HEAVIEST = 10**12
+MAX_SAMPLES = 10**15
+MAX_PAYLOAD_BYTES = 10**12
 _RECIPROCAL = re.compile(r"1\s*/\s*(\d{1,9})")
 
 
@@ -47,13 +47,13 @@ def _parse_scale(value: Any) -> float:
 
 def _parse_payload(value: Any, info: ValidationInfo) -> int:
     """Parse a size or a model name into a number of bytes."""
-    models = Context.of(info).catalogue.models
+    models = Context.get(info).catalogue.models
     if isinstance(value, str) and value in models:
-        return Context.of(info).catalogue.model_bytes(value, "")
+        return Context.get(info).catalogue.model_bytes(value, "")
     if isinstance(value, str) and value[:1].isalpha():
-        raise ValueError(f'{unknown(value, "a model", models)} A size such as "44.7 MB" is also accepted.')
-    size = int(parse(value, SIZE))
-    if not 0 < size <= HEAVIEST:
+        raise ValueError(f'{format_unknown(value, "a model", models)} A size such as "44.7 MB" is also accepted.')
+    size = int(parse_quantity(value, SIZE))
+    if not 0 < size <= MAX_PAYLOAD_BYTES:
         raise value_error("a size from 1 B to 1 TB", value)
     return size
 
@@ -72,8 +72,8 @@ class WorkloadSection(Section):
     batch: Annotated[int, Field(ge=1, le=65_536, examples=["32"])]
     lr: Annotated[float, Field(gt=0, le=1e6, examples=["0.1"])]
     lr_drops: LrDrops = ()
-    lr_warm_up: Annotated[int, Field(ge=0, le=MOST_SAMPLES, examples=["10000"])] = 0
-    lr_cosine: Annotated[int | None, Field(ge=1, le=MOST_SAMPLES, examples=["600000"])] = None
+    lr_warm_up: Annotated[int, Field(ge=0, le=MAX_SAMPLES, examples=["10000"])] = 0
+    lr_cosine: Annotated[int | None, Field(ge=1, le=MAX_SAMPLES, examples=["600000"])] = None
     optimiser: Annotated[Literal["sgd", "nesterov", "adam", "adamw"], Field(examples=["adam"])] = "sgd"
     momentum: Annotated[float, Field(ge=0, lt=1, examples=["0.9"])] = 0.0
     betas: Annotated[tuple[float, float], PlainValidator(_parse_betas), Field(examples=["[0.9, 0.999]"])] = (0.9, 0.999)
@@ -90,55 +90,57 @@ class WorkloadSection(Section):
     def _record_payload_shapes(cls, value: Any, handler: ModelWrapValidatorHandler[Self], info: ValidationInfo) -> Self:
         section = handler(value)
         if isinstance(value, dict) and section.payload is not None:
-            catalogue, name = Context.of(info).catalogue, value["payload"]
+            catalogue, name = Context.get(info).catalogue, value["payload"]
             section._payload_shapes = catalogue.model_shapes(name) if name in catalogue.models else ()
         return section
 
     @field_validator("data", "model")
     @classmethod
     def _resolve_name(cls, name: str, info: ValidationInfo) -> str:
-        context = Context.of(info)
+        context = Context.get(info)
         kinds = {"data": ("a dataset", context.catalogue.data), "model": ("a model", context.catalogue.models)}
         kind, known = kinds[str(info.field_name)]
         if is_user_code(name):
-            name = resolved(name, context.folder)
-            if info.field_name == "data" and (problem := context.catalogue.data_fault(name)):
+            name = resolve_reference(name, context.folder)
+            if info.field_name == "data" and (problem := context.catalogue.check_dataset(name)):
                 raise ValueError(problem)
             return name
         if name not in known:
-            raise ValueError(unknown_name(name, kind, known))
+            raise ValueError(format_unknown_name(name, kind, known))
         return name
 
     @model_validator(mode="after")
     def _check_consistency(self, info: ValidationInfo) -> Self:
-        catalogue = Context.of(info).catalogue
-        if problem := catalogue.model_fault(self.model, self.data, self.batch):
-            raise refusal(problem, "model")
+        catalogue = Context.get(info).catalogue
+        if problem := catalogue.check_model(self.model, self.data, self.batch):
+            raise field_error(problem, "model")
         if self.optimiser == "nesterov" and not self.momentum:
-            raise refusal('required by nesterov; add e.g. "momentum: 0.9".', "momentum")
+            raise field_error('required by nesterov; add e.g. "momentum: 0.9".', "momentum")
         if self.optimiser in ADAPTIVE and self.momentum:
-            raise refusal(f'does not apply to {self.optimiser}; use "betas: [{self.momentum:g}, 0.999]".', "momentum")
+            raise field_error(
+                f'does not apply to {self.optimiser}; use "betas: [{self.momentum:g}, 0.999]".', "momentum"
+            )
         if self.optimiser not in ADAPTIVE and "betas" in self.model_fields_set:
-            raise refusal(f"does not apply to {self.optimiser}; remove it or use adam.", "betas")
+            raise field_error(f"does not apply to {self.optimiser}; remove it or use adam.", "betas")
         if self.lr_cosine is not None and self.lr_warm_up >= self.lr_cosine:
-            raise refusal('must be less than "lr_cosine".', "lr_warm_up")
+            raise field_error('must be less than "lr_cosine".', "lr_warm_up")
         if self.payload is None:
             if self.scale != 1:
-                raise refusal('required by "scale"; add e.g. "payload: 44.7 MB".', "payload")
+                raise field_error('required by "scale"; add e.g. "payload: 44.7 MB".', "payload")
             return self
         model_size, wire_size = catalogue.model_bytes(self.model, self.data), round(self.payload * self.scale)
         if model_size > wire_size:
             problem = f"scaled payload ({wire_size:,} bytes) is smaller than {self.model} ({model_size:,} bytes)"
-            raise refusal(f"{problem}; increase it or use a smaller model.", "payload")
+            raise field_error(f"{problem}; increase it or use a smaller model.", "payload")
         return self
 
-    def holders(self, network: Network) -> tuple[int, int]:
+    def count_partitions(self, network: Network) -> tuple[int, int]:
         """Return the number of data partitions and the maximum number of workers that share one."""
         if self.partition_by == "worker":
             return len(network.workers), 1
         counts = Counter(network.site_of(worker).name for worker in network.workers)
         return len(counts), max(counts.values())
 
-    def workload(self) -> Workload:
+    def to_workload(self) -> Workload:
         """Convert the section to a `Workload`."""
         return Workload(**self.model_dump(), payload_shapes=self._payload_shapes)

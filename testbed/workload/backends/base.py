@@ -8,21 +8,21 @@ from typing import Any, Protocol
 from testbed.api import Vector
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.numpy_lenet import LeNet
-from testbed.workload.backends.numpy_lenet import has_formula as lenet_supports
-from testbed.workload.backends.numpy_mlp import HIDDEN, DenseNet
-from testbed.workload.datasets.base import Array, Source
-from testbed.workload.datasets.registry import source
+from testbed.workload.backends.numpy_lenet import supports_dataset as lenet_supports
+from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, NumpyMLP
+from testbed.workload.datasets.base import Array, DatasetInfo
+from testbed.workload.datasets.registry import get_dataset_info
 
 
-class Net(Protocol):
+class ModelBackend(Protocol):
     """A model and its loss, parameterised by a flat vector. Inputs are batch-first."""
 
     initial: Vector
 
-    def gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
+    def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
         """Return the mean gradient and loss. The gradient buffer is writable and valid until the next call."""
 
-    def scores(
+    def evaluate(
         self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[Any] = ()
     ) -> tuple[Array, Array]:
         """Return per-sample losses and accuracies. For text, accuracy is averaged over the sequence.
@@ -34,20 +34,22 @@ class Net(Protocol):
         """Compute the model's BatchNorm statistics, if any, from batches of inputs."""
 
 
-def make_net(model: str, data: Source, seed: int, device: str) -> Net:
+def make_model_backend(model: str, data: DatasetInfo, seed: int, device: str) -> ModelBackend:
     """Build and initialise a model, using the NumPy backend where supported."""
     if _uses_numpy(model, data, device):
-        return LeNet(data, seed) if model == "lenet" else DenseNet(model, data, seed)
+        return LeNet(data, seed) if model == "lenet" else NumpyMLP(model, data, seed)
     from testbed.workload.backends.pytorch import TorchNet
 
     return TorchNet(model, data, seed, device)
 
 
-def slow_imports(runs: Iterable[RunSpec]) -> list[str]:
+def list_slow_imports(runs: Iterable[RunSpec]) -> list[str]:
     """Return the slow-to-import modules that the runs need, for preloading before forking."""
-    needs_torch = any(not _uses_numpy(run.workload.model, source(run.workload.data), run.torch.device) for run in runs)
+    needs_torch = any(
+        not _uses_numpy(run.workload.model, get_dataset_info(run.workload.data), run.torch.device) for run in runs
+    )
     return ["testbed.workload.backends.pytorch"] if needs_torch else []
 
 
-def _uses_numpy(model: str, data: Source, device: str) -> bool:
-    return device == "cpu" and (model in HIDDEN or (model == "lenet" and lenet_supports(data)))
+def _uses_numpy(model: str, data: DatasetInfo, device: str) -> bool:
+    return device == "cpu" and (model in HIDDEN_SIZES or (model == "lenet" and lenet_supports(data)))

@@ -12,7 +12,7 @@ _M_TRIM_THRESHOLD, _M_TOP_PAD, _M_MMAP_THRESHOLD = -1, -2, -3
 """mallopt() parameters from malloc.h."""
 
 
-def keep_freed_memory() -> None:
+def tune_malloc() -> None:
     """Make malloc retain freed memory for reuse. Does nothing if the C library lacks mallopt()."""
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:

@@ -15,8 +15,8 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api import Vector
-from testbed.workload.backends.numpy_mlp import Matrix, drawn, losses
-from testbed.workload.datasets.base import Array, Source
+from testbed.workload.backends.numpy_mlp import Matrix, cross_entropy, init_parameters
+from testbed.workload.datasets.base import Array, DatasetInfo
 
 _KERNEL_SIZE = 5
 """Kernel height and width."""
@@ -24,7 +24,7 @@ _CHANNELS = (6, 16)
 _HIDDEN_SIZES = (120, 84)
 
 
-def has_formula(data: Source) -> bool:
+def supports_dataset(data: DatasetInfo) -> bool:
     """Return whether this backend supports the dataset: e.g. 28 x 28 and 32 x 32 images, but not 8 x 8."""
     return data.classes > 0 and all(side >= 16 and side % 4 == 0 for side in data.shape[1:])
 
@@ -114,13 +114,13 @@ class _PooledConvolution:
 class LeNet:
     """`ModelBackend` equivalent to `testbed.workload.models.lenet`."""
 
-    def __init__(self, data: Source, seed: int) -> None:
+    def __init__(self, data: DatasetInfo, seed: int) -> None:
         channels, height, width = data.shape
         self._padded_shape = (channels, height + _KERNEL_SIZE - 1, width + _KERNEL_SIZE - 1)
         fan_ins = (channels * _KERNEL_SIZE**2, _CHANNELS[0] * _KERNEL_SIZE**2)
         widths = (_CHANNELS[1] * (height // 4 - 2) * (width // 4 - 2), *_HIDDEN_SIZES, data.classes)
         sizes = [*zip(fan_ins, _CHANNELS, strict=True), *pairwise(widths)]
-        self.initial: Vector = drawn(sizes, seed)
+        self.initial: Vector = init_parameters(sizes, seed)
         self._gradient = np.empty_like(self.initial)
         self._sizes = sizes
         self._convolutions = (_PooledConvolution(channels, _CHANNELS[0], 4, 2), _PooledConvolution(*_CHANNELS, 2, 3))
@@ -158,9 +158,9 @@ class LeNet:
         return activations
 
     @np.errstate(over="ignore", invalid="ignore")  # divergence is detected from the loss
-    def gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
+    def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
         *activations, logits = self._forward(model, inputs)
-        loss, grad = losses(np.ascontiguousarray(logits.T), labels)
+        loss, grad = cross_entropy(np.ascontiguousarray(logits.T), labels)
         grad = np.ascontiguousarray(grad.T)
         grad /= np.float32(len(labels))
         layers, grads = self._unflatten(model), self._unflatten(self._gradient)
@@ -175,12 +175,12 @@ class LeNet:
         return self._gradient, float(loss.mean())
 
     @np.errstate(over="ignore", invalid="ignore")
-    def scores(
+    def evaluate(
         self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[Any] = ()
     ) -> tuple[Array, Array]:
         logits = np.ascontiguousarray(self._forward(model, inputs)[-1].T)
         correct = logits.argmax(axis=1) == labels
-        return losses(logits, labels)[0], correct
+        return cross_entropy(logits, labels)[0], correct
 
     def recalibrate(self, model: Vector, batches: Iterable[Array]) -> list[Any]:
         """Return an empty list, since the model has no BatchNorm layers."""

@@ -16,15 +16,15 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api import Tensor, Vector
-from testbed.workload.datasets.base import Array, Source
+from testbed.workload.datasets.base import Array, DatasetInfo
 
 Matrix: TypeAlias = npt.NDArray[np.float32]
 
-HIDDEN: dict[str, tuple[int, ...]] = {"softmax": (), "mlp": (64,)}
+HIDDEN_SIZES: dict[str, tuple[int, ...]] = {"softmax": (), "mlp": (64,)}
 """Hidden layer sizes by model name."""
 
 
-def dense_tensors(model: str, data: Source) -> tuple[Tensor, ...]:
+def get_mlp_layout(model: str, data: DatasetInfo) -> tuple[Tensor, ...]:
     """Return the model's tensor layout, using PyTorch's parameter names."""
     tensors, start = [], 0
     for index, (in_features, out_features) in enumerate(pairwise(_get_layer_sizes(model, data))):
@@ -34,17 +34,17 @@ def dense_tensors(model: str, data: Source) -> tuple[Tensor, ...]:
     return tuple(tensors)
 
 
-def _get_layer_sizes(model: str, data: Source) -> list[int]:
-    return [math.prod(data.shape), *HIDDEN[model], data.classes or 1]
+def _get_layer_sizes(model: str, data: DatasetInfo) -> list[int]:
+    return [math.prod(data.shape), *HIDDEN_SIZES[model], data.classes or 1]
 
 
-class DenseNet:
+class NumpyMLP:
     """`ModelBackend` for linear layers with ReLU activations."""
 
-    def __init__(self, model: str, data: Source, seed: int) -> None:
+    def __init__(self, model: str, data: DatasetInfo, seed: int) -> None:
         self._num_classes = data.classes
-        self._tensors = dense_tensors(model, data)
-        self.initial: Vector = drawn(pairwise(_get_layer_sizes(model, data)), seed)
+        self._tensors = get_mlp_layout(model, data)
+        self.initial: Vector = init_parameters(pairwise(_get_layer_sizes(model, data)), seed)
         self._gradient = np.empty_like(self.initial)
 
     def _unflatten(self, vector: Vector) -> list[tuple[Matrix, Matrix]]:
@@ -65,7 +65,7 @@ class DenseNet:
         return activations
 
     @np.errstate(over="ignore", invalid="ignore")  # divergence is detected from the loss
-    def gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
+    def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
         *activations, logits = self._forward(model, inputs)
         loss, grad_output = self._compute_loss(logits, labels)
         grad_output /= np.float32(len(labels))
@@ -85,10 +85,10 @@ class DenseNet:
         if not self._num_classes:
             residual = logits - labels.astype(np.float32)[:, np.newaxis]
             return np.square(residual[:, 0]) / 2, residual
-        return losses(logits, labels)
+        return cross_entropy(logits, labels)
 
     @np.errstate(over="ignore", invalid="ignore")
-    def scores(
+    def evaluate(
         self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[Any] = ()
     ) -> tuple[Array, Array]:
         logits = self._forward(model, inputs)[-1]
@@ -100,7 +100,7 @@ class DenseNet:
         return []
 
 
-def losses(logits: Matrix, labels: Array) -> tuple[Matrix, Matrix]:
+def cross_entropy(logits: Matrix, labels: Array) -> tuple[Matrix, Matrix]:
     """Return the per-sample cross-entropy and its gradient with respect to the batch-first logits."""
     rows = np.arange(len(labels))
     logits = logits - logits.max(axis=1, keepdims=True)
@@ -112,7 +112,7 @@ def losses(logits: Matrix, labels: Array) -> tuple[Matrix, Matrix]:
     return np.log(total[:, 0]) - target_logits, probs
 
 
-def drawn(sizes: Iterable[tuple[int, int]], seed: int) -> Vector:
+def init_parameters(sizes: Iterable[tuple[int, int]], seed: int) -> Vector:
     """Reproduce PyTorch's default initialisation: uniform within +/- 1 / sqrt(fan_in), from a Mersenne Twister.
 
     `sizes` holds (in_features, out_features) for each layer.

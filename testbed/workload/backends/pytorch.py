@@ -14,11 +14,11 @@ import torch
 from torch import nn
 
 from testbed.api import Vector
-from testbed.workload.backends.malloc_tuning import keep_freed_memory
-from testbed.workload.datasets.base import Array, Kind, Source
-from testbed.workload.models.registry import build
+from testbed.workload.backends.malloc_tuning import tune_malloc
+from testbed.workload.datasets.base import Array, DatasetInfo, Modality
+from testbed.workload.models.registry import build_model
 
-TEXTS = 64
+TEXT_EVAL_BATCH_SIZE = 64
 """Evaluation batch size for text, chosen to fit in the CPU cache."""
 
 
@@ -28,11 +28,11 @@ class TorchNet:
     Parameters and gradients are views of two flat tensors, so loading or reading a vector takes a single copy.
     """
 
-    def __init__(self, model: str, data: Source, seed: int, device: str = "cpu") -> None:
-        keep_freed_memory()
+    def __init__(self, model: str, data: DatasetInfo, seed: int, device: str = "cpu") -> None:
+        tune_malloc()
         self._info, self._device = data, device
         torch.manual_seed(seed)
-        self._net = build(model, data).to(device)
+        self._net = build_model(model, data).to(device)
         self._norms = [m for m in self._net.modules() if isinstance(m, nn.modules.batchnorm._BatchNorm)]
         parameters = list(self._net.parameters())
         self._flat = torch.cat([p.detach().reshape(-1) for p in parameters])
@@ -49,7 +49,7 @@ class TorchNet:
         if not self._info.classes:
             return (logits.squeeze(1) - torch.from_numpy(labels.astype(np.float32)).to(self._device)).square() / 2
         targets = torch.from_numpy(labels.astype(np.int64)).to(self._device)
-        if self._info.kind is Kind.TEXT:
+        if self._info.kind is Modality.TEXT:
             losses = nn.functional.cross_entropy(logits.flatten(0, 1), targets.flatten(), reduction="none")
             return losses.view_as(targets).mean(1)
         return nn.functional.cross_entropy(logits, targets, reduction="none")
@@ -58,7 +58,7 @@ class TorchNet:
         logits: torch.Tensor = self._net(torch.from_numpy(inputs).to(self._device))
         return logits
 
-    def gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
+    def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
         self._flat.copy_(torch.from_numpy(model))
         self._grad.zero_()
         loss = self._compute_loss(self._forward(inputs), labels).mean()
@@ -66,14 +66,14 @@ class TorchNet:
         return self._grad.cpu().numpy(), float(loss.detach())
 
     @torch.no_grad()
-    def scores(
+    def evaluate(
         self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[torch.Tensor] = ()
     ) -> tuple[Array, Array]:
         self._flat.copy_(torch.from_numpy(model))
         for buffer, value in zip(self._get_running_stats(), statistics, strict=True):
             buffer.copy_(value)
         self._net.eval()
-        size = TEXTS if self._info.kind is Kind.TEXT else max(1, len(labels))
+        size = TEXT_EVAL_BATCH_SIZE if self._info.kind is Modality.TEXT else max(1, len(labels))
         results = [
             self._evaluate_batch(inputs[start : start + size], labels[start : start + size])
             for start in range(0, max(1, len(labels)), size)

@@ -16,7 +16,7 @@ _READ_ERRORS = (
 )  # fmt: skip
 
 
-def files_in(root: Path, predicate: Callable[[PurePosixPath], bool]) -> dict[PurePosixPath, bytes]:
+def read_matching_files(root: Path, predicate: Callable[[PurePosixPath], bool]) -> dict[PurePosixPath, bytes]:
     """Read the files whose paths satisfy `predicate` from a directory, tar archive or zip archive.
 
     Raises:
@@ -29,14 +29,14 @@ def files_in(root: Path, predicate: Callable[[PurePosixPath], bool]) -> dict[Pur
         raise ValueError(f"cannot be read ({reason})") from None
 
 
-def files_named(root: Path, names: Collection[str]) -> dict[str, bytes]:
+def read_named_files(root: Path, names: Collection[str]) -> dict[str, bytes]:
     """Read the files with the given names, at any depth.
 
     Raises:
         ValueError: If `root` cannot be read or a name occurs more than once.
     """
     files: dict[str, bytes] = {}
-    for path, content in files_in(root, lambda path: path.name in names).items():
+    for path, content in read_matching_files(root, lambda path: path.name in names).items():
         if path.name in files:
             raise ValueError(f"contains more than one {path.name}")
         files[path.name] = content

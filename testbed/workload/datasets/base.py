@@ -15,7 +15,7 @@ from testbed.errors import UserError
 Array: TypeAlias = npt.NDArray[Any]
 
 
-class Kind(StrEnum):
+class Modality(StrEnum):
     """Input modality of a dataset, which determines the prediction task."""
 
     IMAGE = "images"
@@ -26,12 +26,12 @@ class Kind(StrEnum):
     """float32 features, with class labels or regression targets."""
 
 
-class DataMissing(UserError):
+class DatasetError(UserError):
     """Raised when a dataset is not installed or cannot be used."""
 
 
 @dataclass(frozen=True)
-class Data:
+class Dataset:
     """In-memory or memory-mapped arrays of a dataset. The first axis indexes samples."""
 
     train_inputs: Array
@@ -52,7 +52,7 @@ class Data:
     """Noise-free training labels, comparable to the test labels, or None if unknown."""
 
 
-def labels_of(data: Data) -> Array:
+def get_class_labels(data: Dataset) -> Array:
     """Return the class of each training sample, or zeros for text and regression datasets."""
     labels = data.train_labels
     if labels.ndim == 1 and labels.dtype.kind in "iu":
@@ -61,17 +61,17 @@ def labels_of(data: Data) -> Array:
 
 
 @dataclass(frozen=True)
-class Source:
+class DatasetInfo:
     """Metadata needed to build a model and validate a partition without loading the dataset."""
 
-    kind: Kind
+    kind: Modality
     shape: tuple[int, ...]
     """Shape of one input."""
     classes: int
     """Number of classes, or 0 for regression."""
     samples: int
     """Number of training samples."""
-    read: Callable[[], Data]
+    read: Callable[[], Dataset]
     missing: Callable[[], str] = lambda: ""
     """Callback returning an error message if the dataset is not installed, otherwise an empty string."""
     rarest: int = 0

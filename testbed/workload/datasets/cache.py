@@ -11,31 +11,31 @@ from typing import IO, Any
 
 import numpy as np
 
-from testbed.atomic_write import replacing, write_whole
+from testbed.atomic_write import replace_atomically, write_atomically
 from testbed.locks import lock_file
-from testbed.paths import cache_folder
-from testbed.workload.datasets.base import Array, DataMissing
+from testbed.paths import get_cache_dir
+from testbed.workload.datasets.base import Array, DatasetError
 
 _METADATA_FILE = "facts.json"
 
 
-def array_path(name: str) -> Path:
+def get_array_path(name: str) -> Path:
     """Return the cache path of an array, which may not exist yet."""
-    return cache_folder() / "data" / f"{name}.npy"
+    return get_cache_dir() / "data" / f"{name}.npy"
 
 
-def cached_array(name: str, build: Callable[[], Array]) -> Array:
+def load_or_build_array(name: str, build: Callable[[], Array]) -> Array:
     """Load a cached array, rebuilding it if missing or corrupt. `name` must identify the source version."""
-    target = array_path(name)
+    target = get_array_path(name)
     if (array := _map_array(target)) is None:
-        with replacing(target) as temp_path:
+        with replace_atomically(target) as temp_path:
             np.save(temp_path, build())
         array = _map_array(target)
         assert array is not None
     return array
 
 
-def stamp(source: Path) -> str:
+def get_file_version(source: Path) -> str:
     """Identify a version of a file by its size and modification time in seconds."""
     stat = source.stat()
     return f"{stat.st_size}-{int(stat.st_mtime)}"
@@ -56,15 +56,15 @@ def save_arrays(name: str, arrays: Mapping[str, Array], metadata: Mapping[str, A
         DatasetError: If the cache directory is not writable.
     """
     folder = _get_dataset_dir(name)
-    with writable_folder(folder):
+    with ensure_writable(folder):
         (folder / _METADATA_FILE).unlink(missing_ok=True)
         for key, array in arrays.items():
-            with replacing(array_path(f"{name}/{key}")) as temp_path:
+            with replace_atomically(get_array_path(f"{name}/{key}")) as temp_path:
                 np.save(temp_path, np.ascontiguousarray(array))
-        write_whole(folder / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
+        write_atomically(folder / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
 
 
-def load_facts(name: str) -> dict[str, Any] | None:
+def load_metadata(name: str) -> dict[str, Any] | None:
     """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:
         metadata: dict[str, Any] = json.loads((_get_dataset_dir(name) / _METADATA_FILE).read_bytes())
@@ -79,46 +79,46 @@ def load_arrays(name: str, hint: str) -> dict[str, Array]:
     Raises:
         DatasetError: If an array is missing or corrupt. `hint` is appended to the message.
     """
-    if (metadata := load_facts(name)) is None:
-        raise DataMissing(f"{_get_dataset_dir(name)} contains no dataset; {hint}")
+    if (metadata := load_metadata(name)) is None:
+        raise DatasetError(f"{_get_dataset_dir(name)} contains no dataset; {hint}")
     arrays = {}
     for key in metadata["arrays"]:
-        path = array_path(f"{name}/{key}")
+        path = get_array_path(f"{name}/{key}")
         if (array := _map_array(path)) is None:
-            raise DataMissing(f"{path} is {'corrupt' if path.exists() else 'missing'}; {hint}")
+            raise DatasetError(f"{path} is {'corrupt' if path.exists() else 'missing'}; {hint}")
         arrays[key] = array
     return arrays
 
 
-def cache_fault(name: str, hint: str) -> str:
+def check_cache(name: str, hint: str) -> str:
     """Return an error message if a cached dataset is unusable, otherwise an empty string."""
     try:
         load_arrays(name, hint)
-    except DataMissing as error:
+    except DatasetError as error:
         return str(error)
     return ""
 
 
-def build_lock(name: str) -> IO[bytes]:
+def lock_dataset(name: str) -> IO[bytes]:
     """Lock a dataset so that only one process builds it at a time. Closing the returned file releases the lock."""
     folder = _get_dataset_dir(name)
-    with writable_folder(folder):
+    with ensure_writable(folder):
         return lock_file(folder / ".lock")
 
 
 @contextmanager
-def writable_folder(folder: Path) -> Iterator[None]:
+def ensure_writable(folder: Path) -> Iterator[None]:
     """Create a directory and convert any `OSError` in the block to `DatasetError`."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         yield
     except OSError as error:
         message = f"{folder} cannot be written: {error.strerror or error}"
-        raise DataMissing(f"{message}; free up space or set XDG_CACHE_HOME to another directory") from None
+        raise DatasetError(f"{message}; free up space or set XDG_CACHE_HOME to another directory") from None
 
 
 def _get_dataset_dir(name: str) -> Path:
-    return cache_folder() / "data" / name
+    return get_cache_dir() / "data" / name
 
 
 def _map_array(path: Path) -> Array | None:

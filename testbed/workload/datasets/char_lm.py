@@ -12,36 +12,36 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.workload.datasets.base import Array, Data
-from testbed.workload.datasets.download import Origin
+from testbed.workload.datasets.base import Array, Dataset
+from testbed.workload.datasets.download import DatasetInstaller
 
-LENGTH = 64
+SEQ_LEN = 64
 """Characters per sample."""
-STRIDE = 4
+MIN_STRIDE = 4
 """Minimum offset between consecutive training windows."""
-ENOUGH = 500_000
+TARGET_SAMPLES = 500_000
 """Number of training samples above which the stride increases, up to the sequence length."""
-TESTED = 10
+TEST_DIVISOR = 10
 """Ratio of the text length to the length of its test split."""
 
-TINY = "https://raw.githubusercontent.com/karpathy/char-rnn/master/data/tinyshakespeare/input.txt"
-LIMIT = 60.0
+TINY_SHAKESPEARE_URL = "https://raw.githubusercontent.com/karpathy/char-rnn/master/data/tinyshakespeare/input.txt"
+DOWNLOAD_TIMEOUT = 60.0
 """Socket timeout in seconds."""
 
 
-def characters(text: str) -> dict[str, Array]:
+def encode_text(text: str) -> dict[str, Array]:
     """Convert a text to `Dataset` arrays. Character IDs are assigned in code point order."""
     vocab, ids = np.unique(np.frombuffer(text.encode("utf-32-le"), np.uint32), return_inverse=True)
     ids = ids.astype(np.uint8 if len(vocab) <= 256 else np.int32)
-    train_size = len(text) * (TESTED - 1) // TESTED
-    if len(text) - train_size <= LENGTH:
-        raise ValueError(f"expected at least {TESTED * LENGTH + 1:,} characters, got {len(text):,}")
-    stride = min(LENGTH, max(STRIDE, train_size // ENOUGH))
-    return _build_split("train", ids[:train_size], stride) | _build_split("test", ids[train_size:], LENGTH)
+    train_size = len(text) * (TEST_DIVISOR - 1) // TEST_DIVISOR
+    if len(text) - train_size <= SEQ_LEN:
+        raise ValueError(f"expected at least {TEST_DIVISOR * SEQ_LEN + 1:,} characters, got {len(text):,}")
+    stride = min(SEQ_LEN, max(MIN_STRIDE, train_size // TARGET_SAMPLES))
+    return _build_split("train", ids[:train_size], stride) | _build_split("test", ids[train_size:], SEQ_LEN)
 
 
 def _build_split(split: str, ids: Array, stride: int) -> dict[str, Array]:
-    windows = np.lib.stride_tricks.sliding_window_view(ids, LENGTH + 1)[::stride]
+    windows = np.lib.stride_tricks.sliding_window_view(ids, SEQ_LEN + 1)[::stride]
     return {f"{split}_inputs": windows[:, :-1], f"{split}_labels": windows[:, 1:]}
 
 
@@ -52,26 +52,26 @@ def read_characters(file: Path) -> dict[str, Array]:
         ValueError: If the file is unreadable, too short or not UTF-8.
     """
     try:
-        return characters(file.read_text(encoding="utf-8"))
+        return encode_text(file.read_text(encoding="utf-8"))
     except OSError as error:
         raise ValueError(f"cannot be read ({error.strerror})") from None
     except UnicodeError:
         raise ValueError("not valid UTF-8") from None
 
 
-def tiny_shakespeare() -> Data:
+def load_tiny_shakespeare() -> Dataset:
     """Load Tiny Shakespeare, a standard corpus of one million characters for small language models."""
-    return Data(**TINY_SHAKESPEARE.arrays(), scale=1, mean=(0.0,), deviation=(1.0,))
+    return Dataset(**TINY_SHAKESPEARE.load(), scale=1, mean=(0.0,), deviation=(1.0,))
 
 
 def _fetch(folder: Path) -> Path:
     target = folder / "input.txt"
     try:
-        with urllib.request.urlopen(TINY, timeout=LIMIT) as response:
+        with urllib.request.urlopen(TINY_SHAKESPEARE_URL, timeout=DOWNLOAD_TIMEOUT) as response:
             target.write_bytes(response.read())
     except OSError as error:
         raise ValueError(f"download failed ({error}); check the network") from None
     return target
 
 
-TINY_SHAKESPEARE = Origin("tiny-shakespeare", "input.txt", TINY, _fetch, read_characters)
+TINY_SHAKESPEARE = DatasetInstaller("tiny-shakespeare", "input.txt", TINY_SHAKESPEARE_URL, _fetch, read_characters)

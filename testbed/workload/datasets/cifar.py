@@ -18,16 +18,16 @@ from typing import Any
 
 import numpy as np
 
-from testbed.workload.datasets.archive import files_named
-from testbed.workload.datasets.base import Array, Data
-from testbed.workload.datasets.download import Origin
+from testbed.workload.datasets.archive import read_named_files
+from testbed.workload.datasets.base import Array, Dataset
+from testbed.workload.datasets.download import DatasetInstaller
 
-PAGE = "www.cs.toronto.edu/~kriz/cifar.html"
-IMAGE = 3 * 32 * 32
+HOMEPAGE = "www.cs.toronto.edu/~kriz/cifar.html"
+IMAGE_BYTES = 3 * 32 * 32
 
 
 @dataclass(frozen=True)
-class Version:
+class CifarLayout:
     """File layout of a CIFAR dataset."""
 
     train: Sequence[str]
@@ -40,32 +40,32 @@ class Version:
     classes: int
 
 
-TEN = Version([f"data_batch_{number}" for number in range(1, 6)], "test_batch", "labels", 1, 10)
-HUNDRED = Version(["train"], "test", "fine_labels", 2, 100)
+CIFAR10_LAYOUT = CifarLayout([f"data_batch_{number}" for number in range(1, 6)], "test_batch", "labels", 1, 10)
+CIFAR100_LAYOUT = CifarLayout(["train"], "test", "fine_labels", 2, 100)
 
 
-def cifar10() -> Data:
+def load_cifar10() -> Dataset:
     """Load CIFAR-10: 50,000 training and 10,000 test images of 32 x 32 pixels."""
     # Training set statistics from davidcpage/cifar10-fast, utils.py.
     mean, std = (0.4914, 0.4822, 0.4465), (0.2471, 0.2435, 0.2616)
-    return Data(**CIFAR10.arrays(), scale=255, mean=mean, deviation=std)
+    return Dataset(**CIFAR10.load(), scale=255, mean=mean, deviation=std)
 
 
-def cifar100() -> Data:
+def load_cifar100() -> Dataset:
     """Load CIFAR-100 with its fine labels: 50,000 training and 10,000 test images of 32 x 32 pixels."""
     # Training set statistics from weiaicunzai/pytorch-cifar100, conf/global_settings.py.
     mean, std = (0.5071, 0.4867, 0.4408), (0.2675, 0.2565, 0.2761)
-    return Data(**CIFAR100.arrays(), scale=255, mean=mean, deviation=std)
+    return Dataset(**CIFAR100.load(), scale=255, mean=mean, deviation=std)
 
 
-def read_cifar(layout: Version, root: Path) -> dict[str, Array]:
+def read_cifar(layout: CifarLayout, root: Path) -> dict[str, Array]:
     """Read either format from an archive or directory.
 
     Raises:
         ValueError: If a file is missing or corrupt.
     """
     names = [*layout.train, layout.test]
-    files = files_named(root, [*names, *(f"{name}.bin" for name in names)])
+    files = read_named_files(root, [*names, *(f"{name}.bin" for name in names)])
     binary = any(name.endswith(".bin") for name in files)
     batches = []
     for name in (f"{name}.bin" if binary else name for name in names):
@@ -83,22 +83,22 @@ def read_cifar(layout: Version, root: Path) -> dict[str, Array]:
     return {"train_inputs": images, "train_labels": labels, "test_inputs": test_images, "test_labels": test_labels}
 
 
-def _parse_binary(raw: bytes, layout: Version) -> tuple[Array, Array]:
-    size = layout.label_bytes + IMAGE
+def _parse_binary(raw: bytes, layout: CifarLayout) -> tuple[Array, Array]:
+    size = layout.label_bytes + IMAGE_BYTES
     if not raw or len(raw) % size:
         raise ValueError(f"expected a positive multiple of {size} bytes, got {len(raw)}")
     rows = np.frombuffer(raw, np.uint8).reshape(-1, size)
     return rows[:, layout.label_bytes :], rows[:, layout.label_bytes - 1]
 
 
-def _parse_pickle(raw: bytes, layout: Version) -> tuple[Array, Array]:
+def _parse_pickle(raw: bytes, layout: CifarLayout) -> tuple[Array, Array]:
     try:
         content = _Unpickler(io.BytesIO(raw), encoding="bytes").load()
         batch = {key.decode() if isinstance(key, bytes) else key: value for key, value in content.items()}
         images, labels = batch["data"], np.array(batch[layout.key], np.uint8)
     except Exception as error:  # a corrupt pickle can raise any exception
         raise ValueError(f"{type(error).__name__}: {error}") from None
-    if not isinstance(images, np.ndarray) or images.dtype != np.uint8 or images.shape != (len(labels), IMAGE):
+    if not isinstance(images, np.ndarray) or images.dtype != np.uint8 or images.shape != (len(labels), IMAGE_BYTES):
         raise ValueError("expected one 3,072-byte image per label")
     return images, labels
 
@@ -135,10 +135,15 @@ def _fetch(name: str, folder: Path) -> Path:
     return folder
 
 
-CIFAR10 = Origin(
-    "cifar10", "cifar-10-binary.tar.gz", PAGE, partial(_fetch, "CIFAR10"), partial(read_cifar, TEN), _has_torchvision
+CIFAR10 = DatasetInstaller(
+    "cifar10",
+    "cifar-10-binary.tar.gz",
+    HOMEPAGE,
+    partial(_fetch, "CIFAR10"),
+    partial(read_cifar, CIFAR10_LAYOUT),
+    _has_torchvision,
 )
-CIFAR100 = Origin(
-    "cifar100", "cifar-100-binary.tar.gz", PAGE, partial(_fetch, "CIFAR100"), partial(read_cifar, HUNDRED),
+CIFAR100 = DatasetInstaller(
+    "cifar100", "cifar-100-binary.tar.gz", HOMEPAGE, partial(_fetch, "CIFAR100"), partial(read_cifar, CIFAR100_LAYOUT),
     _has_torchvision,
 )  # fmt: skip

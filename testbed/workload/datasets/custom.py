@@ -17,15 +17,22 @@ from pathlib import Path
 from typing import Any
 
 from testbed.spec.serialisation import from_plain, to_plain
-from testbed.spec.user_code import CannotUse, call, code_files, text_of
-from testbed.workload.datasets.base import Array, Data, Kind, Source
-from testbed.workload.datasets.cache import build_lock, cache_fault, hash_arrays, load_arrays, load_facts, save_arrays
+from testbed.spec.user_code import UserCodeError, call_user_function, find_source_files, read_sources
+from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
+from testbed.workload.datasets.cache import (
+    check_cache,
+    hash_arrays,
+    load_arrays,
+    load_metadata,
+    lock_dataset,
+    save_arrays,
+)
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.dependencies import have_changed, track_dependencies
-from testbed.workload.datasets.validation import Facts, check_arrays
+from testbed.workload.datasets.validation import Metadata, check_arrays
 
 
-def own_source(name: str) -> Source:
+def get_custom_info(name: str) -> DatasetInfo:
     """Return the metadata of the dataset `file.py:function` or `module:function`.
 
     The loader runs only if the dataset is not cached or its source has changed.
@@ -35,16 +42,16 @@ def own_source(name: str) -> Source:
     """
     key = _make_cache_key(name)
     if (record := _load_record(name)) is None:
-        with build_lock(key):
+        with lock_dataset(key):
             record = _load_record(name) or _build(name)  # another process may have built it in the meantime
-    metadata, hint = from_plain(Facts, record["facts"]), f"get it with: testbed data get {name}"
-    return Source(
-        Kind(metadata.kind), metadata.shape, metadata.classes, metadata.samples, partial(_read, key, hint, metadata),
-        partial(cache_fault, key, hint), rarest=metadata.rarest, groups=metadata.groups, about="custom",
+    metadata, hint = from_plain(Metadata, record["facts"]), f"get it with: testbed data get {name}"
+    return DatasetInfo(
+        Modality(metadata.kind), metadata.shape, metadata.classes, metadata.samples, partial(_read, key, hint, metadata),
+        partial(check_cache, key, hint), rarest=metadata.rarest, groups=metadata.groups, about="custom",
     )  # fmt: skip
 
 
-def refresh_own(name: str) -> None:
+def refresh_custom(name: str) -> None:
     """Rebuild the cached dataset if its loader or input files have changed."""
 
     def is_current() -> bool:
@@ -52,25 +59,25 @@ def refresh_own(name: str) -> None:
         return "dependencies" in metadata and not have_changed(metadata["dependencies"])
 
     if not is_current():
-        with build_lock(_make_cache_key(name)):
+        with lock_dataset(_make_cache_key(name)):
             if not is_current():
                 _build(name)
 
 
-def get_own(name: str) -> None:
+def rebuild_custom(name: str) -> None:
     """Rebuild the cached dataset unconditionally."""
-    with build_lock(_make_cache_key(name)):
+    with lock_dataset(_make_cache_key(name)):
         _build(name)
 
 
-def own_content(name: str) -> str:
+def get_custom_digest(name: str) -> str:
     """Return the digest of the cached arrays, or an empty string if there are none."""
-    return str((load_facts(_make_cache_key(name)) or {}).get("content", ""))
+    return str((load_metadata(_make_cache_key(name)) or {}).get("content", ""))
 
 
-def _read(key: str, hint: str, metadata: Facts) -> Data:
-    scale = 255 if metadata.kind == Kind.IMAGE else 1
-    return Data(**load_arrays(key, hint), scale=scale, mean=metadata.mean, deviation=metadata.deviation)
+def _read(key: str, hint: str, metadata: Metadata) -> Dataset:
+    scale = 255 if metadata.kind == Modality.IMAGE else 1
+    return Dataset(**load_arrays(key, hint), scale=scale, mean=metadata.mean, deviation=metadata.deviation)
 
 
 def _make_cache_key(name: str) -> str:
@@ -79,33 +86,35 @@ def _make_cache_key(name: str) -> str:
 
 def _load_record(name: str) -> dict[str, Any] | None:
     """Return the cached metadata, or None if it is missing or the loader has changed."""
-    metadata = load_facts(_make_cache_key(name))
+    metadata = load_metadata(_make_cache_key(name))
     return metadata if metadata and metadata["text"] == _hash_source(name) else None
 
 
 def _hash_source(name: str) -> str:
     """Hash the loader's source file and its enclosing package."""
-    return hashlib.sha256(text_of(code_files(name))).hexdigest()
+    return hashlib.sha256(read_sources(find_source_files(name))).hexdigest()
 
 
 def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
     if tokeniser != "characters":
-        raise CannotUse(f"{path}:{tokeniser}: unsupported tokenisation; use {path}:characters")
+        raise UserCodeError(f"{path}:{tokeniser}: unsupported tokenisation; use {path}:characters")
     try:
         return read_characters(Path(path))
     except ValueError as error:
-        raise CannotUse(f"{path}: {error}; use another text file") from None
+        raise UserCodeError(f"{path}: {error}; use another text file") from None
 
 
 def _build(name: str) -> dict[str, Any]:
     path, _, function = name.rpartition(":")
     with track_dependencies(name) as dependencies:
         digest = _hash_source(name)
-        result = _read_text(path, function) if path.endswith(".txt") else call(name, f"calling {function}")
+        result = (
+            _read_text(path, function) if path.endswith(".txt") else call_user_function(name, f"calling {function}")
+        )
     try:
         arrays, metadata = check_arrays(result)
     except ValueError as error:
-        raise CannotUse(f"{name}: {error}") from None
+        raise UserCodeError(f"{name}: {error}") from None
     record = {"facts": to_plain(metadata), "text": digest, "content": hash_arrays(arrays), "dependencies": dependencies}
     save_arrays(_make_cache_key(name), arrays, record)
     return record

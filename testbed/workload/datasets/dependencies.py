@@ -12,9 +12,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from testbed.paths import PACKAGE, cache_folder
+from testbed.paths import PACKAGE, get_cache_dir
 from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
-from testbed.spec.user_code import code_files, module_of_file
+from testbed.spec.user_code import find_source_files, import_file
 
 _active_trackers: dict[object, set[str]] = {}
 
@@ -28,10 +28,10 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
     """
     _install_hook()
     stamps: dict[str, str] = {}
-    sources, key = code_files(name)[:1], object()
+    sources, key = find_source_files(name)[:1], object()
     folder = sources[0].parent if sources else Path.cwd()
     # Reimport user modules, which may have changed or may read data at import time.
-    module_of_file.cache_clear()
+    import_file.cache_clear()
     imported = {module: sys.modules.pop(module) for module in _find_modules(folder)}
     paths = _active_trackers[key] = set()
     try:
@@ -44,7 +44,7 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
         literals = list_literals(source.name, source.read_bytes())
         candidates = [os.path.join(base, text) for text in literals for base in ("", folder)]
         paths |= {str(source), *filter(os.path.isfile, candidates)}
-    ignored = (*SYSTEM_FOLDERS, *_list_library_folders(), f"{cache_folder()}/")
+    ignored = (*SYSTEM_FOLDERS, *_list_library_folders(), f"{get_cache_dir()}/")
     stamps.update({path: _stamp_path(path) for path in sorted(paths) if not os.path.abspath(path).startswith(ignored)})
 
 

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.workload.datasets.base import Array, Data
+from testbed.workload.datasets.base import Array, Dataset
 
 
-def digits() -> Data:
+def load_uci_digits() -> Dataset:
     """Load the 1,797 images of 8 x 8 pixels, using every fifth one for testing."""
     table = _read_table()
     images, labels = table[:, :-1].reshape(-1, 8, 8), np.ascontiguousarray(table[:, -1])
     test = np.arange(len(labels)) % 5 == 4
     scaled = images[~test] / 16
-    return Data(
+    return Dataset(
         images[~test], labels[~test], images[test], labels[test],
         scale=16, mean=(float(scaled.mean()),), deviation=(float(scaled.std()),),
     )  # fmt: skip

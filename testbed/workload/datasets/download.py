@@ -10,47 +10,47 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.workload.datasets.base import Array, DataMissing
-from testbed.workload.datasets.cache import cache_fault, hash_arrays, load_arrays, load_facts, save_arrays
+from testbed.workload.datasets.base import Array, DatasetError
+from testbed.workload.datasets.cache import check_cache, hash_arrays, load_arrays, load_metadata, save_arrays
 
-LIMIT = 600.0
+DOWNLOAD_TIMEOUT = 600.0
 """Timeout of a download command, in seconds."""
 
 
 @dataclass(frozen=True)
-class Origin:
+class DatasetInstaller:
     """Installer of a downloadable dataset."""
 
     name: str
     archive: str
     """The name of the file to download."""
-    offered: str
+    upstream: str
     """Web page or command for downloading the archive manually."""
     fetch: Callable[[Path], Path]
     """Callback that downloads into an empty directory and returns the path, or raises `ValueError`."""
     read: Callable[[Path], dict[str, Array]]
     """Callback that reads `Dataset` arrays from an archive or directory, or raises `ValueError`."""
-    fetches: Callable[[], bool] = lambda: True
+    can_fetch: Callable[[], bool] = lambda: True
     """Callback returning whether the dependencies of `fetch` are installed."""
 
     @property
     def _hint(self) -> str:
         command = f"testbed data get {self.name}"
-        if self.fetches():
+        if self.can_fetch():
             return f"get it with: {command}"
-        return f"get {self.archive} ({self.offered}), then: {command} --from {self.archive}"
+        return f"get {self.archive} ({self.upstream}), then: {command} --from {self.archive}"
 
-    def missing(self) -> str:
+    def check(self) -> str:
         """Return an error message if the dataset is missing or corrupt, otherwise an empty string."""
-        if load_facts(self.name) is None:
+        if load_metadata(self.name) is None:
             return f"{self.name} is not installed; {self._hint}"
-        return cache_fault(self.name, self._hint)
+        return check_cache(self.name, self._hint)
 
-    def arrays(self) -> dict[str, Array]:
+    def load(self) -> dict[str, Array]:
         """Memory-map the installed arrays."""
         return load_arrays(self.name, self._hint)
 
-    def get(self, samples: int, path: Path | None = None) -> None:
+    def install(self, samples: int, path: Path | None = None) -> None:
         """Install the dataset in the cache.
 
         Args:
@@ -61,7 +61,7 @@ class Origin:
             DatasetError: If the download fails or the data is invalid.
         """
         if path is not None and not path.exists():
-            raise DataMissing(f"{path} does not exist; check the path")
+            raise DatasetError(f"{path} does not exist; check the path")
         with tempfile.TemporaryDirectory(prefix="wan-testbed-") as folder:
             source = path or self._download(Path(folder))
             try:
@@ -69,7 +69,9 @@ class Origin:
                 if (count := len(arrays["train_labels"])) != samples:
                     raise ValueError(f"expected {samples:,} training samples, got {count:,}")
             except ValueError as error:
-                raise DataMissing(f"{path or self.name}: {error}; get {self.archive} again ({self.offered})") from None
+                raise DatasetError(
+                    f"{path or self.name}: {error}; get {self.archive} again ({self.upstream})"
+                ) from None
         save_arrays(self.name, arrays, {"content": hash_arrays(dict(sorted(arrays.items())))})
 
     def _download(self, folder: Path) -> Path:
@@ -77,11 +79,11 @@ class Origin:
             return self.fetch(folder)
         except ValueError as error:
             command = f"testbed data get {self.name} --from {self.archive}"
-            hint = f"download {self.archive} manually ({self.offered}) and run: {command}"
-            raise DataMissing(f"{self.name}: {error}, or {hint}") from None
+            hint = f"download {self.archive} manually ({self.upstream}) and run: {command}"
+            raise DatasetError(f"{self.name}: {error}, or {hint}") from None
 
 
-def fetch_with(command: Sequence[str], folder: Path) -> Path:
+def run_downloader(command: Sequence[str], folder: Path) -> Path:
     """Run a download command in `folder` and return the single file it creates.
 
     Raises:
@@ -92,10 +94,16 @@ def fetch_with(command: Sequence[str], folder: Path) -> Path:
         raise ValueError(f"{client} is not installed; install it (sudo apt-get install {client})")
     try:
         result = subprocess.run(
-            command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT, check=False
+            command,
+            cwd=folder,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=DOWNLOAD_TIMEOUT,
+            check=False,
         )
     except subprocess.TimeoutExpired:
-        raise ValueError(f"{client} timed out after {LIMIT:g} s; check the network") from None
+        raise ValueError(f"{client} timed out after {DOWNLOAD_TIMEOUT:g} s; check the network") from None
     files = list(folder.iterdir())
     if result.returncode or len(files) != 1:
         raise ValueError(f"{client} download failed ({_find_error_line(result.stderr)}); check the network")

@@ -11,11 +11,11 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from testbed.workload.datasets.base import Data, DataMissing
-from testbed.workload.datasets.cache import cached_array, stamp
+from testbed.workload.datasets.base import Dataset, DatasetError
+from testbed.workload.datasets.cache import get_file_version, load_or_build_array
 
-NAMES = ("train-images-idx3-ubyte", "train-labels-idx1-ubyte", "t10k-images-idx3-ubyte", "t10k-labels-idx1-ubyte")
-FASHION_FILES = [Path("/usr/share/datasets/fashion-mnist") / f"{name}.gz" for name in NAMES]
+IDX_NAMES = ("train-images-idx3-ubyte", "train-labels-idx1-ubyte", "t10k-images-idx3-ubyte", "t10k-labels-idx1-ubyte")
+FASHION_FILES = [Path("/usr/share/datasets/fashion-mnist") / f"{name}.gz" for name in IDX_NAMES]
 REINSTALL_FASHION = "sudo apt-get install --reinstall dataset-fashion-mnist"
 
 
@@ -44,25 +44,28 @@ def read_idx(path: Path, hint: str) -> npt.NDArray[np.uint8]:
     try:
         return decode_idx(gzip.decompress(raw) if path.suffix == ".gz" else raw)
     except (ValueError, EOFError, gzip.BadGzipFile, zlib.error) as error:
-        raise DataMissing(f"{path} is corrupt: {error}; reinstall it with: {hint}") from None
+        raise DatasetError(f"{path} is corrupt: {error}; reinstall it with: {hint}") from None
 
 
-def fashion_missing() -> str:
+def check_fashion_mnist() -> str:
     """Return an error message if Fashion-MNIST is not installed, otherwise an empty string."""
     missing = [path for path in FASHION_FILES if not path.exists()]
     return f"{missing[0]} is missing; get it with: sudo apt-get install dataset-fashion-mnist" if missing else ""
 
 
-def fashion_mnist() -> Data:
+def load_fashion_mnist() -> Dataset:
     """Load Fashion-MNIST (Xiao, Rasul, Vollgraf 2017): 60,000 training and 10,000 test images of 28 x 28 pixels."""
-    if missing := fashion_missing():
-        raise DataMissing(missing)
+    if missing := check_fashion_mnist():
+        raise DatasetError(missing)
     # Published mean and standard deviation of the training set.
-    return images(FASHION_FILES, REINSTALL_FASHION, 0.2860, 0.3530)
+    return load_idx_dataset(FASHION_FILES, REINSTALL_FASHION, 0.2860, 0.3530)
 
 
-def images(files: Sequence[Path], hint: str, mean: float, std: float) -> Data:
+def load_idx_dataset(files: Sequence[Path], hint: str, mean: float, std: float) -> Dataset:
     """Load and cache four IDX files: training images, training labels, test images and test labels."""
-    arrays = [cached_array(f"{path.stem}-{stamp(path)}", lambda path=path: read_idx(path, hint)) for path in files]  # type: ignore[misc]
+    arrays = [
+        load_or_build_array(f"{path.stem}-{get_file_version(path)}", lambda path=path: read_idx(path, hint))
+        for path in files
+    ]  # type: ignore[misc]
     train_images, train_labels, test_images, test_labels = arrays
-    return Data(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(std,))
+    return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(std,))

@@ -7,22 +7,22 @@ from typing import Any
 
 import numpy as np
 
-from testbed.spec.user_code import type_name
-from testbed.workload.datasets.base import Array, Kind
+from testbed.spec.user_code import describe_type
+from testbed.workload.datasets.base import Array, Modality
 
-PARTS = ("train_inputs", "train_labels", "test_inputs", "test_labels")
-GROUPS = ("train_groups", "test_groups")
+REQUIRED_KEYS = ("train_inputs", "train_labels", "test_inputs", "test_labels")
+GROUP_KEYS = ("train_groups", "test_groups")
 
 
-FINITE = 1e30
+MAX_MAGNITUDE = 1e30
 """Exclusive upper bound on absolute values, as a guard against float32 overflow."""
 
 
 @dataclass(frozen=True)
-class Facts:
+class Metadata:
     """Metadata inferred from a dataset's arrays. Field names are keys in the cache."""
 
-    kind: Kind
+    kind: Modality
     shape: tuple[int, ...]
     classes: int
     samples: int
@@ -32,7 +32,7 @@ class Facts:
     deviation: tuple[float, ...] = (1.0,)
 
 
-def check_arrays(result: object) -> tuple[dict[str, Array], Facts]:
+def check_arrays(result: object) -> tuple[dict[str, Array], Metadata]:
     """Validate a loader's result, and return the arrays in their storage format and their metadata.
 
     Raises:
@@ -59,13 +59,13 @@ def check_arrays(result: object) -> tuple[dict[str, Array], Facts]:
 
 
 def _to_arrays(result: object) -> dict[str, Array]:
-    hint = f"expected a dict with keys {', '.join(PARTS)}"
+    hint = f"expected a dict with keys {', '.join(REQUIRED_KEYS)}"
     if not isinstance(result, dict):
-        raise ValueError(f"returns {type_name(result)}; {hint}")
-    if missing := [key for key in PARTS if key not in result]:
+        raise ValueError(f"returns {describe_type(result)}; {hint}")
+    if missing := [key for key in REQUIRED_KEYS if key not in result]:
         raise ValueError(f"missing {', '.join(missing)}; {hint}")
-    if unknown := [str(key) for key in result if key not in PARTS + GROUPS]:
-        raise ValueError(f"unexpected {', '.join(unknown)}; {hint}, and optionally {' and '.join(GROUPS)}")
+    if unknown := [str(key) for key in result if key not in REQUIRED_KEYS + GROUP_KEYS]:
+        raise ValueError(f"unexpected {', '.join(unknown)}; {hint}, and optionally {' and '.join(GROUP_KEYS)}")
     if "test_groups" in result and "train_groups" not in result:
         raise ValueError("test_groups requires train_groups; return both, or train_groups alone")
     arrays = {}
@@ -76,10 +76,10 @@ def _to_arrays(result: object) -> dict[str, Array]:
             raise ValueError(f"{key} is not an array ({error}); all samples must have the same shape") from None
         if arrays[key].dtype.kind == "O":
             arrays[key] = _infer_dtype(key, arrays[key])
-        if key in GROUPS:
+        if key in GROUP_KEYS:
             arrays[key] = arrays[key].ravel()
-        if arrays[key].dtype.kind not in ("iufU" if key in GROUPS else "iuf"):
-            expected = "numbers or strings" if key in GROUPS else "numbers"
+        if arrays[key].dtype.kind not in ("iufU" if key in GROUP_KEYS else "iuf"):
+            expected = "numbers or strings" if key in GROUP_KEYS else "numbers"
             raise ValueError(f"{key} has dtype {arrays[key].dtype}; expected {expected}")
     return arrays
 
@@ -90,7 +90,7 @@ def _infer_dtype(key: str, objects: Array) -> Array:
     if types == {str} or all(issubclass(cls, (int, float, np.number)) and cls is not bool for cls in types):
         return np.array(objects.tolist())
     names = ", ".join(sorted(cls.__name__ for cls in types))
-    expected = "only strings or only numbers" if key in GROUPS else "numbers"
+    expected = "only strings or only numbers" if key in GROUP_KEYS else "numbers"
     raise ValueError(f"{key} contains {names}; expected {expected}, with no missing values")
 
 
@@ -107,14 +107,14 @@ def _check_samples(split: str, arrays: dict[str, Array]) -> None:
         hint = "ravel()" if labels.size == len(labels) else "argmax(1) for one-hot labels"
         raise ValueError(f"{split}_labels is {_describe(labels)}; expected one label per sample, use {hint}")
     for name, array in ((f"{split}_inputs", inputs), (f"{split}_labels", labels)):
-        if array.dtype.kind == "f" and not (valid := np.abs(array) < FINITE).all():
+        if array.dtype.kind == "f" and not (valid := np.abs(array) < MAX_MAGNITUDE).all():
             row = int(np.argwhere(~valid)[0][0])
             raise ValueError(f"{name}[{row}] contains NaN, infinity or a value beyond 1e30; drop or impute it")
 
 
 def _encode_groups(arrays: dict[str, Array]) -> int:
     """Replace group names with zero-based IDs in place and return the number of groups."""
-    for key in GROUPS:
+    for key in GROUP_KEYS:
         if key in arrays and arrays[key].dtype.kind == "f" and (missing := np.isnan(arrays[key])).any():
             raise ValueError(f"{key}[{missing.argmax()}] is NaN; assign the sample to a group or drop it")
     names, arrays["train_groups"] = np.unique(arrays["train_groups"], return_inverse=True)
@@ -123,13 +123,13 @@ def _encode_groups(arrays: dict[str, Array]) -> int:
         if (unknown := ~np.isin(test_groups, names)).any():
             raise ValueError(f"test group {test_groups[unknown][0]} is not in train_groups; drop its samples")
         arrays["test_groups"] = np.searchsorted(names, test_groups)
-    for key in GROUPS:
+    for key in GROUP_KEYS:
         if key in arrays:
             arrays[key] = arrays[key].astype(np.int32)
     return len(names)
 
 
-def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
+def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
     inputs = arrays["train_inputs"]
     if inputs.ndim != 2:
         raise ValueError(f"train_inputs is {_describe(inputs)}; expected N x features, or uint8 images (0 to 255)")
@@ -140,31 +140,31 @@ def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[di
             if arrays[key].ndim != 1:
                 raise ValueError(f"{key} is {_describe(arrays[key])}; expected one target per sample")
             arrays[key] = arrays[key].astype(np.float32)
-        return arrays, Facts(Kind.TABLE, inputs.shape[1:], 0, **counts)
+        return arrays, Metadata(Modality.TABLE, inputs.shape[1:], 0, **counts)
     classes, min_count = _prepare_labels(arrays)
-    return arrays, Facts(Kind.TABLE, inputs.shape[1:], classes, rarest=min_count, **counts)
+    return arrays, Metadata(Modality.TABLE, inputs.shape[1:], classes, rarest=min_count, **counts)
 
 
-def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
+def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
     images = arrays["train_inputs"]
     if images.ndim == 4 and images.shape[3] <= 4 < images.shape[1]:
         raise ValueError(f"train_inputs is {_describe(images)}; put channels first: transpose(0, 3, 1, 2)")
     classes, min_count = _prepare_labels(arrays)
     shape = images.shape[1:] if images.ndim == 4 else (1, *images.shape[1:])
     mean, std = _compute_pixel_stats(images.reshape(-1, shape[0], shape[1] * shape[2]))
-    return arrays, Facts(Kind.IMAGE, shape, classes, rarest=min_count, mean=mean, deviation=std, **counts)
+    return arrays, Metadata(Modality.IMAGE, shape, classes, rarest=min_count, mean=mean, deviation=std, **counts)
 
 
-def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Facts]:
-    for key in PARTS:
+def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
+    for key in REQUIRED_KEYS:
         if arrays[key].ndim != 2 or arrays[key].dtype.kind == "f":
             raise ValueError(f"{key} is {_describe(arrays[key])}; expected integer character IDs (N x length)")
         if (min_id := int(arrays[key].min())) < 0:
             raise ValueError(f"{key} contains {min_id}; character IDs must be non-negative")
-    classes = 1 + max(int(arrays[key].max()) for key in PARTS)
-    for key in PARTS:
+    classes = 1 + max(int(arrays[key].max()) for key in REQUIRED_KEYS)
+    for key in REQUIRED_KEYS:
         arrays[key] = arrays[key].astype(np.min_scalar_type(classes - 1))
-    return arrays, Facts(Kind.TEXT, arrays["train_inputs"].shape[1:], classes, **counts)
+    return arrays, Metadata(Modality.TEXT, arrays["train_inputs"].shape[1:], classes, **counts)
 
 
 def _prepare_labels(arrays: dict[str, Array]) -> tuple[int, int]:

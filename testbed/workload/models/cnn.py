@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from torch import nn
 
-from testbed.workload.datasets.base import Source
+from testbed.workload.datasets.base import DatasetInfo
 
 
-def cnn(data: Source) -> nn.Module:
+def cnn(data: DatasetInfo) -> nn.Module:
     """Build a CNN with two 5 x 5 convolutions, each followed by 2 x 2 max pooling, and 512 hidden units.
 
     From McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017. The paper's

@@ -9,25 +9,25 @@ import numpy as np
 import torch
 from torch import nn
 
-from testbed.spec.user_code import CannotUse, call, call_failed, type_name
-from testbed.workload.datasets.base import Kind, Source
+from testbed.spec.user_code import UserCodeError, call_user_function, describe_type, format_call_error
+from testbed.workload.datasets.base import DatasetInfo, Modality
 
-SAMPLES = 2
+DUMMY_BATCH_SIZE = 2
 
 
-def built(name: str, data: Source) -> nn.Module:
+def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
     """Build a model by calling a user-defined factory.
 
     Raises:
         UserCodeError: If the factory fails or does not return a module.
     """
-    model = call(name, "building the model", data)
+    model = call_user_function(name, "building the model", data)
     if not isinstance(model, nn.Module):
-        raise CannotUse(f"{name}: returns {type_name(model)}; expected a torch.nn.Module")
+        raise UserCodeError(f"{name}: returns {describe_type(model)}; expected a torch.nn.Module")
     return model.train()  # match the mode restored after each evaluation
 
 
-def check_trainable(name: str, net: nn.Module, data: Source) -> None:
+def check_trainable(name: str, net: nn.Module, data: DatasetInfo) -> None:
     """Run a forward and backward pass on a dummy batch.
 
     Raises:
@@ -37,17 +37,17 @@ def check_trainable(name: str, net: nn.Module, data: Source) -> None:
     if not reason:
         state = _get_rng_state()
         try:
-            dtype = torch.int64 if data.kind is Kind.TEXT else torch.float32
-            logits = net(torch.zeros(SAMPLES, *data.shape, dtype=dtype))
+            dtype = torch.int64 if data.kind is Modality.TEXT else torch.float32
+            logits = net(torch.zeros(DUMMY_BATCH_SIZE, *data.shape, dtype=dtype))
             reason = _check_output(logits, data)
             if not reason:
                 logits.sum().backward()
         except (Exception, SystemExit) as error:
-            raise CannotUse(call_failed(name, "running the model", error)) from error
+            raise UserCodeError(format_call_error(name, "running the model", error)) from error
         if not reason and state != _get_rng_state():
             reason = "draws random numbers, so runs would not be reproducible; set dropout to 0"
     if reason:
-        raise CannotUse(f"{name}: the model {reason}")
+        raise UserCodeError(f"{name}: the model {reason}")
 
 
 def _get_rng_state() -> tuple[bytes, str, object]:
@@ -72,14 +72,14 @@ def _check_parameters(net: nn.Module) -> str:
     return ""
 
 
-def _check_output(logits: Any, data: Source) -> str:
+def _check_output(logits: Any, data: DatasetInfo) -> str:
     """Return an error message if the model's output is invalid, otherwise an empty string."""
-    expected = (SAMPLES, *(data.shape if data.kind is Kind.TEXT else ()), data.classes or 1)
+    expected = (DUMMY_BATCH_SIZE, *(data.shape if data.kind is Modality.TEXT else ()), data.classes or 1)
     if not isinstance(logits, torch.Tensor):
-        return f"returns {type_name(logits)}; expected a tensor of logits"
+        return f"returns {describe_type(logits)}; expected a tensor of logits"
     if tuple(logits.shape) != expected:
         hint = "" if data.classes else " (float labels imply regression)"
-        return f"returns shape {tuple(logits.shape)} for {SAMPLES} samples; expected {expected}{hint}"
+        return f"returns shape {tuple(logits.shape)} for {DUMMY_BATCH_SIZE} samples; expected {expected}{hint}"
     if not logits.requires_grad:
         return "returns logits that do not require grad; compute them from the parameters, without detach or no_grad"
     return ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from torch import nn
 
-from testbed.workload.datasets.base import Source
+from testbed.workload.datasets.base import DatasetInfo
 
 
 def _get_output_size(size: int) -> int:
@@ -12,7 +12,7 @@ def _get_output_size(size: int) -> int:
     return size // 4 if size < 16 else (size // 2 - 4) // 2
 
 
-def lenet(data: Source) -> nn.Module:
+def lenet(data: DatasetInfo) -> nn.Module:
     """Build LeNet-5 (LeCun et al. 1998) with ReLU and max pooling.
 
     The second convolution is padded for images smaller than 16 pixels.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import torch
 from torch import nn
 
-from testbed.workload.datasets.base import Source
+from testbed.workload.datasets.base import DatasetInfo
 
 
 class Lstm(nn.Module):
@@ -24,7 +24,7 @@ class Lstm(nn.Module):
         return logits
 
 
-def lstm(data: Source) -> nn.Module:
+def lstm(data: DatasetInfo) -> nn.Module:
     """Build a two-layer LSTM with 256 hidden units and 8-dimensional embeddings.
 
     From McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017. The model has

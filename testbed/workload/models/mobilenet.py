@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from torch import nn
 
-from testbed.workload.datasets.base import Source
+from testbed.workload.datasets.base import DatasetInfo
 
 STAGES = ((64, 1), (128, 2), (128, 1), (256, 2), (256, 1), (512, 2), *5 * [(512, 1)], (1024, 2), (1024, 1))
 """Output channels and stride of each stage, from Table 1 of the paper."""
@@ -15,7 +15,7 @@ def _make_block(conv: nn.Conv2d) -> list[nn.Module]:
     return [conv, nn.GroupNorm(2, conv.out_channels), nn.ReLU()]
 
 
-def mobilenet(data: Source, width: float = 0.5) -> nn.Module:
+def mobilenet(data: DatasetInfo, width: float = 0.5) -> nn.Module:
     """Build MobileNet with a width multiplier of `width`.
 
     From Howard et al.: MobileNets: Efficient Convolutional Neural Networks for Mobile Vision Applications, 2017. Unlike

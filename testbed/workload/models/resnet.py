@@ -14,12 +14,12 @@ from typing import TypeAlias
 import torch
 from torch import nn
 
-from testbed.workload.datasets.base import Source
+from testbed.workload.datasets.base import DatasetInfo
 
 Norm: TypeAlias = Callable[[int], nn.Module]
 """Factory for a normalisation layer, given the number of channels."""
 
-LARGE = 64
+MIN_IMAGENET_SIZE = 64
 """Minimum image size in pixels for which the downsampling ImageNet stem is used."""
 
 
@@ -68,29 +68,29 @@ def _resnet(
     return net
 
 
-def resnet20(data: Source, norm: Norm = _make_group_norm) -> nn.Module:
+def resnet20(data: DatasetInfo, norm: Norm = _make_group_norm) -> nn.Module:
     """Build the CIFAR-10 ResNet-20: three blocks each of 16, 32 and 64 channels (0.27 million parameters)."""
     stem = [nn.Conv2d(data.shape[0], 16, 3, 1, 1, bias=False), norm(16), nn.ReLU()]
     return _resnet(stem, [16, 32, 64], 3, norm, False, data.classes)
 
 
-def resnet18(data: Source, norm: Norm = _make_group_norm) -> nn.Module:
+def resnet18(data: DatasetInfo, norm: Norm = _make_group_norm) -> nn.Module:
     """Build ResNet-18: two blocks each of 64, 128, 256 and 512 channels.
 
     For small images, a 3 x 3 convolution replaces the strided 7 x 7 convolution and max pooling of the ImageNet stem.
     """
-    if min(data.shape[1:]) < LARGE:
+    if min(data.shape[1:]) < MIN_IMAGENET_SIZE:
         stem = [nn.Conv2d(data.shape[0], 64, 3, 1, 1, bias=False), norm(64), nn.ReLU()]
     else:
         stem = [nn.Conv2d(data.shape[0], 64, 7, 2, 3, bias=False), norm(64), nn.ReLU(), nn.MaxPool2d(3, 2, 1)]
     return _resnet(stem, [64, 128, 256, 512], 2, norm, True, data.classes)
 
 
-def resnet20_bn(data: Source) -> nn.Module:
+def resnet20_bn(data: DatasetInfo) -> nn.Module:
     """Build ResNet-20 with batch normalisation."""
     return resnet20(data, nn.BatchNorm2d)
 
 
-def resnet18_bn(data: Source) -> nn.Module:
+def resnet18_bn(data: DatasetInfo) -> nn.Module:
     """Build ResNet-18 with batch normalisation."""
     return resnet18(data, nn.BatchNorm2d)

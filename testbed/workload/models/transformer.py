@@ -5,7 +5,7 @@ from __future__ import annotations
 import torch
 from torch import nn
 
-from testbed.workload.datasets.base import Source
+from testbed.workload.datasets.base import DatasetInfo
 from testbed.workload.models.blas_ops import Linear, causal_attention, linear
 
 
@@ -49,7 +49,7 @@ class Transformer(nn.Module):
         return linear(self.last(self.blocks(x)), self.embedding.weight)
 
 
-def transformer(data: Source) -> nn.Module:
+def transformer(data: DatasetInfo) -> nn.Module:
     """Build a small GPT with 4 layers, 4 heads and an embedding size of 128 (0.8 million parameters).
 
     Following Radford et al.: Language Models are Unsupervised Multitask Learners, 2019, weights are initialised with a

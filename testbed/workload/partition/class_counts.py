@@ -8,13 +8,13 @@ import numpy as np
 
 from testbed.spec.run import Partition, RunSpec
 from testbed.spec.user_code import is_user_code
-from testbed.workload.datasets.base import Kind, Source, labels_of
-from testbed.workload.datasets.registry import load, source
-from testbed.workload.partition.shards import worker_parts
-from testbed.workload.validation import after_holding_out
+from testbed.workload.datasets.base import DatasetInfo, Modality, get_class_labels
+from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.partition.shards import partition_dataset
+from testbed.workload.validation import subtract_validation
 
 
-def partition_fault(
+def check_partition(
     data: str, partition: Partition, num_parts: int, site_size: int = 1, validation: float = 0.0
 ) -> str:
     """Check that a dataset can be partitioned as requested.
@@ -32,8 +32,8 @@ def partition_fault(
     Returns:
         An error message, or an empty string if the partition is feasible.
     """
-    info = source(data)
-    if validation and not (info := after_holding_out(info, partition, validation)).samples:
+    info = get_dataset_info(data)
+    if validation and not (info := subtract_validation(info, partition, validation)).samples:
         return f"{data} has too few samples per class or group for a validation split; use more data."
     if num_parts > info.samples:
         return f"{data} has only {info.samples} samples for {num_parts} workers; use fewer workers."
@@ -55,22 +55,22 @@ def partition_fault(
     return _check_classes(data, info, num_parts, count) if kind == "classes" else ""
 
 
-def metric_fault(data: str, metric: str) -> str:
+def check_metric(data: str, metric: str) -> str:
     """Return an error message if a metric is undefined on a dataset, otherwise an empty string."""
-    if metric != "loss" and not (info := source(data)).classes:
+    if metric != "loss" and not (info := get_dataset_info(data)).classes:
         error = f"{data} has no classes, so {metric} is undefined{_format_label_hint(data, info)}"
         return f"{error}; use a loss target such as {{loss: 0.01}}."
     return ""
 
 
-def _format_label_hint(data: str, info: Source) -> str:
+def _format_label_hint(data: str, info: DatasetInfo) -> str:
     """Return a hint for custom tabular data, whose class labels are often parsed as floats by accident."""
-    if not is_user_code(data) or info.kind is not Kind.TABLE:
+    if not is_user_code(data) or info.kind is not Modality.TABLE:
         return ""
     return " (float labels imply regression; use labels.astype(int) for classification)"
 
 
-def _check_groups(data: str, info: Source, num_parts: int) -> str:
+def _check_groups(data: str, info: DatasetInfo, num_parts: int) -> str:
     if not info.groups:
         return f'{data} has no groups to split by; use "iid" or a mapping such as {{dirichlet: 0.1}}.'
     if num_parts > info.groups:
@@ -78,7 +78,7 @@ def _check_groups(data: str, info: Source, num_parts: int) -> str:
     return ""
 
 
-def _check_classes(data: str, info: Source, num_parts: int, count: int) -> str:
+def _check_classes(data: str, info: DatasetInfo, num_parts: int, count: int) -> str:
     if count > info.classes:
         return f"{data} has {info.classes} classes, not {count}; use at most {info.classes}."
     if num_parts * count < info.classes:
@@ -90,16 +90,18 @@ def _check_classes(data: str, info: Source, num_parts: int, count: int) -> str:
     return ""
 
 
-def holdings(run: RunSpec) -> list[dict[str, Any]]:
+def count_classes(run: RunSpec) -> list[dict[str, Any]]:
     """Count each worker's training samples by label, as rows of the `classes` table.
 
     Text and regression samples are all counted under label 0.
     """
-    data, info = load(run.workload.data), source(run.workload.data)
-    labels = labels_of(data)
-    count = 1 if info.kind is Kind.TEXT else max(1, info.classes)
+    data, info = load_dataset(run.workload.data), get_dataset_info(run.workload.data)
+    labels = get_class_labels(data)
+    count = 1 if info.kind is Modality.TEXT else max(1, info.classes)
     return [
         {"node": worker, "label": label, "samples": int(samples)}
-        for worker, part in zip(run.network.workers, worker_parts(run.workload, data, run.sites, run.seed), strict=True)
+        for worker, part in zip(
+            run.network.workers, partition_dataset(run.workload, data, run.sites, run.seed), strict=True
+        )
         for label, samples in enumerate(np.bincount(labels[part], minlength=count))
     ]

@@ -8,28 +8,27 @@ from typing import TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from testbed.spec.purpose import Purpose
-from testbed.spec.rng import stream
+from testbed.spec.rng import Purpose, make_rng
 
 Indices: TypeAlias = npt.NDArray[np.int64]
 
 
-def jitter_stream(seed: int, rank: int) -> np.random.Generator:
+def make_jitter_rng(seed: int, rank: int) -> np.random.Generator:
     """Return the RNG for a worker's step time jitter."""
-    return stream(seed, Purpose.JITTER, rank)
+    return make_rng(seed, Purpose.JITTER, rank)
 
 
-def node_stream(seed: int, index: int) -> np.random.Generator:
+def make_node_rng(seed: int, index: int) -> np.random.Generator:
     """Return the RNG exposed to the algorithm as `node.rng`."""
-    return stream(seed, Purpose.NODE, index)
+    return make_rng(seed, Purpose.NODE, index)
 
 
-def iid(labels: npt.NDArray[np.uint8], workers: int, seed: int) -> list[Indices]:
+def split_iid(labels: npt.NDArray[np.uint8], workers: int, seed: int) -> list[Indices]:
     """Split samples randomly into parts whose sizes differ by at most one."""
-    return [np.sort(part) for part in np.array_split(stream(seed, Purpose.SPLIT).permutation(len(labels)), workers)]
+    return [np.sort(part) for part in np.array_split(make_rng(seed, Purpose.SPLIT).permutation(len(labels)), workers)]
 
 
-class Batches:
+class BatchSampler:
     """Infinite stream of a worker's sample indices, reshuffled every epoch.
 
     Batch `k` depends only on the seed, the rank and `k`, so any process can compute it. Batches may span epochs.
@@ -40,7 +39,7 @@ class Batches:
         self._get_epoch = lru_cache(maxsize=2)(self._shuffle)
 
     def _shuffle(self, epoch: int) -> Indices:
-        return stream(self._seed, Purpose.ORDER, self._rank, epoch).permutation(self._part)
+        return make_rng(self._seed, Purpose.ORDER, self._rank, epoch).permutation(self._part)
 
     def __getitem__(self, index: int) -> Indices:
         """Return the sample indices of a batch."""

@@ -14,15 +14,14 @@ from typing import TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from testbed.spec.purpose import Purpose
-from testbed.spec.rng import stream
+from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Partition
-from testbed.workload.partition.iid import Indices, iid
+from testbed.workload.partition.iid import Indices, split_iid
 
 Labels: TypeAlias = npt.NDArray[np.uint8]
 
 
-def dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> list[Indices]:
+def split_dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> list[Indices]:
     """Split samples into equal-sized parts with Dirichlet-distributed label proportions.
 
     From Hsu, Qi, Brown: Measuring the Effects of Non-Identical Data Distribution for Federated Visual Classification,
@@ -32,7 +31,7 @@ def dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> list[Ind
     With alpha = 0.1 and ten labels, a worker typically has two to four dominant labels among 10 workers, and one or two
     among 1,000.
     """
-    rng = stream(seed, Purpose.SPLIT)
+    rng = make_rng(seed, Purpose.SPLIT)
     by_label = _group_by_label(labels, rng)
     remaining = np.array([len(indices) for indices in by_label])
     proportions = rng.dirichlet(alpha * remaining / remaining.mean(), workers)
@@ -49,24 +48,24 @@ def dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> list[Ind
     return _distribute(by_label, counts)
 
 
-def shards(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
+def split_shards(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
     """Sort samples by label, split them into equal shards and assign `per_worker` random shards to each worker.
 
     McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017.
     """
-    rng = stream(seed, Purpose.SPLIT)
+    rng = make_rng(seed, Purpose.SPLIT)
     chunks = np.array_split(np.concatenate(_group_by_label(labels, rng)), workers * int(per_worker))
     assignment = rng.permutation(len(chunks)).reshape(workers, int(per_worker))
     return [np.sort(np.concatenate([chunks[index] for index in row])) for row in assignment]
 
 
-def classes(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
+def split_classes(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
     """Assign `per_worker` labels to each worker, and divide each label's samples evenly among its owners.
 
     Workers take turns picking from the least-assigned labels, so owner counts differ by at most one. Part sizes can
     therefore differ by up to a factor of two.
     """
-    rng = stream(seed, Purpose.SPLIT)
+    rng = make_rng(seed, Purpose.SPLIT)
     by_label = _group_by_label(labels, rng)
     assigned = np.zeros((workers, len(by_label)), np.int64)
     for worker in rng.permutation(workers):
@@ -79,12 +78,12 @@ def classes(labels: Labels, workers: int, seed: int, per_worker: float) -> list[
     return _distribute(by_label, counts)
 
 
-def quantity(labels: Labels, workers: int, seed: int, sigma: float) -> list[Indices]:
+def split_quantity(labels: Labels, workers: int, seed: int, sigma: float) -> list[Indices]:
     """Split samples randomly into parts of lognormal size; `sigma` is the standard deviation of the logarithm.
 
     Every worker gets at least 10% of the mean part size, and at least one sample.
     """
-    rng = stream(seed, Purpose.SPLIT)
+    rng = make_rng(seed, Purpose.SPLIT)
     min_size = max(1, len(labels) // (10 * workers))
     cumulative = np.cumsum(rng.lognormal(0.0, sigma, workers))
     ends = np.rint(cumulative / cumulative[-1] * (len(labels) - workers * min_size)).astype(np.int64)
@@ -92,19 +91,19 @@ def quantity(labels: Labels, workers: int, seed: int, sigma: float) -> list[Indi
     return [np.sort(part) for part in np.split(rng.permutation(len(labels)), ends[:-1])]
 
 
-SKEWS: dict[str, Callable[[Labels, int, int, float], list[Indices]]] = {
-    "dirichlet": dirichlet, "shards": shards, "classes": classes, "quantity": quantity,
+PARTITIONERS: dict[str, Callable[[Labels, int, int, float], list[Indices]]] = {
+    "dirichlet": split_dirichlet, "shards": split_shards, "classes": split_classes, "quantity": split_quantity,
 }  # fmt: skip
 
 
-def split(partition: Partition, labels: Labels, workers: int, seed: int) -> list[Indices]:
+def split_samples(partition: Partition, labels: Labels, workers: int, seed: int) -> list[Indices]:
     """Return the sorted sample indices of each worker, in rank order."""
     if partition == "contiguous":
         return np.array_split(np.arange(len(labels)), workers)
     if isinstance(partition, str):
-        return iid(labels, workers, seed)
+        return split_iid(labels, workers, seed)
     ((kind, value),) = partition.items()
-    return SKEWS[kind](labels, workers, seed, value)
+    return PARTITIONERS[kind](labels, workers, seed, value)
 
 
 def _group_by_label(labels: Labels, rng: np.random.Generator) -> list[Indices]:

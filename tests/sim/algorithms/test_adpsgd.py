@@ -8,7 +8,7 @@ import pytest
 from algorithms.adpsgd import ADPSGD, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.peers import SETTLED, Pushed, apart, start
+from tests.sim.peers import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import models, notes, solve
 
 LINK = Channel(20e6, 0.03)
@@ -18,14 +18,14 @@ LINK = Channel(20e6, 0.03)
 @pytest.mark.parametrize("graph", ["ring", "exponential"])
 @pytest.mark.parametrize(("workers", "at_once"), [(2, True), (5, True), (8, True), (8, False)])
 def test_averaging_preserves_sum_and_gradients(workers: int, at_once: bool, graph: str) -> None:
-    problem, steps = Pushed(workers), 100
+    problem, steps = ConstantGradient(workers), 100
     result, _ = solve(
-        apart(ADPSGD, steps), Hyper(graph, at_once=at_once),  # type: ignore[arg-type]
+        with_perturbed_init(ADPSGD, steps), Hyper(graph, at_once=at_once),  # type: ignore[arg-type]
         workers=workers, problem=problem, horizon=200.0,
         speeds=tuple(1 + 0.3 * rank for rank in range(workers)), network=star([(LINK, LINK)] * workers),
     )  # fmt: skip
-    total = sum(models(result, f"w{rank + 1}")[SETTLED].astype(np.float64) for rank in range(workers))
-    initial = sum(start(problem.initial, rank).astype(np.float64) for rank in range(workers))
+    total = sum(models(result, f"w{rank + 1}")[FINAL_VERSION].astype(np.float64) for rank in range(workers))
+    initial = sum(perturb(problem.initial, rank).astype(np.float64) for rank in range(workers))
     applied = problem.workload.lr * steps * problem.direction.sum(axis=0)
     assert len(notes(result, "averaged")) > 20
     np.testing.assert_allclose(total, initial - applied, rtol=0, atol=2e-3)
@@ -33,21 +33,21 @@ def test_averaging_preserves_sum_and_gradients(workers: int, at_once: bool, grap
 
 @pytest.mark.parametrize("graph", ["ring", "exponential"])
 def test_converges_to_initial_mean_without_gradients(graph: str) -> None:
-    problem = Pushed(8, strength=0.0)
-    result, _ = solve(apart(ADPSGD, 600), Hyper(graph), workers=8, problem=problem, horizon=200.0)  # type: ignore[arg-type]
-    mean = np.mean([start(problem.initial, rank) for rank in range(8)], axis=0)
+    problem = ConstantGradient(8, strength=0.0)
+    result, _ = solve(with_perturbed_init(ADPSGD, 600), Hyper(graph), workers=8, problem=problem, horizon=200.0)  # type: ignore[arg-type]
+    mean = np.mean([perturb(problem.initial, rank) for rank in range(8)], axis=0)
     for rank in range(8):
-        np.testing.assert_allclose(models(result, f"w{rank + 1}")[SETTLED], mean, rtol=0, atol=1e-3)
+        np.testing.assert_allclose(models(result, f"w{rank + 1}")[FINAL_VERSION], mean, rtol=0, atol=1e-3)
 
 
 def test_exchange_averages_both_models() -> None:
     """The only gradient is zero, so exchanges after the first have no effect."""
-    problem = Pushed(2, strength=0.0)
-    result, _ = solve(apart(ADPSGD, 1), workers=2, problem=problem, horizon=60.0)
-    mean = (start(problem.initial, 0) + start(problem.initial, 1)) / 2
+    problem = ConstantGradient(2, strength=0.0)
+    result, _ = solve(with_perturbed_init(ADPSGD, 1), workers=2, problem=problem, horizon=60.0)
+    mean = (perturb(problem.initial, 0) + perturb(problem.initial, 1)) / 2
     assert len(notes(result, "averaged")) >= 2
     for node in ("w1", "w2"):
-        np.testing.assert_allclose(models(result, node)[SETTLED], mean, rtol=0, atol=1e-6)
+        np.testing.assert_allclose(models(result, node)[FINAL_VERSION], mean, rtol=0, atol=1e-6)
 
 
 def test_graph_is_bipartite_and_connected() -> None:

@@ -7,15 +7,17 @@ import numpy as np
 from algorithms.adpsgd_pull import ADPSGDPull
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.peers import Pushed, apart, start
+from tests.sim.peers import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import WORKLOAD, models, notes, solve
 
 
 def test_step_averages_then_applies_gradient() -> None:
     """w2 is 50 times slower, so w1 pulls its initial model."""
-    problem = Pushed(2)
-    result, _ = solve(apart(ADPSGDPull, 10**9), workers=2, problem=problem, speeds=(1.0, 50.0), horizon=1.0)
-    local, remote = (start(problem.initial, rank) for rank in range(2))
+    problem = ConstantGradient(2)
+    result, _ = solve(
+        with_perturbed_init(ADPSGDPull, 10**9), workers=2, problem=problem, speeds=(1.0, 50.0), horizon=1.0
+    )
+    local, remote = (perturb(problem.initial, rank) for rank in range(2))
     expected = (local + remote) / 2 - WORKLOAD.lr * problem.direction[0]
     np.testing.assert_allclose(models(result, "w1")[1], expected, rtol=0, atol=1e-5)
     assert not any(version > 1 for version in models(result, "w2"))  # pulls do not update w2

@@ -14,7 +14,7 @@ from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice, Workload
 from testbed.workload.objective import Objective
-from testbed.workload.partition.iid import Batches
+from testbed.workload.partition.iid import BatchSampler
 from tests.support.pytorch_reference import PERIOD, RANK, SETTINGS, STEPS, WARM_UP, WORKERS
 
 BATCH, SEED = 16, 1
@@ -25,7 +25,7 @@ Trajectories = dict[str, np.ndarray]
 def pytorch(tmp_path_factory: pytest.TempPathFactory) -> Trajectories:
     folder = tmp_path_factory.mktemp("pytorch")
     objective = Objective(Workload("digits", "mlp", BATCH, lr=0.1), WORKERS, SEED)
-    streams = [Batches(part, BATCH, SEED, rank) for rank, part in enumerate(objective.parts)]
+    streams = [BatchSampler(part, BATCH, SEED, rank) for rank, part in enumerate(objective.parts)]
     samples, data = np.array([[stream[step] for step in range(STEPS)] for stream in streams]), objective.data
     inputs = ((data.train_inputs[samples] / data.scale - data.mean) / data.deviation).astype(np.float32)
     labels = data.train_labels[samples].astype(np.int64)

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from algorithms.allreduce import Allreduce, Hyper, shortest_ring
+from algorithms.allreduce import Allreduce, Hyper, find_shortest_ring
 from testbed.api import Algorithm, Node, split_evenly
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.payload import head
+from tests.sim.payload import count_header_bytes
 from tests.support.quadratic import models, solve
 
 
@@ -44,7 +44,7 @@ def test_bytes_per_step(workers: int, chunks: int) -> None:
     lengths = [part.stop - part.start for part in split_evenly(problem.dimension, chunks)]
     num_messages = 2 * (workers - 1) * chunks * steps  # per worker
     sent = [
-        [row["bytes"] - head(row["tag"]) for row in result.messages if row["source"] == f"w{rank + 1}"]
+        [row["bytes"] - count_header_bytes(row["tag"]) for row in result.messages if row["source"] == f"w{rank + 1}"]
         for rank in range(workers)
     ]
     assert min(map(len, sent)) > num_messages
@@ -86,7 +86,7 @@ def test_ring_avoids_slow_links() -> None:
     seconds = {a: {b: 1.0 for b in "abcdef" if b != a} for a in "abcdef"}
     for a, b in ("ab", "cd", "ef"):
         seconds[a][b] = 50.0  # slow one way only
-    ring = shortest_ring("abcdef", seconds)
+    ring = find_shortest_ring("abcdef", seconds)
     assert sorted(ring) == list("abcdef")
     assert all(
         {a, b} not in ({"a", "b"}, {"c", "d"}, {"e", "f"}) for a, b in zip(ring, ring[1:] + ring[:1], strict=True)
@@ -96,7 +96,7 @@ def test_ring_avoids_slow_links() -> None:
 def test_ring_minimises_inter_rack_links() -> None:
     """With two racks of three workers, the optimal ring has two inter-rack links."""
     seconds = {a: {b: 0.1 if (a in "ace") == (b in "ace") else 3.0 for b in "abcdef" if b != a} for a in "abcdef"}
-    ring = shortest_ring("abcdef", seconds)
+    ring = find_shortest_ring("abcdef", seconds)
     across = [(a in "ace") != (b in "ace") for a, b in zip(ring, ring[1:] + ring[:1], strict=True)]
     assert sum(across) == 2
 

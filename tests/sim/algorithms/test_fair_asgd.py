@@ -5,14 +5,14 @@ from __future__ import annotations
 import numpy as np
 
 from algorithms.fair_asgd import FairASGD
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, solve
 
 SPEEDS = (1.0, 1.3, 1.7, 2.1, 4.1)
 
 
 def test_update_counts_differ_by_at_most_one() -> None:
-    problem = Pushed(5, strength=0.1)
+    problem = ConstantGradient(5, strength=0.1)
     result, _ = solve(FairASGD, workers=5, problem=problem, speeds=SPEEDS)
     history = models(result, "server")
     assert len(history) > 50 and {version % 5 for version in history} == {0, 1, 2, 3, 4}

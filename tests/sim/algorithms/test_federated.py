@@ -16,7 +16,7 @@ from algorithms.fedprox import Hyper as FedProxHyper
 from algorithms.scaffold import SCAFFOLD
 from algorithms.scaffold import Hyper as ScaffoldHyper
 from testbed.api import Algorithm
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, notes, solve
 
 LR, SPEEDS = 0.2, (1.0, 1.0, 2.0, 5.0)
@@ -81,7 +81,7 @@ def test_fednova_reduces_objective_inconsistency() -> None:
 ])  # fmt: skip
 def test_fednova_normalisation_factor(momentum: float, proximal: float, factor: float) -> None:
     """Two workers with constant gradients take three steps and one step."""
-    problem = Pushed(2, strength=0.1)
+    problem = ConstantGradient(2, strength=0.1)
     problem.workload = dataclasses.replace(WORKLOAD, lr=LR, momentum=momentum)
     hyper = FedProxHyper(3, proximal, normalise=True)
     result, _ = solve(FedProx, hyper, workers=2, problem=problem, speeds=(1.0, 3.0), horizon=3.0)
@@ -121,7 +121,7 @@ def test_scaffold_first_two_rounds() -> None:
 
 def test_fedbuff_weights_buffered_updates_by_staleness() -> None:
     """With constant gradients, an update depends only on the worker and its step count."""
-    problem = Pushed(4, strength=0.1)
+    problem = ConstantGradient(4, strength=0.1)
     result, _ = solve(FedBuff, FedBuffHyper(3, buffer=3, server_lr=0.5), problem=problem, speeds=(1.0, 1.3, 1.7, 9.1))
     updates = [row for row in result.notes if row["name"] == "staleness"]
     assert {0, 1} < {row["value"] for row in updates}

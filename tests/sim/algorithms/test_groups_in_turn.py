@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from algorithms.groups_in_turn import GroupsInTurn, Hyper
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, notes, solve
 
 SPEEDS = (1.0, 1.3, 1.7, 2.1, 4.1)
@@ -22,7 +22,7 @@ def test_round_robin_order_and_constant_staleness(groups: int | None, num_groups
 
 def test_update_is_weighted_by_group_size() -> None:
     """With constant gradients, per-worker update counts can be recovered from the model."""
-    problem = Pushed(5, strength=0.1)
+    problem = ConstantGradient(5, strength=0.1)
     result, _ = solve(GroupsInTurn, Hyper(2), workers=5, problem=problem, speeds=SPEEDS)
     history = models(result, "server")
     assert len(history) > 10

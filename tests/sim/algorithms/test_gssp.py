@@ -13,7 +13,7 @@ from algorithms.ssp import SSP
 from algorithms.ssp import Hyper as SSPHyper
 from testbed.network.model import Channel, Network, Site
 from testbed.network.presets import two_racks
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, solve
 
 FAST_LAN = Channel(1e9, 0.0001)
@@ -38,7 +38,7 @@ def test_slow_group_does_not_block_others() -> None:
     With constant gradients, per-worker update counts can be recovered from the model.
     """
     link = Channel(20e6, 0.010)
-    network, problem = two_racks(4, FAST_LAN, (link, link)), Pushed(4)
+    network, problem = two_racks(4, FAST_LAN, (link, link)), ConstantGradient(4)
     result, _ = solve(GSSP, GSSPHyper(bound=2), problem=problem, network=network, speeds=(1, 1, 1, 8), horizon=8.0)
     steps = Counter(row["source"] for row in result.messages if row["tag"] == "gradient" and "@" not in row["source"])
     assert steps["w1"] == pytest.approx(steps["w2"], abs=3) and steps["w1"] > 6 * steps["w4"]

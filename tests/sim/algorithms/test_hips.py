@@ -11,7 +11,7 @@ import pytest
 from algorithms.hips import HiPS, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
 
 LINK = Channel(20e6, 0.010)
@@ -59,7 +59,7 @@ def test_wan_carries_one_model_per_region_and_direction() -> None:
 
 def test_asynchronous_mode_tolerates_slow_region() -> None:
     """With constant gradients, per-region update counts can be recovered from the model."""
-    problem = Pushed(5, strength=0.1)
+    problem = ConstantGradient(5, strength=0.1)
     result, _ = solve(
         HiPS, Hyper(asynchronous=True), workers=5, problem=problem, network=NETWORK, speeds=(1, 1, 1, 8, 8), horizon=5.0
     )

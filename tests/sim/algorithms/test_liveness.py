@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from testbed.api import PeerLost
-from testbed.engines.sim.simulate import Deadlock
+from testbed.engines.sim.simulate import DeadlockError
 from testbed.spec.run import Failure
-from tests.sim.uneven import NAMES, VARIANTS, go_on, run, steps
+from tests.sim.uneven import NAMES, VARIANTS, assert_progress, count_steps, run
 
 
 @pytest.mark.parametrize("name", [*NAMES, *VARIANTS])
@@ -21,7 +21,7 @@ def test_runs_are_deterministic(name: str) -> None:
 
 @pytest.mark.parametrize("name", [*NAMES, *VARIANTS])
 def test_all_workers_progress_despite_straggler(name: str) -> None:
-    go_on(name, 50)
+    assert_progress(name, 50)
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -29,7 +29,7 @@ def test_worker_failure_is_reported_or_tolerated(name: str) -> None:
     """An algorithm must either fail with the name of the lost worker or continue without it."""
     try:
         result = run(name, 20.0, failures=(Failure("w3", 5.0),))
-    except (PeerLost, Deadlock) as error:
+    except (PeerLost, DeadlockError) as error:
         assert "w3" in str(error)
     else:
-        steps(result, 19.0)
+        count_steps(result, 19.0)

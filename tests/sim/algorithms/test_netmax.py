@@ -16,17 +16,17 @@ from algorithms.netmax import (
     Hyper,
     Matrix,
     NetMax,
-    Plan,
-    best_plan,
-    completed,
-    connected,
-    fewest_idle,
-    mixing,
-    most_even,
+    Policy,
+    compute_mixing_matrix,
+    fill_unmeasured,
+    find_best_policy,
+    is_connected,
+    maximise_entropy,
+    solve_lp,
 )
 from testbed.network.model import Channel
 from testbed.network.presets import UNSHAPED, mesh, star
-from tests.sim.peers import Pushed, apart, start
+from tests.sim.peers import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
 
 LR = 0.1
@@ -45,11 +45,11 @@ def build_rack_times(slowdown: float) -> Matrix:
     return seconds
 
 
-def find_exact_policy(times: Matrix, hyper: Hyper) -> Plan | None:
+def find_exact_policy(times: Matrix, hyper: Hyper) -> Policy | None:
     """Find a policy with exactly equal mean iteration times, as in the paper."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(netmax, "SLACK", 0.0)
-        return best_plan(times, hyper)
+        return find_best_policy(times, hyper)
 
 
 def enumerate_mixing(probs: Matrix, step: float, adj: Matrix) -> tuple[Matrix, Matrix]:
@@ -81,17 +81,17 @@ def test_policy_is_feasible_and_doubly_stochastic(times: Matrix, prune: bool) ->
     policy = find_exact_policy(times, Hyper(grid=6, prune=prune))
     if policy is None:
         return
-    symmetric = policy.linked + policy.linked.T
+    symmetric = policy.adj + policy.adj.T
     off_diagonal = ~np.eye(5, dtype=bool)
-    assert np.allclose(policy.chances.sum(axis=1), 1) and policy.chances.min() >= 0
-    assert (policy.chances >= policy.lr_rho * symmetric * policy.linked - 1e-7).all()
-    assert np.abs(policy.chances[off_diagonal & (policy.linked == 0)]).max(initial=0.0) < 1e-9
-    means = (times * policy.chances).sum(axis=1)
+    assert np.allclose(policy.probs.sum(axis=1), 1) and policy.probs.min() >= 0
+    assert (policy.probs >= policy.lr_rho * symmetric * policy.adj - 1e-7).all()
+    assert np.abs(policy.probs[off_diagonal & (policy.adj == 0)]).max(initial=0.0) < 1e-9
+    means = (times * policy.probs).sum(axis=1)
     assert np.allclose(means, means[0], rtol=1e-5)
-    used = off_diagonal & (policy.linked > 0)
-    assert (policy.lr_rho * symmetric[used] / (2 * policy.chances[used]) <= 0.5 + 1e-6).all()
-    square, mean = enumerate_mixing(policy.chances, policy.lr_rho, policy.linked)
-    matrix = mixing(policy.chances, policy.lr_rho, policy.linked)
+    used = off_diagonal & (policy.adj > 0)
+    assert (policy.lr_rho * symmetric[used] / (2 * policy.probs[used]) <= 0.5 + 1e-6).all()
+    square, mean = enumerate_mixing(policy.probs, policy.lr_rho, policy.adj)
+    matrix = compute_mixing_matrix(policy.probs, policy.lr_rho, policy.adj)
     np.testing.assert_allclose(matrix, square, atol=1e-9)
     np.testing.assert_allclose(matrix, matrix.T, atol=1e-12)
     assert matrix.min() >= -1e-7 and np.allclose(matrix.sum(axis=1), 1)
@@ -107,7 +107,7 @@ def test_policy_solves_linear_programme(times: Matrix, fraction: float, scale: f
     """The objective value and feasibility must match `linprog`."""
     adj, lr_rho = 1 - np.eye(5), fraction * 0.5 / 4
     mean = scale * float(np.median(times))
-    policy, feasible = fewest_idle(times, adj, np.array([lr_rho]), np.array([mean]))
+    policy, feasible = solve_lp(times, adj, np.array([lr_rho]), np.array([mean]))
     rows = np.kron(np.eye(5), np.ones(5))  # row i sums the probabilities of worker i
     mean_times = rows * times.ravel()
     reference = linprog(
@@ -126,29 +126,29 @@ def test_policy_solves_linear_programme(times: Matrix, fraction: float, scale: f
 def test_ties_are_broken_by_maximum_entropy() -> None:
     """For pull times of 1, 2 and 3 s and a mean of 11/7 s, the maximum-entropy distribution is (4, 2, 1) / 7."""
     times = np.array([[1.0, 1, 2, 3], [1, 1, 2, 3], [1, 2, 1, 3], [1, 2, 3, 1]])
-    policy = most_even(times, 1 - np.eye(4), np.full((1, 4), 11 / 7))
+    policy = maximise_entropy(times, 1 - np.eye(4), np.full((1, 4), 11 / 7))
     np.testing.assert_allclose(policy[0, 0], [0, 4 / 7, 2 / 7, 1 / 7], atol=1e-9)
 
 
 def test_policy_is_permutation_equivariant() -> None:
     order = np.random.default_rng(2).permutation(8)
     policy, permuted = (
-        best_plan(build_rack_times(10), Hyper()),
-        best_plan(build_rack_times(10)[np.ix_(order, order)], Hyper()),
+        find_best_policy(build_rack_times(10), Hyper()),
+        find_best_policy(build_rack_times(10)[np.ix_(order, order)], Hyper()),
     )
     assert policy is not None and permuted is not None
-    np.testing.assert_allclose(permuted.chances, policy.chances[np.ix_(order, order)], atol=1e-9)
+    np.testing.assert_allclose(permuted.probs, policy.probs[np.ix_(order, order)], atol=1e-9)
 
 
 def test_step_cost_favours_fast_links() -> None:
     """The minimum iteration time is 0.1 s. The paper's cost gives about the same time as uniform selection."""
     mean_times, uniform = {}, (build_rack_times(1).sum(axis=1) - 0.1).mean() / 7
     for steps in (0, 30, 1000):
-        policy = best_plan(build_rack_times(1), Hyper(steps=steps))
+        policy = find_best_policy(build_rack_times(1), Hyper(steps=steps))
         assert policy is not None
-        mean_times[steps] = (policy.chances * build_rack_times(1)).sum(axis=1).mean()
+        mean_times[steps] = (policy.probs * build_rack_times(1)).sum(axis=1).mean()
         consensus_steps = np.log(0.01) / np.log(
-            np.linalg.eigvalsh(mixing(policy.chances, policy.lr_rho, policy.linked))[-2]
+            np.linalg.eigvalsh(compute_mixing_matrix(policy.probs, policy.lr_rho, policy.adj))[-2]
         )
         assert policy.cost == pytest.approx(mean_times[steps] * (steps + consensus_steps / 8), rel=0.01)
     assert mean_times[0] > 0.9 * uniform and mean_times[30] < 0.7 * uniform and mean_times[1000] < 0.55 * uniform
@@ -163,40 +163,40 @@ def test_slow_link_dominates_cost_unless_pruned(slowdown: float, full: float, pr
     for prune, cost in ((False, full), (True, pruned)):
         policy = find_exact_policy(build_rack_times(slowdown), Hyper(grid=20, prune=prune))
         assert policy is not None and policy.cost == pytest.approx(cost, rel=0.003)
-        assert connected(policy.linked)
+        assert is_connected(policy.adj)
 
 
 def test_slow_link_gets_minimum_probability() -> None:
     policy = find_exact_policy(build_rack_times(10), Hyper(grid=20))
     assert policy is not None
-    assert policy.chances[0, 4] == pytest.approx(2 * policy.lr_rho, rel=0.03)  # subject to equal mean times
-    assert policy.chances[0, 4] < 0.1 * (policy.chances[0].sum() - policy.chances[0, 4])
+    assert policy.probs[0, 4] == pytest.approx(2 * policy.lr_rho, rel=0.03)  # subject to equal mean times
+    assert policy.probs[0, 4] < 0.1 * (policy.probs[0].sum() - policy.probs[0, 4])
 
 
 def test_policy_is_robust_to_noise() -> None:
     """If computation hides every pull, 1% noise must still give a uniform policy with weights of 1/2."""
     noisy = 0.1 * np.random.default_rng(1).normal(1.0, 0.01, size=(8, 8))
-    policy, noiseless = best_plan(noisy, Hyper()), best_plan(np.full((8, 8), 0.1), Hyper())
+    policy, noiseless = find_best_policy(noisy, Hyper()), find_best_policy(np.full((8, 8), 0.1), Hyper())
     assert policy is not None and noiseless is not None
     assert policy.cost == pytest.approx(noiseless.cost, rel=0.1)
     off_diagonal = ~np.eye(8, dtype=bool)
-    assert np.median(policy.lr_rho / policy.chances[off_diagonal]) == pytest.approx(0.5, abs=0.05)
+    assert np.median(policy.lr_rho / policy.probs[off_diagonal]) == pytest.approx(0.5, abs=0.05)
 
 
 @pytest.mark.parametrize("slowdown", [1000, 100_000])
 def test_policy_exists_for_arbitrarily_slow_link(slowdown: float) -> None:
     """For sufficiently small rho, the mean iteration time approaches that of the fastest link."""
-    policy = best_plan(build_rack_times(slowdown), Hyper())
+    policy = find_best_policy(build_rack_times(slowdown), Hyper())
     assert policy is not None and 0 < policy.lr_rho < 0.5 / 7 and policy.cost < np.inf
 
 
 def test_detects_disconnected_graph() -> None:
     pair = np.array([[0.0, 1.0], [1.0, 0.0]])
-    assert connected(pair) and not connected(np.kron(np.eye(2), pair))
+    assert is_connected(pair) and not is_connected(np.kron(np.eye(2), pair))
 
 
 def test_unmeasured_times_default_to_compute_time() -> None:
-    times = completed(np.array([[0.1, 0.0], [0.7, 0.2]]))
+    times = fill_unmeasured(np.array([[0.1, 0.0], [0.7, 0.2]]))
     assert times.tolist() == [[0.1, 0.1], [0.7, 0.2]]
 
 
@@ -266,12 +266,12 @@ def test_idle_links_are_probed() -> None:
 
 def test_reaches_consensus_without_gradients() -> None:
     """The consensus need not be the initial mean, which is preserved only in expectation."""
-    problem = Pushed(4, strength=0.0)
-    result, _ = solve(apart(NetMax, 10**9), workers=4, problem=problem, horizon=30.0)
+    problem = ConstantGradient(4, strength=0.0)
+    result, _ = solve(with_perturbed_init(NetMax, 10**9), workers=4, problem=problem, horizon=30.0)
     last = [history[max(history)] for rank in range(4) if (history := models(result, f"w{rank + 1}"))]
     spread = max(float(np.abs(model - last[0]).max()) for model in last)
     initial_spread = max(
-        float(np.abs(start(problem.initial, rank) - start(problem.initial, 0)).max()) for rank in range(4)
+        float(np.abs(perturb(problem.initial, rank) - perturb(problem.initial, 0)).max()) for rank in range(4)
     )
     assert spread < 1e-4 * initial_spread
 

@@ -22,7 +22,7 @@ def build_objective(**settings: Any) -> Objective:
 def build_flat_objective(optimiser: str) -> Objective:
     """Return an objective whose loss is constant, so that only weight decay (1% per step) moves the model."""
     objective = build_objective(optimiser=optimiser, weight_decay=0.1)
-    objective._net.gradient = lambda model, inputs, labels: (np.zeros_like(model), 1.0)
+    objective._net.compute_gradient = lambda model, inputs, labels: (np.zeros_like(model), 1.0)
     return objective
 
 

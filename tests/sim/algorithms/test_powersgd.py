@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from algorithms.powersgd import Hyper, PowerSGD
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import models, solve
 
 
@@ -38,7 +38,7 @@ def test_matches_reference() -> None:
 
 def test_error_feedback_bounds_residual() -> None:
     # With constant gradients, the total update must stay within a bounded residual of the exact sum.
-    problem = Pushed(4)
+    problem = ConstantGradient(4)
     result, _ = solve(PowerSGD, Hyper(rank=2), problem=problem, horizon=60.0)
     history, mean = models(result, "w1"), problem.direction.mean(axis=0)
     residual = [

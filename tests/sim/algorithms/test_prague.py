@@ -13,7 +13,7 @@ from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
 from testbed.spec.run import Jitter
-from tests.sim.peers import Pushed, apart, start
+from tests.sim.peers import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import models, notes, solve
 
 RACKS = two_racks(6, Channel(1e9, 1e-4), (Channel(50e6, 0.01), Channel(50e6, 0.01)))
@@ -78,9 +78,9 @@ def test_singleton_groups_reduce_to_local_training() -> None:
 
 
 def test_converges_to_initial_mean_without_gradients() -> None:
-    problem = Pushed(6, strength=0.0)
-    result, _ = solve(apart(Prague, 10**9), Hyper(size=2), workers=6, problem=problem, horizon=15.0)
-    mean = np.mean([start(problem.initial, rank) for rank in range(6)], axis=0)
+    problem = ConstantGradient(6, strength=0.0)
+    result, _ = solve(with_perturbed_init(Prague, 10**9), Hyper(size=2), workers=6, problem=problem, horizon=15.0)
+    mean = np.mean([perturb(problem.initial, rank) for rank in range(6)], axis=0)
     for rank in range(6):
         history = models(result, f"w{rank + 1}")
         np.testing.assert_allclose(history[max(history)], mean, rtol=0, atol=1e-3)

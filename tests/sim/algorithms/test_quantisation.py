@@ -14,8 +14,8 @@ from algorithms.diloco import Hyper as DiLoCoHyper
 from algorithms.streaming_diloco import Hyper as StreamingHyper
 from algorithms.streaming_diloco import StreamingDiLoCo
 from testbed.api import Algorithm
-from tests.sim.payload import payload
-from tests.sim.peers import Pushed
+from tests.sim.payload import count_payload_bytes
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import models, solve
 
 AVERAGING = {"outer_lr": 1.0, "outer_momentum": 0.0}
@@ -32,7 +32,7 @@ def test_four_bit_message_size(cls: type[Algorithm[Any]], hyper: Any, settings: 
     # shard is sent 3 times for the reduction and 3 times for the all-gather.
     result, _ = solve(cls, hyper(**settings, bits=4))
     first = [row for row in result.messages if row["arrived"] < 0.02 + 0.5][: 6 * 4]
-    assert sum(map(payload, first)) == 6 * 4 * 88
+    assert sum(map(count_payload_bytes, first)) == 6 * 4 * 88
 
 
 @pytest.mark.parametrize(("cls", "hyper", "settings"), CASES)
@@ -40,7 +40,7 @@ def test_error_feedback_bounds_quantisation_error(
     cls: type[Algorithm[Any]], hyper: Any, settings: dict[str, Any]
 ) -> None:
     # With one worker and a constant gradient, the exact displacement is 100 times that of one step.
-    problem, error = Pushed(1), {}
+    problem, error = ConstantGradient(1), {}
     for feedback in (True, False):
         result, _ = solve(cls, hyper(**settings, bits=2, feedback=feedback), problem=problem, workers=1)
         displacement = (problem.initial - models(result, "w1")[100]) / 0.1

@@ -6,35 +6,40 @@ import numpy as np
 import pytest
 
 from algorithms.sgp import SGP, Hyper
-from tests.sim.peers import SETTLED, Pushed, apart, start
+from tests.sim.peers import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import WORKLOAD, models, solve
 
 
 def test_three_pushes_average_eight_workers_exactly() -> None:
-    problem = Pushed(8, strength=0.0)
-    result, _ = solve(apart(SGP, 3), Hyper(), workers=8, problem=problem, horizon=5.0)
-    mean = np.mean([start(problem.initial, rank) for rank in range(8)], axis=0)
+    problem = ConstantGradient(8, strength=0.0)
+    result, _ = solve(with_perturbed_init(SGP, 3), Hyper(), workers=8, problem=problem, horizon=5.0)
+    mean = np.mean([perturb(problem.initial, rank) for rank in range(8)], axis=0)
     for rank in range(8):
         np.testing.assert_allclose(models(result, f"w{rank + 1}")[3], mean, rtol=0, atol=1e-6)
 
 
 @pytest.mark.parametrize(("workers", "overlap"), [(5, 0), (5, 1), (4, 3)])
 def test_converges_to_initial_mean_with_delayed_messages(workers: int, overlap: int) -> None:
-    problem = Pushed(workers, strength=0.0)
+    problem = ConstantGradient(workers, strength=0.0)
     speeds = tuple(1 + rank / 2 for rank in range(workers))
     result, _ = solve(
-        apart(SGP, 90 * max(overlap, 1)), Hyper(overlap), workers=workers, problem=problem, speeds=speeds, horizon=50.0
+        with_perturbed_init(SGP, 90 * max(overlap, 1)),
+        Hyper(overlap),
+        workers=workers,
+        problem=problem,
+        speeds=speeds,
+        horizon=50.0,
     )
-    mean = np.mean([start(problem.initial, rank) for rank in range(workers)], axis=0)
+    mean = np.mean([perturb(problem.initial, rank) for rank in range(workers)], axis=0)
     for rank in range(workers):
-        np.testing.assert_allclose(models(result, f"w{rank + 1}")[SETTLED], mean, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(models(result, f"w{rank + 1}")[FINAL_VERSION], mean, rtol=0, atol=1e-5)
 
 
 def test_mixing_preserves_sum() -> None:
     """Each worker applies 40 constant gradients."""
-    problem = Pushed(4)
-    result, _ = solve(apart(SGP, 40), Hyper(), problem=problem, horizon=20.0)
-    total = sum(start(problem.initial, rank) - 40 * WORKLOAD.lr * problem.direction[rank] for rank in range(4))
+    problem = ConstantGradient(4)
+    result, _ = solve(with_perturbed_init(SGP, 40), Hyper(), problem=problem, horizon=20.0)
+    total = sum(perturb(problem.initial, rank) - 40 * WORKLOAD.lr * problem.direction[rank] for rank in range(4))
     np.testing.assert_allclose(sum(models(result, f"w{rank + 1}")[40] for rank in range(4)), total, rtol=0, atol=1e-4)
 
 

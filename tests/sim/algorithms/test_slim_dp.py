@@ -6,7 +6,7 @@ import numpy as np
 
 from algorithms.slim_dp import Hyper as SlimDPHyper
 from algorithms.slim_dp import SlimDP
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, solve
 
 LR = WORKLOAD.lr
@@ -41,7 +41,7 @@ def test_core_maximises_significance() -> None:
 
 def test_full_synchronisation_includes_all_updates() -> None:
     """With constant gradients, the server model is exact after each full synchronisation."""
-    problem = Pushed(4, strength=0.1)
+    problem = ConstantGradient(4, strength=0.1)
     result, _ = solve(SlimDP, SlimDPHyper(every=4), problem=problem)
     history = {0: problem.initial, **models(result, "server")}
     for version in range(1, 17):

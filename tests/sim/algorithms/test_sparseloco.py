@@ -8,7 +8,7 @@ import pytest
 from algorithms.diloco import DiLoCo
 from algorithms.diloco import Hyper as DiLoCoHyper
 from algorithms.sparseloco import Hyper, SparseLoCo
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import models, solve
 
 TOLERANCE = {"rtol": 1e-4, "atol": 1e-5}
@@ -26,7 +26,7 @@ def test_reduces_to_diloco_without_compression(mean: str) -> None:
 @pytest.mark.parametrize(("mean", "fraction"), [("senders", 1.0), ("all", 0.25)])
 def test_mean_over_senders_or_all_workers(mean: str, fraction: float) -> None:
     # Worker i changes only entry i, by 1 per step.
-    problem = Pushed(4)
+    problem = ConstantGradient(4)
     problem.direction = np.eye(4, problem.dimension) / 0.1
     hyper = Hyper(local_steps=1, entries=1, bits=32, mean=mean)  # type: ignore[arg-type]
     result, _ = solve(SparseLoCo, hyper, problem=problem)
@@ -37,7 +37,7 @@ def test_mean_over_senders_or_all_workers(mean: str, fraction: float) -> None:
 @pytest.mark.parametrize("bits", [2, 32])
 def test_error_feedback_bounds_residual_without_decay(bits: int) -> None:
     # With a constant pseudo-gradient D, the total sent after n rounds is n D minus the residual.
-    problem = Pushed(1)
+    problem = ConstantGradient(1)
     hyper = Hyper(local_steps=1, entries=100, bits=bits, decay=1.0)  # type: ignore[arg-type]
     result, _ = solve(SparseLoCo, hyper, workers=1, problem=problem, horizon=20.0)
     sent = (problem.initial - models(result, "w1")[400]) / 0.1

@@ -13,7 +13,7 @@ from algorithms.ssp import Hyper as SSPHyper
 from testbed.api import Clocks, Gradient, Node, Vector
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.peers import Pushed
+from tests.sim.peers import ConstantGradient
 from tests.support.quadratic import models, notes, solve
 
 SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
@@ -64,7 +64,7 @@ def test_cache_overlaps_communication() -> None:
 
 def test_reads_include_local_and_old_updates() -> None:
     """With constant gradients, per-worker update counts can be recovered from the model."""
-    bound, problem, reads = 2, Pushed(3), dict[str, list[np.ndarray]]()
+    bound, problem, reads = 2, ConstantGradient(3), dict[str, list[np.ndarray]]()
 
     class Instrumented(SSP):
         async def worker(self, node: Node) -> None:

@@ -8,7 +8,7 @@ import pytest
 from algorithms.diloco import DiLoCo
 from algorithms.diloco import Hyper as DiLoCoHyper
 from algorithms.streaming_diloco import Hyper, StreamingDiLoCo
-from tests.sim.payload import head
+from tests.sim.payload import count_header_bytes
 from tests.support.quadratic import models, solve
 
 
@@ -46,7 +46,9 @@ def test_four_bit_size_and_error() -> None:
     baseline, _ = solve(StreamingDiLoCo, Hyper(local_steps=8, parts=2, delay=2), horizon=3.0)
     for version in (1, 2):
         rows = [row for row in result.messages if row["tag"].startswith(f"part {version}\0")]
-        assert [row["bytes"] - head(row["tag"]) for row in rows] == [48] * 24  # 2 (N - 1) messages per worker
+        assert [row["bytes"] - count_header_bytes(row["tag"]) for row in rows] == [
+            48
+        ] * 24  # 2 (N - 1) messages per worker
     # Half a bin is 1/14 of the largest entry. The sum is quantised again, then scaled by the outer step.
     first = problem.initial.astype(np.float64)
     largest = max(np.abs(first - problem.after(first, rank, 4)).max() for rank in range(4))

@@ -13,7 +13,7 @@ from testbed.api import Algorithm, Node, NoHyper, PeerLost, count_largest, count
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Tcp
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.record.spec_diff import differences
+from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document
@@ -97,8 +97,8 @@ def test_sparse_byte_count_matches_encoder(size: int, count: int, bits: int | No
 def test_payload_shapes_are_stored_and_compared_if_present() -> None:
     named = build_run({"compression": {"dct": "1 GB/s"}}, payload="resnet18")
     assert read_spec_yaml(write_spec_yaml(named)) == named
-    assert not differences(replace(named, workload=replace(named.workload, payload_shapes=None)), named)
-    assert differences(replace(named, workload=build_run(payload="44695848 B").workload), named)
+    assert not diff_specs(replace(named, workload=replace(named.workload, payload_shapes=None)), named)
+    assert diff_specs(replace(named, workload=build_run(payload="44695848 B").workload), named)
 
 
 @pytest.mark.parametrize("scale", [1, 0.01])

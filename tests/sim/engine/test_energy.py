@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from algorithms.ssgd import SSGD
-from testbed.analysis.measures.energy import energy_by_host, energy_frame, energy_until
+from testbed.analysis.measures.energy import build_energy_frame, compute_energy, compute_host_energy
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.sections.power import Power
@@ -33,7 +33,7 @@ def test_energy_matches_analytic_value() -> None:
     for version in (1, 10, max(times)):
         compute_time = version * STEP
         per_worker = 10 * compute_time + 3 * (times[version] - compute_time) + version * MEGABYTES * (5 + 4)
-        assert energy_until(results, "ssgd", 1, [times[version]])[0] == pytest.approx(2 * per_worker)
-    totals = energy_frame(results)
+        assert compute_energy(results, "ssgd", 1, [times[version]])[0] == pytest.approx(2 * per_worker)
+    totals = build_energy_frame(results)
     assert (totals["computing"] + totals["waiting"]).tolist() == pytest.approx([2.0, 2.0])
-    assert energy_by_host(results, "ssgd", 1, [times[10]])["computing"].tolist() == pytest.approx([0.2, 0.2])
+    assert compute_host_energy(results, "ssgd", 1, [times[10]])["computing"].tolist() == pytest.approx([0.2, 0.2])

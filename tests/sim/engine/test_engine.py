@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
-from testbed.engines.sim.forkserver import FORKED, start_server
+from testbed.engines.sim.forkserver import MP_CONTEXT, start_server
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from tests.virtual.small import scenes, small
+from tests.virtual.small import make_scenario_run, make_small_run
 
 SCRIPT = """
 import sys
@@ -32,11 +32,11 @@ if __name__ == "__main__":
 
 def build_runs() -> list[RunSpec]:
     """Build a parameter server run and a run with exchanges, pulls and collectives."""
-    return [small("fedavg", engine="sim"), scenes("awkward_sharing", 330, engine="sim")]
+    return [make_small_run("fedavg", engine="sim"), make_scenario_run("awkward_sharing", 330, engine="sim")]
 
 
 def execute_runs(results: Path) -> int:
-    return SimEngine(lambda progress: None).run([(run, RunFolder.of(results, run)) for run in build_runs()])
+    return SimEngine(lambda progress: None).run([(run, RunFolder.for_run(results, run)) for run in build_runs()])
 
 
 @pytest.mark.parametrize("index", range(2))
@@ -57,7 +57,7 @@ def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFold
         subprocess.run(
             [sys.executable, str(folder / "script.py"), str(folder)], env=environment, check=True, timeout=120
         )
-        run_dirs.append([RunFolder.of(folder, run) for run in build_runs()])
+        run_dirs.append([RunFolder.for_run(folder, run) for run in build_runs()])
     assert all(folder.done for folders in run_dirs for folder in folders)
     return run_dirs
 
@@ -68,8 +68,8 @@ def report_sigint_blocked(pipe: Connection) -> None:
 
 def test_child_starts_with_sigint_blocked() -> None:
     start_server([])
-    reader, writer = FORKED.Pipe(duplex=False)
-    process = FORKED.Process(target=report_sigint_blocked, args=(writer,))
+    reader, writer = MP_CONTEXT.Pipe(duplex=False)
+    process = MP_CONTEXT.Process(target=report_sigint_blocked, args=(writer,))
     process.start()
     assert reader.poll(60) and reader.recv() is True
     process.join()
@@ -85,18 +85,18 @@ def test_suspension_does_not_count_towards_timeout(tmp_path: Path, monkeypatch: 
         if progress.state == "starting":
             monkeypatch.setattr(time, "monotonic", lambda: clock() + 100_000)
 
-    run = small("ssgd", engine="sim")
-    assert SimEngine(on_progress, limit=1000).run([(run, RunFolder.of(tmp_path, run))]) == 0
+    run = make_small_run("ssgd", engine="sim")
+    assert SimEngine(on_progress, timeout=1000).run([(run, RunFolder.for_run(tmp_path, run))]) == 0
     assert updates[-1].state == "done"
     assert updates[-1].machine_seconds < 1000
 
 
 def test_failed_run_is_reported_and_isolated(tmp_path: Path) -> None:
-    good = small("ssgd", engine="sim")
+    good = make_small_run("ssgd", engine="sim")
     divergent = dataclasses.replace(good.workload, lr=1e30)
     bad = dataclasses.replace(good, workload=divergent, algorithm=AlgorithmChoice("ssgd", "bad", {}))
     updates: list[Progress] = []
-    jobs = [(run, RunFolder.of(tmp_path, run)) for run in (bad, good)]
+    jobs = [(run, RunFolder.for_run(tmp_path, run)) for run in (bad, good)]
     assert SimEngine(updates.append).run(jobs) == 1
     assert jobs[1][1].done and "the loss is nan" in (jobs[0][1].failure or "")
     assert {(progress.label, progress.state) for progress in updates} >= {("bad", "failed"), ("ssgd", "done")}

@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 
 from testbed.api import Algorithm, DeadlinePassed, Message, Node, NoHyper, PeerLost, Vector, packed, rounded
-from testbed.engines.sim.simulate import Deadlock
+from testbed.engines.sim.simulate import DeadlockError
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from testbed.spec.run import Failure, FlowModel, Workload
-from tests.sim.payload import head
+from tests.sim.payload import count_header_bytes
 
 WorkerFn = Callable[[Node], Awaitable[None]]
 
@@ -178,7 +178,7 @@ def test_deadlock_lists_blocked_workers() -> None:
     async def body(node: Node) -> None:
         await node.recv("never", node.peers[0])
 
-    with pytest.raises(Deadlock, match="w1 waits for 'never' from w2; w2 waits for 'never' from w1"):
+    with pytest.raises(DeadlockError, match="w1 waits for 'never' from w2; w2 waits for 'never' from w1"):
         run(body, workers=2)
 
 
@@ -297,7 +297,7 @@ def test_quantised_all_reduce_is_consistent_and_bounded(bits: int) -> None:
         assert np.abs(sums[0] - 3 * vector).max() <= 2 * half_step * (1 + 1e-5)
     # Shards have 3334, 3333 and 3333 elements in four blocks. Each worker scatters two and forwards two in the ring.
     message = {1: 420, 2: 836, 4: 1668, 8: 3336}  # 4 ceil(3334 bits / 32), also for 3333
-    payload = [row["bytes"] - head(row["tag"]) for row in result.messages]
+    payload = [row["bytes"] - count_header_bytes(row["tag"]) for row in result.messages]
     assert payload == [message[bits] + 16] * 12
 
 
@@ -341,7 +341,7 @@ def test_quantised_size_scales_with_payload() -> None:
     result = run(body, workload=Workload("digits", "mlp", 16, 0.1, payload=100e6))
     (size,), (num_params,) = [row["bytes"] for row in result.messages], get_notes(result, "num_params")
     quantised_size = 4 * (math.ceil(num_params / 8) + math.ceil(num_params / 1024))
-    assert size - head("packed") == round(quantised_size * 100e6 / (4 * num_params))
+    assert size - count_header_bytes("packed") == round(quantised_size * 100e6 / (4 * num_params))
 
 
 def test_gather_some_includes_grace_period_arrivals() -> None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.sim.algorithms.test_liveness import NAMES, run
-from tests.sim.payload import refuse_other_payload
+from tests.sim.payload import assert_expected_traffic
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_payload_matches_expected_size(name: str) -> None:
     result = run(name, 10.0, speeds=(1.0, 1.1, 1.3, 1.7, 2.0, 2.1, 3.0, 4.0))
-    refuse_other_payload(name, result.messages, result.notes, 4 * 650, 8)
+    assert_expected_traffic(name, result.messages, result.notes, 4 * 650, 8)

@@ -10,22 +10,22 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.traffic import Traffic
 from testbed.record.run_dir import RunFolder
-from tests.support.run_checks import ROUNDS, SAMPLES, ends_after_a_thousand_samples, ends_after_three_rounds
-from tests.virtual.small import small
+from tests.support.run_checks import ROUNDS, SAMPLES, assert_round_limit, assert_sample_limit
+from tests.virtual.small import make_small_run
 
 
 def test_stops_at_round_limit(tmp_path: Path) -> None:
-    run = small("diloco", hyper={"local_steps": 5}, horizon=ROUNDS.horizon, engine="sim")
-    folder = RunFolder.of(tmp_path, run)
+    run = make_small_run("diloco", hyper={"local_steps": 5}, horizon=ROUNDS.horizon, engine="sim")
+    folder = RunFolder.for_run(tmp_path, run)
     SimEngine(lambda progress: None).run([(run, folder)])
-    ends_after_three_rounds(folder)
+    assert_round_limit(folder)
 
 
 def test_stops_at_sample_limit(tmp_path: Path) -> None:
     run = replace(SAMPLES, engine="sim")
-    folder = RunFolder.of(tmp_path, run)
+    folder = RunFolder.for_run(tmp_path, run)
     SimEngine(lambda progress: None).run([(run, folder)])
-    ends_after_a_thousand_samples(folder)
+    assert_sample_limit(folder)
 
 
 @pytest.mark.parametrize(("engine", "expected"), [("sim", 3), ("virtual", None)])

@@ -52,4 +52,4 @@ def test_display_names_are_unique(tmp_path: Path) -> None:
 def test_sweep_frame_keeps_labels(tmp_path: Path) -> None:
     sweep = summarise_sweep("demo", [({"size": "1"}, make_results(tmp_path, AlgorithmChoice("nbsync", "nbsync")))])
     assert sweep.with_display_names().algorithms == ["NBSync"]
-    assert list(sweep.frame()["algorithm"]) == ["nbsync"]
+    assert list(sweep.to_frame()["algorithm"]) == ["nbsync"]

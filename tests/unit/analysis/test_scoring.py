@@ -9,12 +9,12 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.exports import comparison_frame
-from testbed.analysis.figures.styles import styles_of
-from testbed.analysis.measures.curves import score_steps, time_to_target
+from testbed.analysis.figures.styles import assign_styles
+from testbed.analysis.measures.curves import compute_scores, compute_time_to_target
 from testbed.record.evaluations import Evaluations
 from testbed.spec.horizon import Horizon
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.virtual.small import small
+from tests.virtual.small import make_small_run
 
 EASY = {
     "network": {"preset": "star", "workers": 3, "links": {"rate": "1 Mbit/s", "rtt": "200 ms"}},
@@ -38,10 +38,10 @@ def make_row(time, node, accuracy, distance=None):
 def test_time_to_target_is_start_of_sustained_crossing(sustain, expected):
     scores = dict(enumerate([0.1, 0.8, 0.7, 0.9, 0.8, 0.7, 0.8, 0.9, 0.9], 1))
     steps = pd.DataFrame({"algorithm": "a", "seed": 1, "time": scores.keys(), "score": scores.values()})
-    (result,) = time_to_target(steps, 0.8, 10, sustain=sustain).itertuples()
+    (result,) = compute_time_to_target(steps, 0.8, 10, sustain=sustain).itertuples()
     assert (result.reached, result.time) == (expected is not None, expected or 10)
     for seed in range(20):  # compute processes deliver evaluations in any order
-        evaluations = Evaluations(small(horizon=Horizon(10, 1, 0.8, sustain=sustain)))
+        evaluations = Evaluations(make_small_run(horizon=Horizon(10, 1, 0.8, sustain=sustain)))
         for time in random.Random(seed).sample(list(scores), len(scores)):
             evaluations.add(make_row(time, "server", scores[time]) | {"by_worker": [(0, 0)] * 3})
         assert evaluations.reached == (expected is not None)
@@ -55,7 +55,7 @@ def test_replicas_have_two_scores(score, expected):
         make_row(1, "w1", 0.4, 1.0),
         make_row(1, "w2", 0.6, 1.0),
     ]
-    assert list(score_steps(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
+    assert list(compute_scores(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
 
 
 def test_fastest_control_is_unranked_and_warns(tmp_path):
@@ -98,14 +98,14 @@ def test_control_does_not_count_as_finalist(tmp_path):
 
 
 def test_control_is_grey_and_preserves_other_styles():
-    styles = styles_of(["a", "b", "c"], ["b"])
+    styles = assign_styles(["a", "b", "c"], ["b"])
     colour = styles.pop("b").colour
     assert colour[1:3] == colour[3:5] == colour[5:7] != "00"
-    assert styles == styles_of(["a", "c"])
+    assert styles == assign_styles(["a", "c"])
 
 
 def test_custom_algorithm_named_local_is_not_control():
-    assert not replace(small("local").algorithm, file="/study/local.py").is_control
+    assert not replace(make_small_run("local").algorithm, file="/study/local.py").is_control
 
 
 def test_rejects_sustain_above_evaluation_count(tmp_path):

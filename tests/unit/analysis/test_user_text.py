@@ -9,13 +9,13 @@ import pytest
 from matplotlib.figure import Figure
 from matplotlib.text import Text
 
-from testbed.analysis.figures.comparison import time_to_accuracy
-from testbed.analysis.figures.fonts import make_legible
-from testbed.analysis.figures.sweep import over_matrix, sweep
+from testbed.analysis.figures.comparison import plot_time_to_accuracy
+from testbed.analysis.figures.fonts import sanitise_figure
+from testbed.analysis.figures.sweep import plot_sweep, plot_sweep_screen
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.record import load_results
 from testbed.runner.loading import read_experiment
-from testbed.spec.importers.measurements import from_measurements
+from testbed.spec.importers.measurements import load_measurements
 from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.result_factory import MadeUp, star
@@ -39,9 +39,9 @@ def render_texts(figure: Figure) -> str:
 def test_dollar_signs_are_not_parsed_as_formulas(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(tmp_path, replace(star(), name="net$_$"))
     results = load_results(tmp_path, "demo")
-    assert r"net\$_\$" in render_texts(time_to_accuracy(results))
+    assert r"net\$_\$" in render_texts(plot_time_to_accuracy(results))
     summary = summarise_sweep("x", [({"$^$": value, "panel": "$_$"}, results) for value in VALUES])
-    for draw in (over_matrix, sweep):
+    for draw in (plot_sweep_screen, plot_sweep):
         texts = render_texts(draw(summary, results))
         assert all(value.replace("$", r"\$") in texts for value in (*VALUES, "$^$"))
 
@@ -49,7 +49,7 @@ def test_dollar_signs_are_not_parsed_as_formulas(tmp_path: Path) -> None:
 def test_logarithmic_tick_labels_remain_formulas() -> None:
     figure, labels = Figure(), [r"$\mathdefault{10^{-2}}$", r"$\mathdefault{2\times10^{1}}$"]
     figure.subplots().set_xticks([0, 1], labels)
-    make_legible(figure)
+    sanitise_figure(figure)
     assert [label.get_text() for label in figure.axes[0].get_xticklabels()] == labels
 
 
@@ -71,7 +71,7 @@ def test_rejects_invalid_directory_names(name: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("table", ["From,To,RTT (ms)\nparis,lima,180\n", "rtt_ms,paris,lima\nparis,,180\nlima,180,\n"])
 def test_titles_above_a_matrix_are_skipped(title: str, table: str, tmp_path: Path) -> None:
     (tmp_path / "m.csv").write_text(title + table)
-    (link,) = from_measurements(tmp_path / "m.csv").links
+    (link,) = load_measurements(tmp_path / "m.csv").links
     assert (link.a, link.b, link.forward.delay) == ("paris", "lima", 0.09)
 
 

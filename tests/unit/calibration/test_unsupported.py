@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.sim_caveats import truth_in_words, without_effect
-from testbed.calibration.unsupported import asked_for, left_out
+from testbed.analysis.measures.sim_caveats import format_sim_caveat, read_ignored_settings
+from testbed.calibration.unsupported import list_packet_level_settings, list_unsupported
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.presets import ring, star
@@ -31,8 +31,8 @@ def with_event(network: Network, kind: str = "moment", **params: float) -> RunSp
 
 
 def test_plain_network_is_fully_supported() -> None:
-    assert asked_for(with_link()) == []
-    assert asked_for(with_event(with_link().network, at=5.0, slow=20.0, delay=0.1)) == []
+    assert list_packet_level_settings(with_link()) == []
+    assert list_packet_level_settings(with_event(with_link().network, at=5.0, slow=20.0, delay=0.1)) == []
 
 
 @pytest.mark.parametrize(
@@ -41,44 +41,46 @@ def test_plain_network_is_fully_supported() -> None:
      ({"discipline": "fq_codel"}, "fq_codel")],
 )  # fmt: skip
 def test_detects_setting_on_single_channel(settings: dict[str, object], expected: str) -> None:
-    assert asked_for(with_link(**settings)) == [expected]
+    assert list_packet_level_settings(with_link(**settings)) == [expected]
 
 
 def test_detects_loss_in_events() -> None:
     network = with_link().network
-    assert asked_for(with_event(network, "bursts", every=60.0, last=2.0, loss=0.2)) == ["loss"]
-    assert asked_for(with_event(network, at=5.0, loss=0.01)) == ["loss"]
-    assert asked_for(with_event(network, at=120.0, loss=0.01)) == []  # after the horizon
-    assert asked_for(with_event(network, at=5.0, loss=1.0)) == []  # link failures are modelled
+    assert list_packet_level_settings(with_event(network, "bursts", every=60.0, last=2.0, loss=0.2)) == ["loss"]
+    assert list_packet_level_settings(with_event(network, at=5.0, loss=0.01)) == ["loss"]
+    assert list_packet_level_settings(with_event(network, at=120.0, loss=0.01)) == []  # after the horizon
+    assert list_packet_level_settings(with_event(network, at=5.0, loss=1.0)) == []  # link failures are modelled
 
 
 def test_sdn_rerouting_requires_alternative_path() -> None:
     ring_net, star_net = ring(4, Channel(), (PLAIN, PLAIN)), star([(PLAIN, PLAIN)] * 3)
     for params in ({"at": 5.0, "loss": 1.0}, {"at": 5.0, "flap": 1.0}):
-        assert asked_for(with_event(replace(ring_net, forwarding="sdn"), **params)) == ["ways round a cut link"]
-        assert asked_for(with_event(ring_net, **params)) == []
-        assert asked_for(with_event(replace(star_net, forwarding="sdn"), **params)) == []
+        assert list_packet_level_settings(with_event(replace(ring_net, forwarding="sdn"), **params)) == [
+            "ways round a cut link"
+        ]
+        assert list_packet_level_settings(with_event(ring_net, **params)) == []
+        assert list_packet_level_settings(with_event(replace(star_net, forwarding="sdn"), **params)) == []
 
 
 def test_all_settings_are_unsupported_without_slow_start() -> None:
     run = replace(with_link(loss=0.01, jitter=0.001), sim=FlowModel(slow_start=False), tcp=Tcp(buffer=100_000))
-    assert left_out(run) == asked_for(run) == ["loss", "jitter", "tcp buffer"]
+    assert list_unsupported(run) == list_packet_level_settings(run) == ["loss", "jitter", "tcp buffer"]
 
 
 def test_loss_is_supported_except_with_bbr() -> None:
     run = with_link(loss=0.01, jitter=0.001)
-    assert left_out(run) == ["jitter"]
-    assert left_out(replace(run, tcp=Tcp("bbr"))) == ["what losses do to bbr", "jitter"]
+    assert list_unsupported(run) == ["jitter"]
+    assert list_unsupported(replace(run, tcp=Tcp("bbr"))) == ["what losses do to bbr", "jitter"]
 
 
 def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:
     """Older results have no stored list, so all packet-level settings are assumed to be ignored."""
     run = replace(with_link(loss=0.01, jitter=0.001), engine="sim")
     folder = MadeUp("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
-    assert without_effect(run, folder.path) == ["loss", "jitter"]
-    assert truth_in_words(load_results(tmp_path, "demo")).endswith("; not simulated: loss, jitter")
+    assert read_ignored_settings(run, folder.path) == ["loss", "jitter"]
+    assert format_sim_caveat(load_results(tmp_path, "demo")).endswith("; not simulated: loss, jitter")
     (folder.path / "env.json").write_text(json.dumps({"left_out": ["jitter"]}))
-    assert without_effect(run, folder.path) == ["jitter"]
-    assert without_effect(replace(run, engine="virtual"), folder.path) == []
+    assert read_ignored_settings(run, folder.path) == ["jitter"]
+    assert read_ignored_settings(replace(run, engine="virtual"), folder.path) == []
     (folder.path / "env.json").write_text(json.dumps({"left_out": []}))
-    assert "not simulated" not in truth_in_words(load_results(tmp_path, "demo"))
+    assert "not simulated" not in format_sim_caveat(load_results(tmp_path, "demo"))

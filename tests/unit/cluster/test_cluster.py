@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from testbed.cluster.code_bundle import pack, unpack
-from testbed.cluster.fingerprint import difference
-from testbed.cluster.result_transfer import land
+from testbed.cluster.fingerprint import find_mismatch
+from testbed.cluster.result_transfer import store_results
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from testbed.spec.user_code import function_of
+from testbed.spec.user_code import load_function
 from tests.support.cli import command
 from tests.support.cli_cases import EXPERIMENT
 from tests.support.result_factory import run_spec
@@ -54,7 +54,7 @@ def test_bundle_includes_imported_sibling_modules(tmp_path: Path) -> None:
     home.rename(tmp_path / "gone")
     remote = unpack(run, bundles)
     assert Path(remote.algorithm.file).read_text().startswith("import numpy")
-    assert function_of(remote.workload.data)() == 42
+    assert load_function(remote.workload.data)() == 42
     assert unpack(run, bundles) == remote  # stable paths keep derived caches valid
 
 
@@ -64,7 +64,7 @@ def test_bundle_supports_legacy_module_names(tmp_path: Path) -> None:
         (tmp_path / name).write_text(source)
     bundles = pack(make_custom_run(tmp_path))
     assert [list(bundle.files) for bundle in bundles] == [["idea.py"], ["mine.py"], ["mine.py"]]
-    assert function_of(unpack(make_custom_run(tmp_path), bundles).workload.data)() == "testbed.node.algorithm_loader"
+    assert load_function(unpack(make_custom_run(tmp_path), bundles).workload.data)() == "testbed.node.algorithm_loader"
 
 
 @pytest.mark.parametrize(("name", "file"), [("packed.mine", "mine.py"), ("packed", "__init__.py")])
@@ -103,18 +103,18 @@ def test_built_in_run_has_no_bundles() -> None:
 )
 def test_reports_first_fingerprint_mismatch(remote: dict[str, str], expected: str) -> None:
     local = {"Python": "3.11.2", "torch": "2.13.0", "testbed/cli.py": "a"}
-    message = difference(local, {**local, **remote})
+    message = find_mismatch(local, {**local, **remote})
     assert message.startswith(expected) and bool(message) == bool(expected)
 
 
 def test_received_results_replace_failed_run(tmp_path: Path) -> None:
     run = run_spec("ssgd", 1)
-    folder = RunFolder.of(tmp_path, run)
+    folder = RunFolder.for_run(tmp_path, run)
     folder.fail("interrupted")
     remote = {"DONE": b"", "metrics.parquet": b"rows", "spec.yaml": b"remote paths", "env.json": b"{}"}
-    land(run, folder, remote)
+    store_results(run, folder, remote)
     assert {path.name for path in folder.path.iterdir()} == remote.keys()
-    assert folder.same_spec(run) and [path.name for path in folder.path.parent.iterdir()] == ["seed=1"]
+    assert folder.matches_spec(run) and [path.name for path in folder.path.parent.iterdir()] == ["seed=1"]
 
 
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="requires at least two cores")

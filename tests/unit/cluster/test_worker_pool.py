@@ -41,10 +41,10 @@ def test_probe_timeout_starts_when_worker_joins(
 ) -> None:
     cluster = FakeCluster(join_time, reply_time)
     monkeypatch.setattr(worker_pool, "time", cluster)
-    workers = worker_pool.Roster(cluster, {}, {})
+    workers = worker_pool.WorkerPool(cluster, {}, {})
     if math.isinf(reply_time):
         with pytest.raises(TimeoutError):
-            workers.gather()
+            workers.wait_until_ready()
     else:
-        assert (workers.gather(), workers.slots) == ([], {"worker": 1})
+        assert (workers.wait_until_ready(), workers.slots) == ([], {"worker": 1})
     assert cluster.now == pytest.approx(end_time, abs=1)

@@ -66,7 +66,7 @@ def test_rejects_conflicting_runs_on_either_engine(tmp_path: Path, path: str) ->
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     results, label = Path(path).parent, Path(path).name
     run = replace(run_spec(label, 1), experiment=results.name)
-    folder = RunFolder.of(tmp_path / "results" / results.parent, run)
+    folder = RunFolder.for_run(tmp_path / "results" / results.parent, run)
     folder.begin(run, {})
     folder.finish()
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", **KERNEL)

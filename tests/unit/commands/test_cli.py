@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 
 from testbed.cli import app
 from testbed.commands.options import Engine
-from testbed.node.algorithm_loader import algorithm_names, catalogue
-from testbed.record.run_dir import InUse, NoResultsFolder, RunFolder, experiment_lock
+from testbed.node.algorithm_loader import build_catalogue, list_algorithm_names
+from testbed.record.run_dir import DirectoryLockedError, ResultsDirectoryError, RunFolder, lock_experiment
 from testbed.spec.engines import ENGINES
 from testbed.spec.expand import expand, with_engine
 from testbed.spec.experiment import Experiment, load_experiment
@@ -71,7 +71,7 @@ def test_sim_engine_needs_no_kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 def test_engine_suffix_is_added_only_for_overrides(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "engine: sim\n")
     (tmp_path / "y.yaml").write_text(EXPERIMENT)
-    experiments = [load_experiment(tmp_path / name, catalogue()) for name in ("x.yaml", "y.yaml")]
+    experiments = [load_experiment(tmp_path / name, build_catalogue()) for name in ("x.yaml", "y.yaml")]
     names = [[with_engine(entry, engine).name for engine in (None, "sim", "virtual")] for entry in experiments]
     assert names == [["x", "x", "x-virtual"], ["y", "y-sim", "y"]]
     run = expand(with_engine(experiments[1], "sim"))[0]
@@ -85,7 +85,7 @@ def test_algorithms_lists_summaries_and_details(tmp_path: Path) -> None:
     assert "algorithm 1." not in result.stdout
     assert "algorithm 1." in command(tmp_path, "algorithms", "fedavg").stdout
     names = [entry["name"] for entry in json.loads(command(tmp_path, "algorithms", "--json").stdout)]
-    assert names == algorithm_names()
+    assert names == list_algorithm_names()
 
 
 def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
@@ -134,17 +134,17 @@ def test_invalid_input_exits_with_code_2(
 def test_rejects_unwritable_results_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with (
-        pytest.raises(NoResultsFolder, match="Not a directory; use another --results directory"),
-        experiment_lock(tmp_path / "file" / "x"),
+        pytest.raises(ResultsDirectoryError, match="Not a directory; use another --results directory"),
+        lock_experiment(tmp_path / "file" / "x"),
     ):
         pass
 
 
 def test_experiment_lock_is_exclusive(tmp_path: Path) -> None:
-    second = experiment_lock(tmp_path / "x")
-    with experiment_lock(tmp_path / "x"), pytest.raises(InUse, match="in use by another command"):
+    second = lock_experiment(tmp_path / "x")
+    with lock_experiment(tmp_path / "x"), pytest.raises(DirectoryLockedError, match="in use by another command"):
         second.__enter__()
-    with experiment_lock(tmp_path / "x"):
+    with lock_experiment(tmp_path / "x"):
         pass  # the lock was released
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.algorithm_loader import algorithm_names
+from testbed.node.algorithm_loader import list_algorithm_names
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 IDEA = '''\
@@ -35,7 +35,7 @@ KEYS = (
     "Choices: algorithms, compute, energy, engine, failures, fidelity, horizon, matrix, name, network, programs, "
     "seeds, sim, torch, tune, workers, workload."
 )
-ALGORITHMS = f"Choices: {', '.join(algorithm_names())}."
+ALGORITHMS = f"Choices: {', '.join(list_algorithm_names())}."
 ENGINES = "Choices: live, sim, virtual."
 SETTINGS_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
 NAME_HINT = 'use up to 30 lower-case letters, digits and "_", starting with a letter'

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.host import dependencies, resources
-from testbed.engines.virtual.capacity import max_workers
+from testbed.engines.virtual.capacity import get_max_workers
 
 ROOT = Path(__file__).resolve().parents[3]
 BLOCK_SYSCALL = [sys.executable, str(ROOT / "tests" / "unit" / "without_a_call.py")]
@@ -108,7 +108,7 @@ def test_detects_missing_and_outdated_packages(monkeypatch: pytest.MonkeyPatch) 
         'other; extra == "test"',
     ]
     monkeypatch.setattr(dependencies, "_read_requirements", lambda: requirements)
-    check = dependencies.python_need()
+    check = dependencies.check_python()
     assert not check.met
     old, missing = check.found.split(", ")
     assert old.startswith("rich ") and old.endswith(" does not satisfy >=999")
@@ -116,15 +116,15 @@ def test_detects_missing_and_outdated_packages(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_free_memory_respects_cgroup_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    host_memory = resources.free_memory()
+    host_memory = resources.get_free_memory()
     assert host_memory is not None and host_memory > 50_000_000
     monkeypatch.setattr(resources, "_CGROUP", tmp_path)
     (tmp_path / "memory.max").write_text("50000000\n")
     (tmp_path / "memory.current").write_text("20000000\n")
-    assert resources.free_memory() == 30_000_000
+    assert resources.get_free_memory() == 30_000_000
 
 
 def test_max_workers_for_memory() -> None:
     """A guest needs 512 MiB, plus 48 MiB and eight 0.19 MiB models per node, including the server."""
-    assert max_workers(10 * 2**30) == 195  # (10240 - 512) / 49.53 = 196.4
-    assert max_workers(100 * 2**30) == 255  # limited to 256 sites
+    assert get_max_workers(10 * 2**30) == 195  # (10240 - 512) / 49.53 = 196.4
+    assert get_max_workers(100 * 2**30) == 255  # limited to 256 sites

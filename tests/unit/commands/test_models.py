@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from testbed.commands.models import described, models
+from testbed.commands.models import describe_models, models
 from testbed.errors import UserError
 from testbed.workload.models.registry import MODELS
 
@@ -35,4 +35,4 @@ def test_table_fits_terminal_and_lists_incompatible_models(
 
 def test_suggests_similar_dataset() -> None:
     with pytest.raises(UserError, match='"digit" is not a dataset; did you mean "digits"'):
-        described("digit")
+        describe_models("digit")

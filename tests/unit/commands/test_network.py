@@ -12,9 +12,9 @@ from mininet.net import Mininet
 from mininet.util import buildTopo
 from rich.console import Console
 
-from testbed.analysis.figures.network_map import network_figure
-from testbed.spec.network.topology import partial_topology
-from testbed.terminal.network_table import summary
+from testbed.analysis.figures.network_map import plot_network
+from testbed.spec.network.topology import parse_partial_topology
+from testbed.terminal.network_table import render_network
 from tests.support.cli import command
 from tests.support.cli_cases import EXPERIMENT
 
@@ -32,10 +32,10 @@ def test_list_includes_every_topology(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["aws13", "homes", "netmax-racks", "gabriel/50/0"])
 def test_summary_fits_80_columns(name: str) -> None:
-    topology = partial_topology(name, [TOPOLOGIES])
+    topology = parse_partial_topology(name, [TOPOLOGIES])
     console = Console(width=200, file=StringIO())
     with console.capture() as captured:
-        console.print(summary(topology, 80))
+        console.print(render_network(topology, 80))
     lines = [line.rstrip() for line in captured.get().splitlines()]
     assert max(map(len, lines)) <= 80
     assert all(any(site.name in line for line in lines) for site in topology.network.sites[:30])
@@ -95,8 +95,8 @@ def test_resolves_relative_file_and_enforces_site_limit(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["aws10", "aws13", "ibm10", "homes", "abilene"])
 def test_map_labels_do_not_overlap(name: str) -> None:
-    topology = partial_topology(name, [TOPOLOGIES])
-    figure = network_figure(topology)
+    topology = parse_partial_topology(name, [TOPOLOGIES])
+    figure = plot_network(topology)
     renderer = figure.canvas.get_renderer()  # type: ignore[attr-defined]
     names = [text for text in figure.axes[0].texts if isinstance(text, Annotation)]
     assert {text.get_text().split("\n")[0] for text in names} == {site.name for site in topology.network.sites}
@@ -117,7 +117,7 @@ def build_topology(args: str) -> Any:
 def test_mininet_topology_has_hosts_switches_and_links() -> None:
     topo = build_topology("wan,aws13,rate=100Mbit/s,workers=2")
     assert set(topo.hosts()) == {"server", "w1", "w2"}
-    assert set(topo.switches()) == {site.name for site in partial_topology("aws13", [TOPOLOGIES]).network.sites}
+    assert set(topo.switches()) == {site.name for site in parse_partial_topology("aws13", [TOPOLOGIES]).network.sites}
     link = topo.linkInfo("virginia", "london")
     assert link["cls"] is TCLink
     ends = {link["node1"]: link["params1"], link["node2"]: link["params2"]}

@@ -12,7 +12,7 @@ import pytest
 
 from testbed.node.algorithm_loader import algorithm_of_file
 from testbed.runner.loading import read_experiment
-from testbed.templates.generate import CannotStart, Started, start_algorithm, start_experiment
+from testbed.templates.generate import Scaffold, TemplateError, create_algorithm, create_experiment
 from tests.support.cli import command
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -39,12 +39,12 @@ def run_python(folder: Path, *arguments: str) -> str:
 
 def test_creates_algorithm_in_checkout(tmp_path: Path) -> None:
     project = copy_project(tmp_path)
-    generated = start_algorithm("my_idea", project / "testbed", project=project)
+    generated = create_algorithm("my_idea", project / "testbed", project=project)
     assert generated.algorithm == project / "algorithms" / "my_idea.py"
     assert generated.test == project / "tests" / "sim" / "test_my_idea.py"
     assert generated.entry == "my_idea"
     # Cover both ends of the import sort order, and the maximum name length.
-    others = [start_algorithm(name, project, project=project) for name in ("a1", "zeta", "x" * 30)]
+    others = [create_algorithm(name, project, project=project) for name in ("a1", "zeta", "x" * 30)]
     paths = [str(path) for entry in (generated, *others) for path in (entry.algorithm, entry.test)]
     run_python(project, "-m", "ruff", "check", *paths)
     run_python(project, "-m", "ruff", "format", "--check", *paths)
@@ -53,15 +53,15 @@ def test_creates_algorithm_in_checkout(tmp_path: Path) -> None:
 
 
 def test_creates_algorithm_outside_checkout(tmp_path: Path) -> None:
-    generated = start_algorithm("my_idea", tmp_path)
-    assert generated == Started(tmp_path / "my_idea.py", tmp_path / "test_my_idea.py", "./my_idea.py")
+    generated = create_algorithm("my_idea", tmp_path)
+    assert generated == Scaffold(tmp_path / "my_idea.py", tmp_path / "test_my_idea.py", "./my_idea.py")
     assert algorithm_of_file(generated.algorithm).__name__ == "MyIdea"
-    assert "algorithms: [./my_idea.py]" in "\n".join(generated.advice())
+    assert "algorithms: [./my_idea.py]" in "\n".join(generated.format_summary())
     assert "3 passed" in run_python(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_my_idea.py")
 
 
 def test_creates_output_directory(tmp_path: Path) -> None:
-    generated = start_algorithm("idea", ROOT, tmp_path / "new" / "ideas")
+    generated = create_algorithm("idea", ROOT, tmp_path / "new" / "ideas")
     assert generated.algorithm == tmp_path / "new" / "ideas" / "idea.py"
     assert not (ROOT / "algorithms" / "idea.py").exists()
     run_python(tmp_path, "-m", "ruff", "format", "--check", "--config", str(ROOT / "pyproject.toml"), str(tmp_path))
@@ -69,13 +69,13 @@ def test_creates_output_directory(tmp_path: Path) -> None:
 
 def test_keeps_tests_out_of_algorithms_package(tmp_path: Path) -> None:
     project = copy_project(tmp_path)
-    generated = start_algorithm("idea", tmp_path.parent, project / "algorithms", project)
+    generated = create_algorithm("idea", tmp_path.parent, project / "algorithms", project)
     assert generated.test == project / "tests" / "sim" / "test_idea.py"
 
 
 @pytest.mark.parametrize("name", ["node", "algorithm", "hyper", "annotated"])
 def test_class_name_does_not_shadow_imports(tmp_path: Path, name: str) -> None:
-    cls = algorithm_of_file(start_algorithm(name, tmp_path).algorithm)
+    cls = algorithm_of_file(create_algorithm(name, tmp_path).algorithm)
     assert cls.__name__ == f"{name.capitalize()}Algorithm"
 
 
@@ -94,25 +94,25 @@ def test_class_name_does_not_shadow_imports(tmp_path: Path, name: str) -> None:
     ],
 )
 def test_rejects_invalid_names(tmp_path: Path, name: str, message: str) -> None:
-    with pytest.raises(CannotStart, match=message):
-        start_algorithm(name, tmp_path)
+    with pytest.raises(TemplateError, match=message):
+        create_algorithm(name, tmp_path)
     assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("existing", ["idea.py", "test_idea.py"])
 def test_does_not_overwrite_files(tmp_path: Path, existing: str) -> None:
     (tmp_path / existing).write_text("mine")
-    with pytest.raises(CannotStart, match=f"{existing} already exists; choose another name or another --folder"):
-        start_algorithm("idea", tmp_path)
+    with pytest.raises(TemplateError, match=f"{existing} already exists; choose another name or another --folder"):
+        create_algorithm("idea", tmp_path)
     assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(existing, "mine")]
 
 
 def test_rejects_unwritable_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(CannotStart, match=r"cannot write \S+: Not a directory; choose another --folder"):
-        start_algorithm("idea", tmp_path, tmp_path / "file" / "below")
-    with pytest.raises(CannotStart, match=r"cannot write \S+: File exists; choose another --folder"):
-        start_algorithm("idea", tmp_path, tmp_path / "file")
+    with pytest.raises(TemplateError, match=r"cannot write \S+: Not a directory; choose another --folder"):
+        create_algorithm("idea", tmp_path, tmp_path / "file" / "below")
+    with pytest.raises(TemplateError, match=r"cannot write \S+: File exists; choose another --folder"):
+        create_algorithm("idea", tmp_path, tmp_path / "file")
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
 
@@ -129,7 +129,7 @@ def test_new_experiment_falls_back_to_bundled_dataset(
     template: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("testbed.workload.datasets.idx.FASHION_FILES", [tmp_path / "none"])
-    file = start_experiment(tmp_path / "first.yaml", template)
+    file = create_experiment(tmp_path / "first.yaml", template)
     assert {run.workload.data for run in read_experiment(file, "sim").runs} == {"digits"}
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from testbed.cluster.validation import require_repeatable
+from testbed.cluster.validation import require_reproducible
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.diagnostics import SpecError
@@ -236,10 +236,10 @@ def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pyte
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     runs = read_experiment(tmp_path / "x.yaml", "live").runs
     with pytest.raises(UserError, match="omit --cluster, or"):
-        require_repeatable("tcp://a:1", runs)
+        require_reproducible("tcp://a:1", runs)
     monkeypatch.setenv("TESTBED_CLUSTER", "tcp://a:1")
     with pytest.raises(UserError, match="omit TESTBED_CLUSTER, or"):
-        require_repeatable("tcp://a:1", runs)
+        require_reproducible("tcp://a:1", runs)
 
 
 def test_conflict_is_detected_before_trials(folder: Path) -> None:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.cluster.fingerprint import DIGITS, difference
-from testbed.compute.determinism import SETTINGS
+from testbed.cluster.fingerprint import NUMERICS_KEY, find_mismatch
+from testbed.compute.determinism import DETERMINISTIC_ENV
 
 
 def test_convolutions_use_only_avx2() -> None:
@@ -20,7 +20,7 @@ def test_convolutions_use_only_avx2() -> None:
         pytest.skip("requires AVX2")
     log = subprocess.run(
         [sys.executable, "-m", "testbed.compute.numerics_fingerprint"],
-        env={**os.environ, **SETTINGS, "ONEDNN_VERBOSE": "1"}, capture_output=True, text=True, timeout=120, check=True,
+        env={**os.environ, **DETERMINISTIC_ENV, "ONEDNN_VERBOSE": "1"}, capture_output=True, text=True, timeout=120, check=True,
     ).stdout  # fmt: skip
     assert re.findall(r"info,cpu,isa:(.*)", log) == ["Intel AVX2"]
     kernels = re.findall(r"exec,cpu,convolution,([^,]+)", log)
@@ -29,8 +29,8 @@ def test_convolutions_use_only_avx2() -> None:
 
 
 def test_fingerprint_mismatch_is_reported() -> None:
-    local = {DIGITS: "0de85eef82a6"}
-    assert difference(local, local) == ""
-    message = difference(local, {DIGITS: "c4342b1aa61d"})
-    assert message.startswith(f"{DIGITS} is c4342b1aa61d on the worker but 0de85eef82a6 locally; ")
+    local = {NUMERICS_KEY: "0de85eef82a6"}
+    assert find_mismatch(local, local) == ""
+    message = find_mismatch(local, {NUMERICS_KEY: "c4342b1aa61d"})
+    assert message.startswith(f"{NUMERICS_KEY} is c4342b1aa61d on the worker but 0de85eef82a6 locally; ")
     assert "the same CPU type" in message

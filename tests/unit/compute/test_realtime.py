@@ -13,12 +13,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from testbed.compute.realtime import Trainer
+from testbed.compute.realtime import ProcessChannel
 from testbed.compute.replicas import Replicas
-from testbed.compute.shared_memory import Job, Slot, Slots
+from testbed.compute.shared_memory import Job, Slot, SlotLayout
 from testbed.compute.snapshot import Snapshot
-from testbed.compute.spool import Spool, claim, take
-from testbed.engines.live.timing_fidelity import Punctuality
+from testbed.compute.spool import Spool, claim_files, consume_file
+from testbed.engines.live.timing_fidelity import TimingMonitor
 from testbed.node.loop import RealTimeLoop
 from testbed.workload.objective import Objective
 from tests.support.live_run import make_run
@@ -36,30 +36,30 @@ def objective() -> Objective:
 
 @pytest.fixture
 def slots(objective: Objective) -> Iterator[list[Slot]]:
-    layout = Slots(3, len(objective.initial), False)
+    layout = SlotLayout(3, len(objective.initial), False)
     with tempfile.TemporaryFile() as file:
         file.truncate(layout.size)
         yield layout.map(file.fileno())
 
 
 def test_child_process_gradient_matches_objective(objective: Objective, slots: list[Slot]) -> None:
-    channel = Trainer(slots, 0, objective)
-    channel.slot.given[:] = objective.initial
-    channel.ring(Job.GRADIENT, rank=1, first=32, batch=16)
+    channel = ProcessChannel(slots, 0, objective)
+    channel.slot.input[:] = objective.initial
+    channel.submit(Job.GRADIENT, rank=1, offset=32, batch=16)
     assert np.array_equal(channel.wait(), objective.gradient(objective.initial, 1, 32, 16)[0])
 
 
 def test_reply_survives_cancellation(objective: Objective, slots: list[Slot]) -> None:
     """The reply and the cancelling message become ready in the same event loop iteration."""
-    channel = Trainer(slots, 0, objective)
+    channel = ProcessChannel(slots, 0, objective)
     reader, writer = socket.socketpair()
     reader.setblocking(False)
 
     async def run_step() -> None:
-        channel.slot.given[:] = objective.initial
-        channel.ring(Job.GRADIENT, rank=0, batch=16)
+        channel.slot.input[:] = objective.initial
+        channel.submit(Job.GRADIENT, rank=0, batch=16)
         try:
-            await channel.done()
+            await channel.wait_async()
         finally:
             channel.wait()
 
@@ -85,10 +85,10 @@ def test_reply_survives_cancellation(objective: Objective, slots: list[Slot]) ->
 
 
 def test_run_without_completed_steps_is_degraded(slots: list[Slot]) -> None:
-    warnings = Punctuality().verdict(slots)["degraded"]
+    warnings = TimingMonitor().summarise(slots)["degraded"]
     assert warnings == ["no worker completed a step: the machine is too slow or the run is too short"]
     slots[0].integers[Slot.STEPS_DUE] = 1
-    assert Punctuality().verdict(slots)["degraded"] == []
+    assert TimingMonitor().summarise(slots)["degraded"] == []
 
 
 def test_spool_round_trip(tmp_path: Path) -> None:
@@ -96,15 +96,15 @@ def test_spool_round_trip(tmp_path: Path) -> None:
     models = np.arange(10, dtype=np.float32).reshape(2, 5)
     replicas = Replicas(2.0, 640, ("w1", "w2"), (3, 4), models, True)
     spool = Spool(tmp_path, "w1")
-    spool.keep(snapshot)
+    spool.put(snapshot)
     time.sleep(0.01)
-    spool.keep(replicas)
-    result = [take(path) for path in claim(tmp_path)]
-    assert claim(tmp_path) == [] and list(tmp_path.iterdir()) == []
+    spool.put(replicas)
+    result = [consume_file(path) for path in claim_files(tmp_path)]
+    assert claim_files(tmp_path) == [] and list(tmp_path.iterdir()) == []
     for before, after in zip((snapshot, replicas), result, strict=True):
         for name, value in vars(before).items():
             assert np.array_equal(getattr(after, name), value), name
 
 
 def test_missing_spool_is_empty(tmp_path: Path) -> None:
-    assert claim(tmp_path / "gone") == []
+    assert claim_files(tmp_path / "gone") == []

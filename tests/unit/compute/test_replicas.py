@@ -7,12 +7,12 @@ import dataclasses
 import numpy as np
 import pytest
 
-from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_together
+from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_replicas
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Failure, Workload
-from testbed.workload.objective import NotFinite, Objective
+from testbed.workload.objective import NonFiniteError, Objective
 from tests.support.result_factory import run_spec
 
 OBJECTIVE = Objective(Workload("digits", "softmax", 16, 0.1), 2, 1)
@@ -24,7 +24,7 @@ def make_replicas(*models: np.ndarray, per_worker: bool = True) -> Replicas:
 
 
 def evaluate_rows(captured: Replicas) -> list[Evaluation]:
-    return [row for row in evaluate_together(OBJECTIVE, captured) if row is not None]
+    return [row for row in evaluate_replicas(OBJECTIVE, captured) if row is not None]
 
 
 def test_evaluates_mean_and_each_replica() -> None:
@@ -53,20 +53,20 @@ def test_single_row_for_mean_only_or_single_replica() -> None:
 def test_non_finite_error_names_worker() -> None:
     bad = OBJECTIVE.initial.copy()
     bad[3] = np.nan
-    with pytest.raises(NotFinite, match="the model of w2"):
+    with pytest.raises(NonFiniteError, match="the model of w2"):
         make_replicas(OBJECTIVE.initial, bad)
 
 
 def test_captures_latest_replicas_of_live_workers() -> None:
     run = dataclasses.replace(run_spec("adpsgd", 1), failures=(Failure("w0", 30.0),), horizon=Horizon(40.0, 2.0, 0.8))
     latest = LatestReplicas(run)
-    assert latest.at(2.0, 0) is None
+    assert latest.capture(2.0, 0) is None
     for time, node, version in ((1.0, "w1", 1), (1.5, "w0", 1), (1.9, "w1", 2)):
         latest.add(Snapshot(node, time, version, 0, np.full(3, version, np.float32), replica=True))
-    captured = latest.at(2.0, 64)
+    captured = latest.capture(2.0, 64)
     assert captured is not None and (captured.nodes, captured.versions, captured.samples) == (("w0", "w1"), (1, 2), 64)
-    assert captured.models.tolist() == [[1, 1, 1], [2, 2, 2]] and not captured.each
-    later = latest.at(30.0, 64)
+    assert captured.models.tolist() == [[1, 1, 1], [2, 2, 2]] and not captured.per_worker
+    later = latest.capture(30.0, 64)
     assert later is not None and later.nodes == ("w1",)
 
 

@@ -15,12 +15,12 @@ from typing import Any
 import numpy as np
 import pytest
 
-from testbed.compute.service import ComputeService, ServiceDied, ServiceHandles
-from testbed.compute.shared_memory import PAGE, Job, Slot, Slots, Status
+from testbed.compute.service import ComputeService, ComputeServiceError, ServiceHandles
+from testbed.compute.shared_memory import PAGE_SIZE, Job, Slot, SlotLayout, Status
 from testbed.network.model import Network, Tcp
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
-from testbed.workload.layout import dimension
+from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
 
 WORKLOAD = Workload("digits", "softmax", batch=8, lr=0.1)
@@ -28,7 +28,7 @@ RUN = RunSpec(
     "test", AlgorithmChoice("ssgd", "ssgd"), 3, Network("none", (), (), ("w1", "w2")), Tcp(), WORKLOAD,
     Compute(0.01), Horizon(1, 1, 0.5),
 )  # fmt: skip
-SLOTS = Slots(2, dimension("softmax", "digits"), remembers=False)
+SLOTS = SlotLayout(2, count_parameters("softmax", "digits"), stateful=False)
 
 
 class FakeKernel:
@@ -47,16 +47,16 @@ class FakeKernel:
         slot.floats[Slot.LR] = WORKLOAD.lr
         for field, value in fields.items():
             slot.integers[getattr(Slot, field)] = value
-        os.write(self._handles.ring, struct.pack("I", index))
+        os.write(self._handles.request_fd, struct.pack("I", index))
         with selectors.DefaultSelector() as selector:
-            selector.register(self._handles.answer, selectors.EVENT_READ)
+            selector.register(self._handles.response_fd, selectors.EVENT_READ)
             assert selector.select(20), "no response from the compute service"
-        assert os.read(self._handles.answer, 4) == struct.pack("I", index)
+        assert os.read(self._handles.response_fd, 4) == struct.pack("I", index)
         return slot
 
     def close(self) -> None:
-        os.close(self._handles.ring)
-        os.close(self._handles.answer)
+        os.close(self._handles.request_fd)
+        os.close(self._handles.response_fd)
 
 
 @pytest.fixture(scope="module")
@@ -85,22 +85,22 @@ def collect_messages(service: ComputeService, timeout: float = 20, num_finished:
 def test_job_results_match_objective(kernel: FakeKernel) -> None:
     objective = Objective(WORKLOAD, workers=2, seed=3)
     first = kernel.run_job(0, Job.INITIAL, RANK=1)
-    assert first.made.tobytes() == objective.initial.tobytes()
+    assert first.output.tobytes() == objective.initial.tobytes()
     assert first.integers[Slot.SAMPLES] == 719
-    kernel.slots[0].given[:] = objective.initial
-    kernel.slots[0].integers[Slot.FIRST] = 32
+    kernel.slots[0].input[:] = objective.initial
+    kernel.slots[0].integers[Slot.OFFSET] = 32
     gradient = kernel.run_job(0, Job.GRADIENT, RANK=1, BATCH=8)
     expected, loss = objective.gradient(objective.initial, 1, 32)
-    assert gradient.made.tobytes() == expected.tobytes()
+    assert gradient.output.tobytes() == expected.tobytes()
     assert gradient.floats[Slot.LOSS] == loss
-    kernel.slots[2].given[:] = objective.initial
+    kernel.slots[2].input[:] = objective.initial
     trained = kernel.run_job(2, Job.TRAIN, RANK=0, STEPS=3, BATCH=8, RESET=1)
-    assert trained.made.tobytes() == objective.train(objective.initial, 0, 0, 3)[0].tobytes()
+    assert trained.output.tobytes() == objective.train(objective.initial, 0, 0, 3)[0].tobytes()
 
 
 def test_reports_evaluation_and_completion(service: ComputeService, kernel: FakeKernel) -> None:
     slot = kernel.slots[1]
-    slot.given[:] = 0  # uniform predictions: the loss is ln 10 and argmax is class 0
+    slot.input[:] = 0  # uniform predictions: the loss is ln 10 and argmax is class 0
     slot.text, slot.floats[Slot.TIME] = "server", 12.5
     kernel.run_job(1, Job.SNAPSHOT, VERSION=7, SAMPLES=56)
     kernel.close()
@@ -115,16 +115,16 @@ def test_reports_evaluation_and_completion(service: ComputeService, kernel: Fake
 
 @pytest.mark.parametrize("kind", [Job.GRADIENT, Job.SNAPSHOT])
 def test_non_finite_model_fails_job(kernel: FakeKernel, kind: Job) -> None:
-    kernel.slots[0].given[:] = np.nan
+    kernel.slots[0].input[:] = np.nan
     slot = kernel.run_job(0, kind, RANK=0)
     assert slot.integers[Slot.STATUS] == Status.FAILED
     assert "failed" in slot.text and ("nan" in slot.text or "not finite" in slot.text)
-    kernel.slots[0].given[:] = 0
+    kernel.slots[0].input[:] = 0
     assert kernel.run_job(0, Job.GRADIENT, RANK=0).integers[Slot.STATUS] == Status.OK
 
 
 def test_invalid_rank_fails_job(kernel: FakeKernel) -> None:
-    kernel.slots[0].given[:] = 0
+    kernel.slots[0].input[:] = 0
     slot = kernel.run_job(0, Job.GRADIENT, RANK=9)
     assert slot.integers[Slot.STATUS] == Status.FAILED
     assert "gradient failed" in slot.text
@@ -134,10 +134,10 @@ def test_reports_killed_process() -> None:
     with ComputeService(2) as service:
         first, second = (service.receive(sock)["pid"] for sock in service.sockets)
         os.kill(second, signal.SIGKILL)
-        with pytest.raises(ServiceDied, match=f"compute process {second} terminated"):
+        with pytest.raises(ComputeServiceError, match=f"compute process {second} terminated"):
             service.receive(service.sockets[1])
         os.kill(first, signal.SIGKILL)
-        with pytest.raises(ServiceDied, match=f"compute process {first} terminated with signal 9"):
+        with pytest.raises(ComputeServiceError, match=f"compute process {first} terminated with signal 9"):
             service.receive(service.sockets[0])
 
 
@@ -145,11 +145,11 @@ def test_reports_killed_process() -> None:
 @pytest.mark.parametrize("size", [1, 1023, 1024, 1025])
 def test_slots_are_disjoint_and_page_aligned(tmp_path: Path, size: int, stateful: bool) -> None:
     """Job slots have an input and an output, snapshot slots only an input, and the observer slot neither."""
-    layout = Slots(2, size, stateful)
+    layout = SlotLayout(2, size, stateful)
     with (tmp_path / "slots").open("w+b") as file:
         file.truncate(layout.size)
         slots = layout.map(file.fileno())
-    vectors = [(slot.given, slot.made, slot.moments) for slot in slots]
+    vectors = [(slot.input, slot.output, slot.moments) for slot in slots]
     moments = 2 * size * stateful
     assert [tuple(map(len, arrays)) for arrays in vectors] == [(size, size, moments), (size, 0, 0)] * 2 + [(0, 0, 0)]
     for index, slot in enumerate(slots):
@@ -160,7 +160,7 @@ def test_slots_are_disjoint_and_page_aligned(tmp_path: Path, size: int, stateful
     for index, slot in enumerate(slots):
         assert all((vector == 10 * index + position).all() for position, vector in enumerate(vectors[index]))
         assert slot.text == f"slot {index}" and (slot.integers == index).all()
-        assert layout.offset(index) % PAGE == 0
+        assert layout.get_offset(index) % PAGE_SIZE == 0
 
 
 def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: Path) -> None:
@@ -179,7 +179,7 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
         for name, run in (("broken", broken), ("healthy", RUN))
     }
     for kernel in kernels.values():
-        kernel.slots[1].given[:] = 0
+        kernel.slots[1].input[:] = 0
         assert kernel.run_job(1, Job.SNAPSHOT).integers[Slot.STATUS] == Status.OK
         kernel.close()
     messages = collect_messages(service, num_finished=4)

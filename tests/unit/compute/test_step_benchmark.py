@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from testbed.cli import app
 from testbed.compute.step_benchmark import MeasuredStep, measure_steps
-from testbed.compute.step_profile import StepProfile, path_fault, sizes_around
+from testbed.compute.step_profile import StepProfile, check_profile_path, choose_batch_sizes
 from testbed.compute.throughput_benchmark import measure_throughputs
 from testbed.errors import UserError
 from testbed.spec.expand import expand
@@ -19,25 +19,25 @@ from tests.support.small_experiment import FILE, load
 def test_larger_batch_takes_longer() -> None:
     small, large = measure_steps("mlp", "digits", (8, 4096), seconds=0.2).values()
     assert 0 < small.low <= small.median <= small.high
-    assert small.steps >= 10 and 0 < small.share <= 1
+    assert small.steps >= 10 and 0 < small.utilisation <= 1
     assert large.median > 2 * small.median
 
 
 def test_report_contains_valid_compute_section(tmp_path: Path) -> None:
     idle = MeasuredStep(0.00123456, 0.0012, 0.0020001, 2000, 0.99)
-    summary, line = idle.report("mlp", "digits", 32)
+    summary, line = idle.format_report("mlp", "digits", 32)
     assert summary == (
         "mlp on digits, batch 32: 1.23 ms per step on one CPU thread (median of 2000; 90% between 1.2 ms and 2 ms)"
     )
     assert load(tmp_path, FILE.replace("compute: {step: 40 ms}", line)).compute.step == 0.00123
     busy = MeasuredStep(0.00123456, 0.0012, 0.0020001, 2000, 0.5)
-    assert busy.report("mlp", "digits", 32)[1].startswith("The machine was busy")
+    assert busy.format_report("mlp", "digits", 32)[1].startswith("The machine was busy")
 
 
 def test_profile_round_trip(tmp_path: Path) -> None:
     """200 us + 10 us per sample gives 0.52 ms at batch size 32."""
-    steps = {size: MeasuredStep(2e-4 + 1e-5 * size, 1e-4, 1e-2, 100, 1.0) for size in sizes_around(64)}
-    assert list(steps) == [16, 64, 256] and sizes_around(1) == [1, 4, 16]
+    steps = {size: MeasuredStep(2e-4 + 1e-5 * size, 1e-4, 1e-2, 100, 1.0) for size in choose_batch_sizes(64)}
+    assert list(steps) == [16, 64, 256] and choose_batch_sizes(1) == [1, 4, 16]
     summary = StepProfile("mlp", "digits", steps).write(tmp_path / "laptop.yaml")
     assert summary[0] == "batch sizes 16, 64, 256: 200 us + 10 us x batch, maximum error 0.0%"
     (run,) = expand(load(tmp_path, FILE.replace("step: 40 ms", "step: ./laptop.yaml")))
@@ -57,10 +57,10 @@ def test_profile_throughputs_apply_unless_overridden(tmp_path: Path) -> None:
 def test_rejects_invalid_profile_path(tmp_path: Path) -> None:
     existing = tmp_path / "existing.yaml"
     existing.write_text("content")
-    assert "already exists; remove it" in path_fault(existing)
-    assert "use laptop.txt.yaml" in path_fault(Path("laptop.txt"))
-    assert "is not a writable directory" in path_fault(tmp_path / "none" / "a.yaml")
-    assert path_fault(tmp_path / "new.yaml") == ""
+    assert "already exists; remove it" in check_profile_path(existing)
+    assert "use laptop.txt.yaml" in check_profile_path(Path("laptop.txt"))
+    assert "is not a writable directory" in check_profile_path(tmp_path / "none" / "a.yaml")
+    assert check_profile_path(tmp_path / "new.yaml") == ""
 
 
 @pytest.mark.parametrize(

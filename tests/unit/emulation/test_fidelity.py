@@ -8,11 +8,11 @@ import pytest
 
 from testbed.emulation import probe
 from testbed.emulation.fidelity import ProbeSettings, measure
-from testbed.emulation.probe import Goodput, RoundTrip, bottleneck_pairs, disagreements, listed
+from testbed.emulation.probe import Goodput, RoundTrip, find_mismatches, format_mismatches, select_bottleneck_pairs
 from testbed.engines.emulated.byte_accounting import reconcile
-from testbed.engines.emulated.port_monitor import Utilisation
+from testbed.engines.emulated.port_monitor import UtilisationMeter
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.network.presets import UNSHAPED, mesh
 from testbed.spec.run import Fidelity
 from tests.support.result_factory import run_spec
@@ -20,34 +20,37 @@ from tests.support.result_factory import run_spec
 
 def test_bottleneck_sampling_is_seeded() -> None:
     link = Channel(10e6, 0.01)
-    net_plan = plan(mesh(6, UNSHAPED, (link, link)), Tcp())
-    all_pairs = bottleneck_pairs(net_plan)
+    net_plan = plan_network(mesh(6, UNSHAPED, (link, link)), Tcp())
+    all_pairs = select_bottleneck_pairs(net_plan)
     assert len({entry.bottleneck for entry in all_pairs}) == 30
-    first, repeated, other = (bottleneck_pairs(net_plan, 7, seed) for seed in (1, 1, 2))
+    first, repeated, other = (select_bottleneck_pairs(net_plan, 7, seed) for seed in (1, 1, 2))
     assert len(first) == 7 and first == repeated != other and set(first) | set(other) <= set(all_pairs)
-    assert bottleneck_pairs(net_plan, 30, 1) == all_pairs and bottleneck_pairs(net_plan, 0, 1) == ()
+    assert select_bottleneck_pairs(net_plan, 30, 1) == all_pairs and select_bottleneck_pairs(net_plan, 0, 1) == ()
 
 
 def test_formats_mismatches_as_table() -> None:
     rtts = (RoundTrip("w1", "w2", 0.040, 0.0402, 0.0, 1), RoundTrip("w1", "server", 0.040, None, 0.0, 1))
     flows = (Goodput("w2", "w1", "b>a", 10e6, 9.5e6, 1),)
-    mismatches = disagreements(rtts, flows)
-    assert listed(mismatches).splitlines() == [
+    mismatches = find_mismatches(rtts, flows)
+    assert format_mismatches(mismatches).splitlines() == [
         "from  to      metric            measured      expected",
         "w1    w2      RTT               40.200 ms     40.000 ms",
         "w1    server  RTT               no reply      40.000 ms",
         "w2    w1      goodput over b>a  9.500 Mbit/s  10.000 Mbit/s",
     ]
     assert str(mismatches[0]) == "w1 to w2: RTT 40.200 ms, expected 40.000 ms"
-    assert len(disagreements(rtts, flows, Fidelity(round_trip=1e-3, goodput=0.1))) == 1
+    assert len(find_mismatches(rtts, flows, Fidelity(round_trip=1e-3, goodput=0.1))) == 1
 
 
 def test_retries_rtt_outside_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
     rtts = iter((0.0415, 0.0402, 1.0))
     monkeypatch.setattr(
-        probe, probe.round_trips.__name__, lambda *_, **__: (RoundTrip("w1", "w2", 0.040, next(rtts), 0.0, 9),)
+        probe, probe.measure_rtts.__name__, lambda *_, **__: (RoundTrip("w1", "w2", 0.040, next(rtts), 0.0, 9),)
     )
-    network, tolerance = plan(mesh(2, UNSHAPED, (Channel(), Channel())), Tcp()), Fidelity(round_trip=1e-3, flows=0)
+    network, tolerance = (
+        plan_network(mesh(2, UNSHAPED, (Channel(), Channel())), Tcp()),
+        Fidelity(round_trip=1e-3, flows=0),
+    )
     record, mismatches = measure(None, network, tolerance, 1, settings=ProbeSettings(attempts=3))
     assert record["round_trips"][0]["measured"] == 0.0402 and mismatches == []
 
@@ -56,10 +59,10 @@ def test_skips_goodput_if_bdp_exceeds_memory() -> None:
     """The bandwidth-delay product of 25 Gbit/s and 200 ms is 625 MB."""
     channel = Channel(25e9, 0.1)
     sites = (Site("a", ("w1",)), Site("b", ("w2",)))
-    net_plan = plan(Network("fat", sites, (Link("a", "b", channel, channel),), ("w1", "w2")), Tcp())
-    flow = probe.goodput(None, net_plan, "w1", "w2")
+    net_plan = plan_network(Network("fat", sites, (Link("a", "b", channel, channel),), ("w1", "w2")), Tcp())
+    flow = probe.measure_goodput(None, net_plan, "w1", "w2")
     assert (flow.expected, flow.measured, flow.bytes) == (25e9 * 1448 / 1514, None, 0)
-    assert disagreements((), (flow,)) == []
+    assert find_mismatches((), (flow,)) == []
 
 
 def test_port_bytes_equal_tcp_bytes_plus_headers() -> None:
@@ -93,12 +96,12 @@ def test_port_bytes_equal_tcp_bytes_plus_headers() -> None:
 
 def test_utilisation_accounts_for_rate_changes() -> None:
     """With 8 Mbit/s for 0.5 s and 2 Mbit/s afterwards, the first two seconds allow 625,000 and 250,000 bytes."""
-    port = Utilisation(8e6)
-    assert port.used(0.0, 0) is None
-    port.change(0.5, 2e6)
-    assert port.used(1.0, 312_500) == pytest.approx(0.5)
-    assert port.used(2.0, 312_500 + 250_000) == pytest.approx(1.0)
-    assert Utilisation(None).used(1.0, 5) is None
+    port = UtilisationMeter(8e6)
+    assert port.sample(0.0, 0) is None
+    port.set_rate(0.5, 2e6)
+    assert port.sample(1.0, 312_500) == pytest.approx(0.5)
+    assert port.sample(2.0, 312_500 + 250_000) == pytest.approx(1.0)
+    assert UtilisationMeter(None).sample(1.0, 5) is None
 
 
 def test_buffers_cover_delay_increase_on_static_route() -> None:
@@ -106,5 +109,5 @@ def test_buffers_cover_delay_increase_on_static_route() -> None:
     link, slow = Channel(100e6, 0.010), Channel(100e6, 0.200)
     network = mesh(3, UNSHAPED, (link, link))
     slow_link = replace(network.links[0], forward=slow, backward=slow)
-    settings = {entry.key: entry.value for entry in plan(network, Tcp(), [Change(1.0, slow_link)]).sysctls}
+    settings = {entry.key: entry.value for entry in plan_network(network, Tcp(), [Change(1.0, slow_link)]).sysctls}
     assert settings["net/ipv4/tcp_wmem"].split()[-1] == str(4 * 5_000_000)

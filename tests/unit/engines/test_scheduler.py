@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from testbed.compute.service import ServiceDied
+from testbed.compute.service import ComputeServiceError
 from testbed.engines.scheduler import ProgressCallback, RunHandle, schedule_runs
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.support.result_factory import run_spec
 
-ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ServiceDied("killed"), "ctrl_c": KeyboardInterrupt()}
+ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ComputeServiceError("killed"), "ctrl_c": KeyboardInterrupt()}
 
 
 class FakeRun(RunHandle):

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.images.docker_export import handed_in
-from testbed.images.errors import ImageFault
-from testbed.images.image import unpacked
+from testbed.images.docker_export import import_image
+from testbed.images.errors import ImageError
+from testbed.images.image import prepare_image
 from tests.support.image_archive import layer, write_archive, write_oci
 
 LAYERS = [layer({"greeting": b"hello"})]
@@ -32,7 +32,7 @@ def write_dotted_archive(folder: Path) -> Path:
 
 
 def test_member_names_may_start_with_a_dot(tmp_path: Path) -> None:
-    assert (unpacked(str(write_dotted_archive(tmp_path))).root / "greeting").read_text() == "hello"
+    assert (prepare_image(str(write_dotted_archive(tmp_path))).root / "greeting").read_text() == "hello"
 
 
 @pytest.mark.parametrize("oci", [False, True])
@@ -41,8 +41,8 @@ def test_rejects_truncated_archive(oci: bool, tmp_path: Path) -> None:
     content = file.read_bytes().rstrip(b"\0")
     for size in range(0, len(content), 64):
         file.write_bytes(content[:size])
-        with pytest.raises(ImageFault, match=r"image\.tar .*docker save"):
-            unpacked(str(file))
+        with pytest.raises(ImageError, match=r"image\.tar .*docker save"):
+            prepare_image(str(file))
 
 
 class ContainerdStore(BaseHTTPRequestHandler):
@@ -78,10 +78,10 @@ def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
 
 
 def test_import_returns_daemon_image_id(store: HTTPServer, tmp_path: Path) -> None:
-    assert handed_in(str(write_archive(tmp_path / "image.tar", LAYERS))) == store.digest
+    assert import_image(str(write_archive(tmp_path / "image.tar", LAYERS))) == store.digest
 
 
 def test_oci_archive_is_loaded_once(store: HTTPServer, tmp_path: Path) -> None:
     file = str(write_dotted_archive(tmp_path))
     store.digest = json.loads((tmp_path / "layout/index.json").read_text())["manifests"][0]["digest"]
-    assert (handed_in(file), handed_in(file), store.loads) == (store.digest, store.digest, 1)
+    assert (import_image(file), import_image(file), store.loads) == (store.digest, store.digest, 1)

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.host.cleanup import leftovers
+from testbed.engines.host.cleanup import find_orphans
 from testbed.images.cache import GZIP
-from testbed.images.errors import ImageFault
-from testbed.images.image import Image, unpacked
+from testbed.images.errors import ImageError
+from testbed.images.image import Image, prepare_image
 from testbed.images.symlinks import which
 from tests.support.image_archive import layer, write_archive, write_oci
 
@@ -46,17 +46,17 @@ def test_applies_layers_and_whiteouts(tmp_path: Path, cache: Path) -> None:
     expected = {
         "bin": "usr/bin", "sbin": "/usr/bin", "usr/bin/sh": "new", "usr/bin/ls": "ls", "etc/conf/c": "c",
     }  # fmt: skip
-    image = unpacked(str(write_archive(tmp_path / "image.tar", [BASE, CHANGES], ["LANG=C", "A=b=c"])))
+    image = prepare_image(str(write_archive(tmp_path / "image.tar", [BASE, CHANGES], ["LANG=C", "A=b=c"])))
     assert read_files(image) == expected
     assert image.environment["A"] == "b=c" and image.environment["PATH"].endswith(":/sbin:/bin")
     assert int((image.root / "usr/bin/sh").stat().st_mtime) == 1_600_000_000
     # An OCI layout with the same layers hits the cache.
-    assert unpacked(str(write_oci(tmp_path / "image", [BASE, CHANGES]))).root == image.root
+    assert prepare_image(str(write_oci(tmp_path / "image", [BASE, CHANGES]))).root == image.root
     assert [path.name for path in cache.iterdir() if path.is_dir()] == [image.root.name]
 
 
 def test_which_resolves_within_rootfs(tmp_path: Path) -> None:
-    root = str(unpacked(str(write_oci(tmp_path / "image", [BASE]))).root)
+    root = str(prepare_image(str(write_oci(tmp_path / "image", [BASE]))).root)
     assert which(root, "ls", "/none:/sbin") == "/sbin/ls"
     assert which(root, "/bin/ls", "") == "/bin/ls"
     assert which(root, "true", "/none:/sbin") is None
@@ -79,7 +79,7 @@ def test_extraction_is_confined_to_rootfs(tmp_path: Path, cache: Path) -> None:
             entry = tarfile.TarInfo(name)
             entry.type, entry.linkname = kind, target
             archive.addfile(entry)
-    image = unpacked(str(write_archive(tmp_path / "image.tar", [blob.getvalue()])))
+    image = prepare_image(str(write_archive(tmp_path / "image.tar", [blob.getvalue()])))
     assert [(path.name, path.read_text()) for path in outside.iterdir()] == [("existing", "unchanged")]
     inside = str(outside).lstrip("/")
     assert read_files(image) == {
@@ -90,8 +90,8 @@ def test_extraction_is_confined_to_rootfs(tmp_path: Path, cache: Path) -> None:
 
 def test_rejects_invalid_images(tmp_path: Path, cache: Path) -> None:
     def get_error(source: Path) -> str:
-        with pytest.raises(ImageFault) as exc_info:
-            unpacked(str(source))
+        with pytest.raises(ImageError) as exc_info:
+            prepare_image(str(source))
         return str(exc_info.value).replace(f"{tmp_path}/", "")
 
     (tmp_path / "text.tar").write_text("no archive")
@@ -109,15 +109,15 @@ def test_rejects_invalid_images(tmp_path: Path, cache: Path) -> None:
         assert get_error(image).startswith("cannot unpack image to ")
         assert not [path for path in cache.iterdir() if path.is_dir()]
     blob.write_bytes(original)
-    assert unpacked(str(image)).root.is_dir()
+    assert prepare_image(str(image)).root.is_dir()
 
 
 def test_finds_orphaned_staging_directory(tmp_path: Path, cache: Path) -> None:
-    image = unpacked(str(write_oci(tmp_path / "image", [BASE])))
+    image = prepare_image(str(write_oci(tmp_path / "image", [BASE])))
     staging = image.root.rename(image.root.with_suffix(".part"))
-    assert f"directory {staging}" in [orphan.what for orphan in leftovers()]
+    assert f"directory {staging}" in [orphan.description for orphan in find_orphans()]
     with open(staging.with_suffix(".lock")) as lock:  # simulates an unpack in progress
         fcntl.flock(lock, fcntl.LOCK_EX)
-        assert f"directory {staging}" not in [orphan.what for orphan in leftovers()]
-    next(orphan for orphan in leftovers() if orphan.what == f"directory {staging}").remove()
+        assert f"directory {staging}" not in [orphan.description for orphan in find_orphans()]
+    next(orphan for orphan in find_orphans() if orphan.description == f"directory {staging}").remove()
     assert not staging.exists()

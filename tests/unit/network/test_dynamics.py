@@ -10,13 +10,13 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from testbed.network.dynamics import bursts, daily, wandering
-from testbed.network.link_state import Effect, timeline, with_peak_links
+from testbed.network.dynamics import expand_diurnal, expand_loss_bursts, expand_moving_slowdown
+from testbed.network.link_state import Effect, build_timeline, with_peak_links
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.network.presets import star
-from testbed.spec.network.topology import topology
-from testbed.spec.parsing.diagnostics import faults_of
+from testbed.spec.network.topology import parse_topology
+from testbed.spec.parsing.diagnostics import to_diagnostics
 from tests.support.result_factory import changes
 
 FOREVER = math.inf
@@ -33,13 +33,13 @@ def list_rates(changes: tuple[Change, ...]) -> list[tuple[float, str, float | No
 
 def test_expiring_effect_reverts_only_its_change() -> None:
     slow, slower = Effect(10, 40, "a", "b", slow=2), Effect(20, 30, "b", "a", slow=5)
-    assert list_rates(timeline(NETWORK, [slower, slow], 100)) == [
+    assert list_rates(build_timeline(NETWORK, [slower, slow], 100)) == [
         (10, "a", 5e6, 10e6), (20, "a", 1e6, 2e6), (30, "a", 5e6, 10e6), (40, "a", 10e6, 20e6),
     ]  # fmt: skip
 
 
 def test_effect_overrides_only_given_fields() -> None:
-    (change,) = timeline(NETWORK, [Effect(5, FOREVER, "b", "c", delay=0.2, loss=0.01)], 100)
+    (change,) = build_timeline(NETWORK, [Effect(5, FOREVER, "b", "c", delay=0.2, loss=0.01)], 100)
     assert change == Change(5, Link("b", "c", Channel(8e6, 0.2, loss=0.01), Channel(8e6, 0.2, loss=0.01)))
     # An absolute rate overrides earlier slowdowns, and later slowdowns apply on top of it.
     effects = [
@@ -47,7 +47,7 @@ def test_effect_overrides_only_given_fields() -> None:
         Effect(2, FOREVER, "a", "b", rate=6e6),
         Effect(3, FOREVER, "a", "b", slow=3),
     ]
-    assert [rate for _, _, rate, _ in list_rates(timeline(NETWORK, effects, 100))] == [2.5e6, 6e6, 2e6]
+    assert [rate for _, _, rate, _ in list_rates(build_timeline(NETWORK, effects, 100))] == [2.5e6, 6e6, 2e6]
 
 
 def test_link_down_takes_precedence_and_traces_apply_first() -> None:
@@ -56,9 +56,12 @@ def test_link_down_takes_precedence_and_traces_apply_first() -> None:
         Effect(10, 12, "a", "b", loss=0.2),
         Effect(20, FOREVER, "a", "b", loss=0.01),
     ]
-    assert [(change.time, change.link.forward.loss) for change in timeline(NETWORK, cut, 100)] == [(5, 1), (55, 0.01)]
+    assert [(change.time, change.link.forward.loss) for change in build_timeline(NETWORK, cut, 100)] == [
+        (5, 1),
+        (55, 0.01),
+    ]
     steps = [Effect(start, start + 10, "b", "c", rate=rate, order=0) for start, rate in ((0, 8e6), (10, 4e6))]
-    slowed = timeline(NETWORK, [*steps, Effect(5, 15, "b", "c", slow=2)], 100)
+    slowed = build_timeline(NETWORK, [*steps, Effect(5, 15, "b", "c", slow=2)], 100)
     assert [(time, rate) for time, _, rate, _ in list_rates(slowed)] == [(5, 4e6), (10, 2e6), (15, 4e6), (20, 8e6)]
 
 
@@ -68,8 +71,8 @@ def test_timeline_is_sorted_and_truncated() -> None:
         Effect(10, FOREVER, "b", "c", slow=2),
         Effect(99, FOREVER, "a", "b", slow=9),
     ]
-    assert [time for time, *_ in list_rates(timeline(NETWORK, effects, 60))] == [10, 50]
-    assert timeline(NETWORK, [Effect(10, 20, "a", "b", slow=1.0)], 60) == ()
+    assert [time for time, *_ in list_rates(build_timeline(NETWORK, effects, 60))] == [10, 50]
+    assert build_timeline(NETWORK, [Effect(10, 20, "a", "b", slow=1.0)], 60) == ()
 
 
 STAR_NETWORK = star([(Channel(1e6, 0.01), Channel(1e6, 0.01))] * 8)
@@ -77,7 +80,7 @@ SITE_PAIRS = [(link.a, link.b) for link in STAR_NETWORK.links]
 
 
 def test_moving_slowdown_never_repeats_link() -> None:
-    effects = wandering(
+    effects = expand_moving_slowdown(
         SITE_PAIRS, np.random.default_rng(1), 300.0 * 2000, start=0.0, period=300.0, least=2.0, most=100.0
     )
     assert len(effects) == 2000
@@ -86,17 +89,19 @@ def test_moving_slowdown_never_repeats_link() -> None:
     # Uniform from 2 to 100: mean 51, standard error 98 / sqrt(12 * 2000).
     assert 2 <= min(slow) < 4 < 98 < max(slow) <= 100 and np.mean(slow) == pytest.approx(51, abs=4 * 0.63)
     assert {effect.a for effect in effects} == {f"site{i}" for i in range(1, 9)}
-    result = timeline(STAR_NETWORK, effects, 1000.0)
+    result = build_timeline(STAR_NETWORK, effects, 1000.0)
     assert [item.time for item in result] == [0, 300, 300, 600, 600, 900, 900]
 
 
 def test_moving_slowdown_on_single_link_has_no_gaps() -> None:
-    effects = wandering(SITE_PAIRS[:1], np.random.default_rng(1), 50.0, start=0.1, period=0.7, least=10.0, most=10.0)
+    effects = expand_moving_slowdown(
+        SITE_PAIRS[:1], np.random.default_rng(1), 50.0, start=0.1, period=0.7, least=10.0, most=10.0
+    )
     assert [effect.end for effect in effects[:-1]] == [effect.start for effect in effects[1:]]
 
 
 def test_burst_frequency_and_duration() -> None:
-    effects = bursts(SITE_PAIRS[:1], np.random.default_rng(1), 1e6, every=50.0, last=5.0, loss=0.2)
+    effects = expand_loss_bursts(SITE_PAIRS[:1], np.random.default_rng(1), 1e6, every=50.0, last=5.0, loss=0.2)
     lengths = np.array([effect.end - effect.start for effect in effects])
     # About 20,000 exponential durations, so the standard error is mean / sqrt(20,000).
     assert len(effects) == pytest.approx(20_000, rel=0.03)
@@ -105,7 +110,9 @@ def test_burst_frequency_and_duration() -> None:
 
 
 def test_diurnal_minimum_is_at_half_period() -> None:
-    result = timeline(STAR_NETWORK, daily(SITE_PAIRS[:1], np.random.default_rng(1), 48.0, day=24.0, slow=4.0), 48.0)
+    result = build_timeline(
+        STAR_NETWORK, expand_diurnal(SITE_PAIRS[:1], np.random.default_rng(1), 48.0, day=24.0, slow=4.0), 48.0
+    )
     rates = {change.time: change.link.forward.rate for change in result}
     assert len(rates) == len(result) == 47  # one change per hour, except for the first
     assert [rates[12.0], rates[36.0], min(rates.values())] == pytest.approx([1e6 / 4] * 3)
@@ -120,9 +127,9 @@ def test_plan_accounts_for_later_changes() -> None:
     (first, second) = with_peak_links(NETWORK, [Change(1, long), Change(2, fast)]).links
     assert (first.forward, first.backward) == (Channel(9e8, 0.5), Channel(9e8, 0.5))
     assert second == NETWORK.links[1]
-    assert plan(NETWORK, Tcp()).segments == 10
+    assert plan_network(NETWORK, Tcp()).segments == 10
     lossy = Link("a", "b", Channel(1e6, 0.5, loss=0.1), Channel(1e6, 0.5))
-    assert plan(NETWORK, Tcp(), [Change(1, lossy)]).segments == 1
+    assert plan_network(NETWORK, Tcp(), [Change(1, lossy)]).segments == 1
 
 
 STAR = {"preset": "star", "workers": 2, "links": {"rate": "8 Mbit/s", "delay": "5 ms"}}
@@ -133,7 +140,7 @@ def test_parses_events_and_seeds_expansion() -> None:
         {"at": "1 min", "between": ["hub", "site2"], "slow": 4, "lasts": "30 s"},
         {"at": "70 s", "between": ["site1", "hub"], "rate": "1 Mbit/s", "loss": "1 %"},
     ]
-    result = changes(topology({**STAR, "events": events}, ()), 1, 120.0)
+    result = changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     lossy = Channel(1e6, 0.005, loss=0.01)
     slow, normal = Channel(2e6, 0.005), Channel(8e6, 0.005)
     assert result == (
@@ -141,7 +148,7 @@ def test_parses_events_and_seeds_expansion() -> None:
         Change(70, Link("site1", "hub", lossy, lossy)),
         Change(90, Link("site2", "hub", normal, normal)),
     )
-    result = topology({**STAR, "events": [{"every": "5 s", "slow": [2, 100], "after": "3 s"}]}, ())
+    result = parse_topology({**STAR, "events": [{"every": "5 s", "slow": [2, 100], "after": "3 s"}]}, ())
     assert changes(result, 1, 120.0) == changes(result, 1, 120.0) != changes(result, 2, 120.0)
     assert changes(result, 1, 120.0)[0].time == 3
 
@@ -149,7 +156,7 @@ def test_parses_events_and_seeds_expansion() -> None:
 def test_site_outage_and_link_flapping() -> None:
     events = [{"at": "10 s", "site": "hub", "cut": True, "lasts": "5 s"},
                {"at": "20 s", "between": ["site1", "hub"], "flap": "2 s", "lasts": "7 s"}]  # fmt: skip
-    result = changes(topology({**STAR, "events": events}, ()), 1, 120.0)
+    result = changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     losses = [(change.time, change.link.a, change.link.forward.loss, change.link.backward.loss) for change in result]
     assert losses == [
         (10, "site1", 1, 1), (10, "site2", 1, 1), (15, "site1", 0, 0), (15, "site2", 0, 0),
@@ -161,7 +168,7 @@ def replay_trace(folder: Path, trace: str, horizon: float) -> tuple[Change, ...]
     """Return the changes that a trace causes on an 8 Mbit/s link."""
     (folder / "lte.csv").write_text(trace)
     events = [{"trace": str(folder / "lte.csv"), "between": ["site1", "hub"]}]
-    return changes(topology({**STAR, "events": events}, ()), 1, horizon)
+    return changes(parse_topology({**STAR, "events": events}, ()), 1, horizon)
 
 
 def test_trace_loops(tmp_path: Path) -> None:
@@ -222,5 +229,7 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
 )  # fmt: skip
 def test_rejects_invalid_events(events: object, message: str) -> None:
     with pytest.raises(ValidationError) as exc_info:
-        topology({**STAR, "events": events}, ())
-    assert [str(error) for error in faults_of(exc_info.value, "x.yaml", lambda path: 1)] == [f"x.yaml:1: {message}"]
+        parse_topology({**STAR, "events": events}, ())
+    assert [str(error) for error in to_diagnostics(exc_info.value, "x.yaml", lambda path: 1)] == [
+        f"x.yaml:1: {message}"
+    ]

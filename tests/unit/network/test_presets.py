@@ -6,7 +6,7 @@ import pytest
 
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.network.presets import UNSHAPED, mesh, ring, star, two_racks
-from testbed.network.routes import bottleneck, round_trip, site_paths
+from testbed.network.routes import compute_rtt, find_site_paths, get_bottleneck_rate
 
 UP, DOWN = Channel(rate=10e6, delay=0.02), Channel(rate=50e6, delay=0.03)
 LAN = Channel(rate=1e9, delay=0.001)
@@ -19,17 +19,17 @@ def test_star_layout() -> None:
     assert network.get_site("server").name == "hub"
     assert len(network.sites) == 4 and len(network.links) == 3
     assert all(network.get_site(worker).hosts == (worker,) for worker in network.workers)
-    assert bottleneck(network, "w2", "server") == UP.rate
-    assert bottleneck(network, "server", "w2") == DOWN.rate
-    assert round_trip(network, "w2", "server") == pytest.approx(0.02 + 0.03 + 4 * 0.001)
-    assert site_paths(network)["site1"]["site3"] == ["site1", "hub", "site3"]
+    assert get_bottleneck_rate(network, "w2", "server") == UP.rate
+    assert get_bottleneck_rate(network, "server", "w2") == DOWN.rate
+    assert compute_rtt(network, "w2", "server") == pytest.approx(0.02 + 0.03 + 4 * 0.001)
+    assert find_site_paths(network)["site1"]["site3"] == ["site1", "hub", "site3"]
 
 
 def test_star_preserves_link_order() -> None:
     fast, slow = Channel(rate=100e6, delay=0.01), Channel(rate=10e6, delay=0.1)
     network = star([(fast, fast), (slow, slow)])
-    assert bottleneck(network, "w1", "server") == 100e6
-    assert round_trip(network, "w2", "server") == pytest.approx(0.2)
+    assert get_bottleneck_rate(network, "w1", "server") == 100e6
+    assert compute_rtt(network, "w2", "server") == pytest.approx(0.2)
 
 
 @pytest.mark.parametrize(("workers", "num_a", "num_b"), [(8, 4, 4), (5, 3, 2), (2, 1, 1)])
@@ -39,8 +39,8 @@ def test_two_racks_split_workers(workers: int, num_a: int, num_b: int) -> None:
     assert a.hosts == ("server", *network.workers[:num_a])
     assert b.hosts == network.workers[num_a:] and len(b.hosts) == num_b
     assert network.links == (Link("rack-b", "rack-a", UP, DOWN),)
-    assert bottleneck(network, network.workers[-1], "server") == UP.rate
-    assert bottleneck(network, "w1", "server") == LAN.rate
+    assert get_bottleneck_rate(network, network.workers[-1], "server") == UP.rate
+    assert get_bottleneck_rate(network, "w1", "server") == LAN.rate
 
 
 def test_routing_policies() -> None:
@@ -48,11 +48,11 @@ def test_routing_policies() -> None:
     delays = {"ab": 0.010, "bc": 0.010, "ac": 0.100, "cd": 0.001, "bd": 0.030}
     links = tuple(Link(*pair, Channel(delay=delay), Channel(delay=delay)) for pair, delay in delays.items())
     network = Network("four", sites, links, ("h-a",))
-    assert site_paths(network)["a"]["c"] == ["a", "b", "c"]  # 20 ms versus 100 ms
-    assert site_paths(network)["a"]["d"] == ["a", "b", "c", "d"]  # 21 ms versus 40 ms
+    assert find_site_paths(network)["a"]["c"] == ["a", "b", "c"]  # 20 ms versus 100 ms
+    assert find_site_paths(network)["a"]["d"] == ["a", "b", "c", "d"]  # 21 ms versus 40 ms
     direct = dataclasses.replace(network, routes="fewest-links")
-    assert site_paths(direct)["a"]["c"] == ["a", "c"]
-    assert site_paths(direct)["a"]["d"] == ["a", "b", "d"]  # tie on hop count: 40 ms versus 101 ms
+    assert find_site_paths(direct)["a"]["c"] == ["a", "c"]
+    assert find_site_paths(direct)["a"]["d"] == ["a", "b", "d"]  # tie on hop count: 40 ms versus 101 ms
 
 
 def test_ring_and_mesh_layout() -> None:
@@ -67,5 +67,5 @@ def test_ring_and_mesh_layout() -> None:
         )
         assert {(link.forward, link.backward) for link in network.links} == {(up, down)}
     # In the ring, the forward path has two hops and the return path has three 10 ms hops. Mesh paths are direct.
-    assert round_trip(ring_net, "w1", "w3") == pytest.approx(2 * 0.01 + 3 * 0.01)
-    assert round_trip(mesh_net, "w1", "w3") == pytest.approx(0.03)
+    assert compute_rtt(ring_net, "w1", "w3") == pytest.approx(2 * 0.01 + 3 * 0.01)
+    assert compute_rtt(mesh_net, "w1", "w3") == pytest.approx(0.03)

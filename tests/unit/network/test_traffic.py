@@ -8,13 +8,13 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from testbed.network.traffic import Traffic, transfers
-from testbed.spec.network.topology import topology
-from testbed.spec.parsing.diagnostics import faults_of
+from testbed.network.traffic import Traffic, generate_transfers
+from testbed.spec.network.topology import parse_topology
+from testbed.spec.parsing.diagnostics import to_diagnostics
 
 
 def sample_transfers(traffic: Traffic, seconds: float) -> np.ndarray:
-    schedule = transfers(traffic, np.random.default_rng(1))
+    schedule = generate_transfers(traffic, np.random.default_rng(1))
     return np.array(list(takewhile(lambda transfer: transfer[0] < seconds, schedule)))
 
 
@@ -54,7 +54,7 @@ def test_parses_traffic() -> None:
         {"between": ["w2", "server"], "rate": "1 Mbit/s", "on": "5 s", "off": "20 s"},
         {"between": ["w3", "w1"], "rate": "5 Mbit/s", "size": "1 MB"},
     ]
-    assert topology({**STAR, "traffic": entries}, ()).traffic == (
+    assert parse_topology({**STAR, "traffic": entries}, ()).traffic == (
         Traffic("w1", "w2", 10e6), Traffic("w2", "server", 1e6, 5.0, 20.0), Traffic("w3", "w1", 5e6, size=1_000_000),
     )  # fmt: skip
 
@@ -73,5 +73,7 @@ def test_parses_traffic() -> None:
 )  # fmt: skip
 def test_rejects_invalid_traffic(sender: object, message: str) -> None:
     with pytest.raises(ValidationError) as exc_info:
-        topology({**STAR, "traffic": [sender]}, ())
-    assert [str(error) for error in faults_of(exc_info.value, "x", lambda path: 1)] == [f"x:1: traffic[0].{message}"]
+        parse_topology({**STAR, "traffic": [sender]}, ())
+    assert [str(error) for error in to_diagnostics(exc_info.value, "x", lambda path: 1)] == [
+        f"x:1: traffic[0].{message}"
+    ]

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from testbed.api import PeerLost, Vector
 from testbed.network.model import Tcp
-from testbed.node.frames import HEADER, BadFrame, Frame, Head, pack, unpack
-from testbed.node.striping import OrderedVectors, Ranges, cut, joined
-from testbed.node.tcp_transport import PORT, Transport
+from testbed.node.frames import HEADER, Frame, FrameError, FrameHeader, pack, unpack
+from testbed.node.striping import ReorderBuffer, StripeAssembler, join_stripes, split_frame
+from testbed.node.tcp_transport import BASE_PORT, TcpTransport
 
 TEXT = st.text(max_size=40)
 META = st.dictionaries(TEXT, st.integers() | TEXT, max_size=3)
@@ -26,7 +26,7 @@ def test_pack_unpack_round_trip(tag: str, version: int, sent: float, meta: dict[
     frame = pack(tag, version, sent, meta, np.zeros(size, np.float32), padding=5)
     raw = frame.head
     assert frame.size == len(raw) + 4 * size + 5
-    assert unpack(memoryview(raw)) == (Head(tag, version, sent, meta, 4 * size, 5, frame.size), len(raw))
+    assert unpack(memoryview(raw)) == (FrameHeader(tag, version, sent, meta, 4 * size, 5, frame.size), len(raw))
     assert all(unpack(memoryview(raw)[:end]) is None for end in range(len(raw)))
 
 
@@ -40,7 +40,7 @@ def test_header_layout() -> None:
     "raw", [b"GET / HTTP/1.1\r\n" + bytes(24), b"wan2" + struct.pack("<HHqdqq", 0, 0, 0, 0.0, -4, 0)]
 )
 def test_rejects_invalid_header(raw: bytes) -> None:
-    with pytest.raises(BadFrame):
+    with pytest.raises(FrameError):
         unpack(memoryview(raw))
 
 
@@ -54,9 +54,9 @@ class Endpoint:
     """Loopback transport that records received messages and lost peers."""
 
     def __init__(self, name: str, addresses: dict[str, tuple[str, int]], streams: int = 1) -> None:
-        self.received: asyncio.Queue[tuple[str, Head, Vector]] = asyncio.Queue()
+        self.received: asyncio.Queue[tuple[str, FrameHeader, Vector]] = asyncio.Queue()
         self.lost: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
-        self.transport = Transport(
+        self.transport = TcpTransport(
             name, addresses, Tcp(congestion="reno", streams=streams),
             lambda *message: self.received.put_nowait(message), lambda *loss: self.lost.put_nowait(loss),
         )  # fmt: skip
@@ -66,7 +66,7 @@ class Endpoint:
 def addresses() -> dict[str, tuple[str, int]]:
     """Loopback addresses unique to this test, since the port is fixed."""
     index = next(_SUBNETS)
-    return {"a": (f"127.77.{index}.1", PORT), "b": (f"127.77.{index}.2", PORT)}
+    return {"a": (f"127.77.{index}.1", BASE_PORT), "b": (f"127.77.{index}.2", BASE_PORT)}
 
 
 _SUBNETS = itertools.count(1)
@@ -97,7 +97,7 @@ def test_messages_arrive_intact_and_in_order(addresses: dict[str, tuple[str, int
         heads = {head.size - head.payload - head.padding for head, _ in bulk}
         assert heads == {48 * streams}  # aligned 40-byte header and tag per stripe
         assert [head.meta["k"] for head, _ in control] == list(range(5))
-        assert a.transport.sent()["b"].bytes > 4 * sum(sizes) + sum(paddings)
+        assert a.transport.get_stats()["b"].bytes > 4 * sum(sizes) + sum(paddings)
 
     asyncio.run(asyncio.wait_for(main(), 20))
 
@@ -190,7 +190,7 @@ def test_reports_disconnected_peer(addresses: dict[str, tuple[str, int]]) -> Non
     asyncio.run(asyncio.wait_for(main(), 20))
 
 
-def decode_header(frame: Frame) -> Head:
+def decode_header(frame: Frame) -> FrameHeader:
     result = unpack(memoryview(frame.head))
     assert result is not None
     return result[0]
@@ -199,8 +199,10 @@ def decode_header(frame: Frame) -> Head:
 @given(st.integers(0, 20), st.integers(0, 20), st.integers(1, 8))
 def test_stripe_round_trip(size: int, padding: int, count: int) -> None:
     frame = pack("x", 3, 0.5, {"k": 1}, np.arange(size, dtype=np.float32), padding)
-    stripes = cut(frame, count)
-    head, vector = joined([(decode_header(stripe), stripe.vector) for stripe in stripes if stripe.vector is not None])
+    stripes = split_frame(frame, count)
+    head, vector = join_stripes(
+        [(decode_header(stripe), stripe.vector) for stripe in stripes if stripe.vector is not None]
+    )
     assert vector.tolist() == list(range(size))
     assert head == decode_header(frame)._replace(size=frame.size + (count - 1) * len(frame.head))
 
@@ -208,7 +210,9 @@ def test_stripe_round_trip(size: int, padding: int, count: int) -> None:
 def test_delivers_only_complete_vectors() -> None:
     """With two streams, connections 1 and 2 close before the second stripe of message 2 arrives."""
     received: list[tuple[int, list[float]]] = []
-    vectors = Ranges(OrderedVectors(lambda head, vector: received.append((head.version, vector.tolist()))), streams=2)
+    vectors = StripeAssembler(
+        ReorderBuffer(lambda head, vector: received.append((head.version, vector.tolist()))), streams=2
+    )
 
     def receive(connection: int, version: int, value: float) -> None:
         vectors.receive(connection, decode_header(pack("x", version, 0.0)), np.full(1, value, np.float32))
@@ -219,9 +223,9 @@ def test_delivers_only_complete_vectors() -> None:
     receive(2, 1, 11)
     receive(4, 3, 31)
     receive(3, 3, 30)
-    vectors.ended(1)
+    vectors.mark_closed(1)
     assert received == [(1, [10, 11])]
-    vectors.ended(2)
+    vectors.mark_closed(2)
     assert received == [(1, [10, 11]), (3, [30, 31])]
 
 
@@ -235,7 +239,7 @@ def test_cancelled_send_does_not_block_later_sends(addresses: dict[str, tuple[st
         await a.transport.send("b", pack("x", 1, 0.0, None, np.ones(9, np.float32)))
         task = asyncio.ensure_future(a.transport.send("b", pack("x", 2, 0.0, None, np.ones(25_000_000, np.float32))))
         await asyncio.sleep(0)
-        while a.transport.sent()["b"].bytes < 10_000:
+        while a.transport.get_stats()["b"].bytes < 10_000:
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.wait([task])
@@ -247,7 +251,7 @@ def test_cancelled_send_does_not_block_later_sends(addresses: dict[str, tuple[st
 
 def test_preserves_order_across_reconnects() -> None:
     received: list[int] = []
-    vectors = OrderedVectors(lambda head, vector: received.append(head.version))
+    vectors = ReorderBuffer(lambda head, vector: received.append(head.version))
 
     def receive(connection: int, version: int) -> None:
         vectors.receive(connection, decode_header(pack("x", version, 0.0)), np.zeros(0, np.float32))
@@ -255,10 +259,10 @@ def test_preserves_order_across_reconnects() -> None:
     receive(1, 1)
     receive(3, 5)
     receive(2, 3)
-    vectors.ended(2)
+    vectors.mark_closed(2)
     receive(1, 2)
     assert received == [1, 2]
-    vectors.ended(1)
+    vectors.mark_closed(1)
     assert received == [1, 2, 3, 5]
     receive(3, 6)
     assert received == [1, 2, 3, 5, 6]

@@ -42,7 +42,7 @@ def test_peer_loss_fails_waiters_and_keeps_messages() -> None:
         waiter = asyncio.ensure_future(mailbox.wait("t", "a"))
         mailbox.put(make_message("a", tag="other"))
         await asyncio.sleep(0)
-        mailbox.lose("a", "gone")
+        mailbox.on_peer_lost("a", "gone")
         with pytest.raises(PeerLost, match="a is lost: gone"):
             await waiter
         assert mailbox.take("other", "a") is not None
@@ -71,7 +71,7 @@ def test_cancellation_requeues_delivered_message() -> None:
 def test_requeued_messages_come_first() -> None:
     mailbox = Mailbox()
     mailbox.put(make_message("c", version=3))
-    mailbox.put_back([make_message("a", version=1), make_message("b", version=2)])
+    mailbox.requeue([make_message("a", version=1), make_message("b", version=2)])
     assert [
         msg.version for msg in (mailbox.take("t", None), mailbox.take("t", None), mailbox.take("t", None)) if msg
     ] == [1, 2, 3]
@@ -87,7 +87,7 @@ def test_requeued_message_wakes_next_waiter() -> None:
         assert (await second).version == 1
         third = asyncio.ensure_future(mailbox.wait("t", "a"))
         await asyncio.sleep(0)
-        mailbox.put_back([make_message("b", version=2), make_message("a", version=3)])
+        mailbox.requeue([make_message("b", version=2), make_message("a", version=3)])
         assert (await third).version == 3
         unread = mailbox.take("t", None)
         assert unread is not None and unread.version == 2 and mailbox.take("t", None) is None
@@ -101,10 +101,10 @@ def test_losing_required_peer_fails_unless_its_message_is_queued() -> None:
         mailbox.put(make_message("b"))
         waiter = asyncio.ensure_future(mailbox.wait("t", "a", required=lambda: ["b", "c"]))
         await asyncio.sleep(0)
-        mailbox.lose("b", "gone")
+        mailbox.on_peer_lost("b", "gone")
         await asyncio.sleep(0)
         assert not waiter.done()
-        mailbox.lose("c", "gone")
+        mailbox.on_peer_lost("c", "gone")
         with pytest.raises(PeerLost, match="c is lost"):
             await waiter
         with pytest.raises(PeerLost, match="c is lost"):
@@ -122,6 +122,6 @@ def test_drops_stale_messages() -> None:
     mailbox.close("t", ["a"], 1)  # must not lower the threshold
     for version in (1, 2, 4):
         mailbox.put(make_message("a", version=version))
-    mailbox.put_back([make_message("a", version=2)])
+    mailbox.requeue([make_message("a", version=2)])
     assert [(msg.sender, msg.version) for msg in mailbox._unread["t", None].values()] == [("a", 3), ("b", 1), ("a", 4)]
     assert [msg.version for msg in mailbox._unread["t", "a"].values()] == [3, 4]

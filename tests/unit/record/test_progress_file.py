@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from testbed.record.progress import Progress
-from testbed.record.progress_file import FILE, Reporter, read_report, reports_below
+from testbed.record.progress_file import FILE, Reporter, find_reports, read_report
 from testbed.record.run_dir import RunFolder
 from tests.support.result_factory import run_spec
 
@@ -18,7 +18,7 @@ from tests.support.result_factory import run_spec
 def test_tolerates_directory_deleted_during_scan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for label in ("fedavg", "ssgd"):
         spec = run_spec(label, 1)
-        folder = RunFolder.of(tmp_path, spec)
+        folder = RunFolder.for_run(tmp_path, spec)
         folder.begin(spec, {})
         Reporter([(spec, folder)]).update(Progress(label, 1, "done"))
     scratch = tmp_path / "demo" / "fedavg" / "scratch"
@@ -32,7 +32,7 @@ def test_tolerates_directory_deleted_during_scan(tmp_path: Path, monkeypatch: py
 
     monkeypatch.setattr(os, "scandir", remove_scratch_first)
     reports = [
-        (path.relative_to(tmp_path).as_posix(), report.progress.label) for path, report in reports_below(tmp_path)
+        (path.relative_to(tmp_path).as_posix(), report.progress.label) for path, report in find_reports(tmp_path)
     ]
     assert reports == [("demo/fedavg/seed=1", "fedavg"), ("demo/ssgd/seed=1", "ssgd")]
     assert not scratch.exists()
@@ -46,7 +46,7 @@ def test_tolerates_directory_deleted_during_scan(tmp_path: Path, monkeypatch: py
 )  # fmt: skip
 def test_ignores_incompatible_report(key: str, value: Any, tmp_path: Path) -> None:
     spec = run_spec("a", 1)
-    folder = RunFolder.of(tmp_path, spec)
+    folder = RunFolder.for_run(tmp_path, spec)
     folder.begin(spec, {})
     Reporter([(spec, folder)]).update(Progress("a", 1, "training", time=3.0, score=0.5, scored=2.0))
     file = folder.path / FILE

@@ -30,8 +30,8 @@ def test_loads_tables_and_specs(tmp_path: Path) -> None:
 
 def test_lists_incomplete_runs_with_reason(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
-    RunFolder.of(tmp_path, run_spec("fedavg", 2)).fail("w3 is lost: reset\n\nconsole:\n...")
-    RunFolder.of(tmp_path, run_spec("ssgd", 1)).begin(run_spec("ssgd", 1), {})
+    RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).fail("w3 is lost: reset\n\nconsole:\n...")
+    RunFolder.for_run(tmp_path, run_spec("ssgd", 1)).begin(run_spec("ssgd", 1), {})
     results = load_results(tmp_path, "demo", expected=[("ssgd", 1), ("fedavg", 1), ("fedavg", 2), ("easgd", 1)])
     assert results.algorithms == ["ssgd", "fedavg", "easgd"]
     assert results.lost[["algorithm", "seed", "state"]].values.tolist() == [

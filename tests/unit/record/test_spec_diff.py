@@ -9,7 +9,7 @@ import pytest
 
 from testbed.network.model import Tcp
 from testbed.network.traffic import Traffic
-from testbed.record.spec_diff import differences, summary
+from testbed.record.spec_diff import diff_specs, summarise_changes
 from testbed.spec.run import Fidelity, FlowModel, RunSpec, Torch
 from tests.support.result_factory import run_spec, star
 
@@ -40,7 +40,7 @@ def make_variant(section: str = "", **changes: Any) -> RunSpec:
     ],
 )
 def test_formats_changes_in_file_notation(run: RunSpec, expected: str) -> None:
-    assert differences(RUN, run) == [expected]
+    assert diff_specs(RUN, run) == [expected]
 
 
 @pytest.mark.parametrize(
@@ -56,20 +56,18 @@ def test_formats_changes_in_file_notation(run: RunSpec, expected: str) -> None:
     ],
 )
 def test_ignores_settings_that_do_not_affect_results(run: RunSpec) -> None:
-    assert run != RUN and differences(RUN, run) == []
+    assert run != RUN and diff_specs(RUN, run) == []
 
 
 def test_target_matters_with_until_target() -> None:
     old, new = (replace(RUN, horizon=replace(RUN.horizon, until_target=True, target=t)) for t in (0.8, 0.7))
-    assert differences(old, new) == ["horizon.target: 80 % -> 70 %"]
+    assert diff_specs(old, new) == ["horizon.target: 80 % -> 70 %"]
 
 
 def test_stricter_fidelity_limit_is_a_change() -> None:
-    assert differences(RUN, make_variant(fidelity=Fidelity(round_trip=5e-5))) == [
-        "fidelity.round_trip: 100 us -> 50 us"
-    ]
+    assert diff_specs(RUN, make_variant(fidelity=Fidelity(round_trip=5e-5))) == ["fidelity.round_trip: 100 us -> 50 us"]
 
 
 def test_summary_lists_first_three_changes() -> None:
-    assert summary(["a"]) == "a"
-    assert summary(["a", "b", "c", "d", "e"]) == "a; b; c; and 2 more"
+    assert summarise_changes(["a"]) == "a"
+    assert summarise_changes(["a", "b", "c", "d", "e"]) == "a; b; c; and 2 more"

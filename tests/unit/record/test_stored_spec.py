@@ -24,7 +24,7 @@ def make_trace_run(*steps: tuple[float, float]) -> RunSpec:
 @pytest.fixture
 def folder(tmp_path: Path) -> RunFolder:
     run = make_trace_run((0.0, 12e3), (1.0, 12e3))
-    run_dir = RunFolder.of(tmp_path, run)
+    run_dir = RunFolder.for_run(tmp_path, run)
     run_dir.begin(run, {})
     return run_dir
 
@@ -33,11 +33,11 @@ def test_trace_parsed_by_another_revision_is_not_a_conflict(folder: RunFolder) -
     """A Mahimahi trace containing "1" means 12 Mbit/s, but an earlier parser read it as 12 kbit/s."""
     run = make_trace_run((0.0, 12e6), (1.0, 12e6))
     expected = "network.events.trace: file contents differ"
-    assert folder.spec.differences_from(run) == [expected]  # same parser, so the file must have changed
+    assert folder.spec.find_conflicts(run) == [expected]  # same parser, so the file must have changed
     environment = folder.path / "env.json"
     environment.write_text(json.dumps({**json.loads(environment.read_text()), "reading": "of another version"}))
-    assert folder.spec.differences_from(run) == []
-    assert folder.spec.naming_differences(run) == [expected]
+    assert folder.spec.find_conflicts(run) == []
+    assert folder.spec.find_minor_changes(run) == [expected]
 
 
 def test_renamed_sites_are_not_a_conflict(folder: RunFolder) -> None:
@@ -46,11 +46,11 @@ def test_renamed_sites_are_not_a_conflict(folder: RunFolder) -> None:
     links = (replace(run.network.links[0], a="Paris"), *run.network.links[1:])
     event = replace(run.events[0], links=(("Paris", "centre"),))
     renamed = replace(run, network=replace(run.network, sites=sites, links=links), events=(event,))
-    assert folder.spec.differences_from(renamed) == []
-    assert folder.spec.naming_differences(renamed) == ["site names"]
-    assert folder.spec.naming_differences(run) == []
+    assert folder.spec.find_conflicts(renamed) == []
+    assert folder.spec.find_minor_changes(renamed) == ["site names"]
+    assert folder.spec.find_minor_changes(run) == []
     other_link = replace(renamed, events=(replace(event, links=(("s1", "centre"),)),))
-    assert folder.spec.differences_from(other_link) == ["network.events.links: [Paris, centre] -> [s1, centre]"]
+    assert folder.spec.find_conflicts(other_link) == ["network.events.links: [Paris, centre] -> [s1, centre]"]
 
 
 def test_update_target_skips_until_target_runs(folder: RunFolder) -> None:
@@ -58,7 +58,7 @@ def test_update_target_skips_until_target_runs(folder: RunFolder) -> None:
     horizon = replace(run.horizon, target=0.5, metric="loss")
     folder.spec.update_target(horizon)
     text = (folder.path / "spec.yaml").read_text()
-    assert "  target: 0.5\n  metric: loss\n" in text and folder.spec.differences_from(run) == []
+    assert "  target: 0.5\n  metric: loss\n" in text and folder.spec.find_conflicts(run) == []
     (folder.path / "spec.yaml").write_text(text.replace("until_target: false", "until_target: true"))
     folder.spec.update_target(run.horizon)
     assert "  target: 0.5\n" in (folder.path / "spec.yaml").read_text()
@@ -67,5 +67,5 @@ def test_update_target_skips_until_target_runs(folder: RunFolder) -> None:
 def test_unknown_engine_is_reported_as_incompatible(folder: RunFolder) -> None:
     path = folder.path / "spec.yaml"
     path.write_text(path.read_text().replace("engine: virtual", "engine: future"))
-    assert folder.spec.differences_from(run_spec("ssgd", 1)) == ["spec.yaml is corrupt or incompatible"]
+    assert folder.spec.find_conflicts(run_spec("ssgd", 1)) == ["spec.yaml is corrupt or incompatible"]
     assert load(folder.path.parents[1]).runs["state"].tolist() == ["damaged"]

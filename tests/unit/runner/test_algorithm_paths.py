@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from testbed.node.algorithm_loader import NoSuchAlgorithm, catalogue, find_algorithm, make_algorithm
-from testbed.record.provenance.environment import algorithm_digest, environment
+from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue, find_algorithm, make_algorithm
+from testbed.record.provenance.environment import collect_environment, hash_algorithm
 from testbed.record.run_dir import RunFolder
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment, load_experiment
@@ -76,7 +76,7 @@ class Idea(Algorithm[Hyper]):
 
 def load(folder: Path, entries: str) -> Experiment:
     (folder / "x.yaml").write_text(EXPERIMENT + entries)
-    return load_experiment(folder / "x.yaml", catalogue())
+    return load_experiment(folder / "x.yaml", build_catalogue())
 
 
 def get_error(folder: Path, entries: str) -> str:
@@ -167,7 +167,7 @@ def test_failed_import_is_not_cached(tmp_path: Path) -> None:
     path = tmp_path / "idea.py"
     path.write_text("x = 1 / 0\n")
     before = set(sys.modules)
-    with pytest.raises(NoSuchAlgorithm):
+    with pytest.raises(AlgorithmLoadError):
         find_algorithm(make_choice(path))
     assert not [name for name in set(sys.modules) - before if str(path) in name]
     path.write_text(SOURCE)
@@ -265,8 +265,8 @@ def test_server_role_requires_server_host(tmp_path: Path) -> None:
         "{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}", "{sites: {a: {hosts: [w1]}}}"
     )
     experiment.write_text(text + "- ./idea.py\n")
-    with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" requires a parameter server'):
-        load_experiment(experiment, catalogue())
+    with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" needs a server'):
+        load_experiment(experiment, build_catalogue())
 
 
 def read_digest(folder: RunFolder) -> str:
@@ -278,16 +278,16 @@ def test_results_record_custom_algorithm_source(tmp_path: Path) -> None:
     path = tmp_path / "idea.py"
     path.write_text(SOURCE)
     (run,) = expand(load(tmp_path, "- ./idea.py\n"))
-    folder = RunFolder.of(tmp_path / "results", run)
-    folder.begin(run, environment(None, run.algorithm))
+    folder = RunFolder.for_run(tmp_path / "results", run)
+    folder.begin(run, collect_environment(None, run.algorithm))
     assert (folder.path / "algorithm.py").read_text() == SOURCE
-    assert read_digest(folder) == hashlib.sha256(SOURCE.encode()).hexdigest() == algorithm_digest(run.algorithm)
+    assert read_digest(folder) == hashlib.sha256(SOURCE.encode()).hexdigest() == hash_algorithm(run.algorithm)
     path.write_text(SOURCE + "\n")
-    assert read_digest(folder) != algorithm_digest(run.algorithm)
+    assert read_digest(folder) != hash_algorithm(run.algorithm)
     built_in = replace(run, algorithm=AlgorithmChoice("ssgd", "ssgd"))
-    folder.begin(built_in, environment(None, built_in.algorithm))
+    folder.begin(built_in, collect_environment(None, built_in.algorithm))
     assert not (folder.path / "algorithm.py").exists()
     root = Path(__file__).parents[3]
     assert read_digest(folder) == hashlib.sha256((root / "algorithms" / "ssgd.py").read_bytes()).hexdigest()
-    assert environment(None, built_in.algorithm)["kernel"] is None
-    assert algorithm_digest(AlgorithmChoice("nothing", "nothing")) == ""
+    assert collect_environment(None, built_in.algorithm)["kernel"] is None
+    assert hash_algorithm(AlgorithmChoice("nothing", "nothing")) == ""

@@ -10,22 +10,22 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from testbed.analysis.measures.calibration import compare_engines, compared_probes, compared_runs
-from testbed.analysis.measures.sim_caveats import truth_in_words
+from testbed.analysis.measures.calibration import compare_engines, compare_probes, compare_runs
+from testbed.analysis.measures.sim_caveats import format_sim_caveat
 from testbed.network.model import Tcp
 from testbed.record import load_results
 from testbed.record.calibration import (
     FILE,
     Calibration,
-    Compared,
+    EventTiming,
+    hash_settings,
     read_calibration,
-    settings_digest,
     write_calibration,
 )
 from testbed.record.results import Results
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Failure, FlowModel, Workload
-from testbed.terminal.calibration_table import calibration_table
+from testbed.terminal.calibration_table import build_calibration_table
 from tests.support.result_factory import MadeUp, run_spec, star
 
 
@@ -37,11 +37,11 @@ def as_emulated(run: MadeUp) -> MadeUp:
     return replace(run, experiment="demo-virtual")
 
 
-def make_target(label: str, sim: float | None, virtual: float | None) -> Compared:
-    return Compared("target", label, "", 0, sim, virtual)
+def make_target(label: str, sim: float | None, virtual: float | None) -> EventTiming:
+    return EventTiming("target", label, "", 0, sim, virtual)
 
 
-def make_calibration(*rows: Compared, settings: str = "", flow_model: str = "today") -> Calibration:
+def make_calibration(*rows: EventTiming, settings: str = "", flow_model: str = "today") -> Calibration:
     return Calibration("demo", 1, "80 %", settings, flow_model, rows)
 
 
@@ -80,7 +80,7 @@ def test_error_is_relative_to_emulated_time(sim: float | None, virtual: float | 
 
 def test_worst_selects_largest_absolute_error() -> None:
     small, early, late = make_target("a", 10.1, 10.0), make_target("b", 7.0, 10.0), make_target("c", 12.0, 10.0)
-    probe = Compared("probe", "into-one", "w0", 3, 5.0, 10.0)
+    probe = EventTiming("probe", "into-one", "w0", 3, 5.0, 10.0)
     calibration = make_calibration(small, early, late, probe)
     assert calibration.labels == ["a", "b", "c"]
     assert calibration.worst("target") == early
@@ -98,14 +98,14 @@ def test_worst_handles_missing_events() -> None:
 def test_digest_covers_shared_settings() -> None:
     run = run_spec("ssgd", 1)
     same = replace(run_spec("fedavg", 3, "demo-sim"), engine="sim")
-    assert settings_digest(same) == settings_digest(run)
+    assert hash_settings(same) == hash_settings(run)
     changed: list[dict[str, Any]] = [
         {"network": star((10e6, 99e6))}, {"tcp": Tcp("reno")}, {"failures": (Failure("w0", 3.0),)},
         {"compute": replace(run.compute, step=0.05)}, {"horizon": replace(run.horizon, time=60.0)},
         {"workload": replace(run.workload, lr=0.2)}, {"sim": FlowModel(slow_start=False)},
     ]  # fmt: skip
-    digests = {settings_digest(replace(run, **change)) for change in changed}
-    assert len(digests - {settings_digest(run)}) == len(changed)
+    digests = {hash_settings(replace(run, **change)) for change in changed}
+    assert len(digests - {hash_settings(run)}) == len(changed)
 
 
 def test_supports_per_algorithm_learning_rates() -> None:
@@ -113,7 +113,7 @@ def test_supports_per_algorithm_learning_rates() -> None:
         replace(run_spec(label, 1), workload=Workload("mnist", "mlp", 32, lr)) for label, lr in (("a", 0.1), ("b", 0.2))
     ]
     calibration = make_calibration(
-        make_target("a", 1.0, 1.0), make_target("b", 1.0, 1.0), settings=" ".join(map(settings_digest, runs))
+        make_target("a", 1.0, 1.0), make_target("b", 1.0, 1.0), settings=" ".join(map(hash_settings, runs))
     )
     assert calibration.doubt(runs, ["today"]) == ""
     assert calibration.doubt([run_spec("a", 1)], ["today"]) == ""
@@ -123,7 +123,9 @@ def test_supports_per_algorithm_learning_rates() -> None:
 
 def test_calibration_round_trips(tmp_path: Path) -> None:
     assert read_calibration(tmp_path) is None
-    calibration = make_calibration(make_target("ssgd", 11.0, None), Compared("probe", "into-one", "w0", 3, 5.0, 10.0))
+    calibration = make_calibration(
+        make_target("ssgd", 11.0, None), EventTiming("probe", "into-one", "w0", 3, 5.0, 10.0)
+    )
     assert write_calibration(tmp_path, calibration) == tmp_path / "calibration.json"
     assert read_calibration(tmp_path) == calibration
 
@@ -136,33 +138,33 @@ def test_corrupt_calibration_does_not_block_loading(tmp_path: Path, text: str) -
         read_calibration(tmp_path / "demo")
     actual = load_results(tmp_path, "demo")
     assert len(actual.metrics) == 2
-    assert truth_in_words(actual) == (
+    assert format_sim_caveat(actual) == (
         "Not calibrated: calibration.json is corrupt or incompatible; run testbed calibrate again"
     )
 
 
 def test_compares_target_and_last_common_step(tmp_path: Path) -> None:
-    assert compared_runs(*write_example(tmp_path), seed=1, horizon=Horizon(120.0, 2.0, 0.8)) == [
-        Compared("target", "ssgd", "", 0, 42.0, 40.0),
-        Compared("worker", "ssgd", "w0", 3, 3.3, 3.0),
-        Compared("worker", "ssgd", "w1", 1, 2.0, 2.5),
+    assert compare_runs(*write_example(tmp_path), seed=1, horizon=Horizon(120.0, 2.0, 0.8)) == [
+        EventTiming("target", "ssgd", "", 0, 42.0, 40.0),
+        EventTiming("worker", "ssgd", "w0", 3, 3.3, 3.0),
+        EventTiming("worker", "ssgd", "w1", 1, 2.0, 2.5),
     ]
 
 
 def test_worker_without_steps_has_no_time(tmp_path: Path) -> None:
     sim = as_simulated(MadeUp("ssgd", 1, [(10.0, 0.5)], spans=make_spans(w0=[1.0])))
     virtual = as_emulated(MadeUp("ssgd", 1, [(10.0, 0.5)], spans=make_spans(w0=[1.0], w1=[7.0, 8.0])))
-    assert compared_runs(*write_pair(tmp_path, sim, virtual), seed=1, horizon=Horizon(120.0, 2.0, 0.8)) == [
+    assert compare_runs(*write_pair(tmp_path, sim, virtual), seed=1, horizon=Horizon(120.0, 2.0, 0.8)) == [
         make_target("ssgd", None, None),
-        Compared("worker", "ssgd", "w0", 1, 1.0, 1.0),
-        Compared("worker", "ssgd", "w1", 0, None, 7.0),
+        EventTiming("worker", "ssgd", "w0", 1, 1.0, 1.0),
+        EventTiming("worker", "ssgd", "w1", 0, None, 7.0),
     ]
 
 
 def test_ignores_other_seeds_and_unpaired_runs(tmp_path: Path) -> None:
     as_simulated(MadeUp("ssgd", 2, [(3.0, 0.9)], spans=make_spans(w0=[0.7]))).write(tmp_path)
     as_simulated(MadeUp("fedavg", 1, [(3.0, 0.9)])).write(tmp_path)
-    rows = compared_runs(*write_example(tmp_path), seed=1, horizon=Horizon(120.0, 2.0, 0.8))
+    rows = compare_runs(*write_example(tmp_path), seed=1, horizon=Horizon(120.0, 2.0, 0.8))
     assert [(row.label, row.sim) for row in rows] == [("ssgd", 42.0), ("ssgd", 3.3), ("ssgd", 2.0)]
 
 
@@ -171,9 +173,9 @@ def test_probes_compare_last_common_message(tmp_path: Path) -> None:
         MadeUp("into-one", 1, [(0.0, 0.1)], arrivals=[("w1", 2.0), ("w0", 1.0), ("w1", 4.0), ("w0", 3.0)])
     )
     virtual = as_emulated(MadeUp("into-one", 1, [(0.0, 0.1)], arrivals=[("w0", 1.5), ("w1", 2.5), ("w0", 6.0)]))
-    assert compared_probes(*write_pair(tmp_path, sim, virtual), seed=1) == [
-        Compared("probe", "into-one", "w0", 2, 3.0, 6.0),
-        Compared("probe", "into-one", "w1", 1, 2.0, 2.5),
+    assert compare_probes(*write_pair(tmp_path, sim, virtual), seed=1) == [
+        EventTiming("probe", "into-one", "w0", 2, 3.0, 6.0),
+        EventTiming("probe", "into-one", "w1", 1, 2.0, 2.5),
     ]
 
 
@@ -184,31 +186,31 @@ def test_ignores_failed_probes_and_other_seeds(tmp_path: Path) -> None:
     as_simulated(MadeUp("both", 1, [(0.0, 0.1)], arrivals=[("w0", 3.0)])).write(tmp_path)
     as_emulated(MadeUp("both", 1, [(0.0, 0.1)])).write(tmp_path).path.joinpath("DONE").unlink()
     pair = [load_results(tmp_path, name) for name in ("demo", "demo-virtual")]
-    assert compared_probes(pair[0], pair[1], 1) == [Compared("probe", "into-one", "w0", 1, 3.0, 4.0)]
+    assert compare_probes(pair[0], pair[1], 1) == [EventTiming("probe", "into-one", "w0", 1, 3.0, 4.0)]
 
 
 def test_requires_simulated_run_with_seed(tmp_path: Path) -> None:
     pair = write_example(tmp_path)
     calibration = compare_engines(pair, [], 1)
     assert (calibration.experiment, calibration.goal, calibration.flow_model) == ("demo", "80 %", "today")
-    assert calibration.settings == settings_digest(run_spec("ssgd", 9))
-    with pytest.raises(ValueError, match="cannot calibrate demo: no finished run with seed 2"):
+    assert calibration.settings == hash_settings(run_spec("ssgd", 9))
+    with pytest.raises(ValueError, match="no run of demo is done with seed 2"):
         compare_engines(pair, [], 2)
 
 
 def test_table_highlights_large_errors() -> None:
     rows = (
-        make_target("ssgd", 42.0, 40.0), Compared("worker", "ssgd", "w0", 1, 7.0, 10.0),
-        make_target("fedavg", None, None), Compared("worker", "fedavg", "w1", 0, None, 7.0),
-        Compared("probe", "into-one", "w1", 2, 5.0, 5.0),
+        make_target("ssgd", 42.0, 40.0), EventTiming("worker", "ssgd", "w0", 1, 7.0, 10.0),
+        make_target("fedavg", None, None), EventTiming("worker", "fedavg", "w1", 0, None, 7.0),
+        EventTiming("probe", "into-one", "w1", 2, 5.0, 5.0),
     )  # fmt: skip
     coloured = io.StringIO()
     Console(file=coloured, width=80, color_system="standard", force_terminal=True).print(
-        calibration_table(make_calibration(*rows))
+        build_calibration_table(make_calibration(*rows))
     )
     lines = coloured.getvalue().splitlines()
     plain = io.StringIO()
-    Console(file=plain, width=80).print(calibration_table(make_calibration(*rows)))
+    Console(file=plain, width=80).print(build_calibration_table(make_calibration(*rows)))
     plain_lines = [" ".join(line.split()) for line in plain.getvalue().splitlines()]
     assert "demo: sim vs virtual engine, seed 1" in plain_lines
     expected = [
@@ -222,24 +224,24 @@ def test_table_highlights_large_errors() -> None:
 
 
 def test_emulated_results_need_no_calibration(tmp_path: Path) -> None:
-    assert truth_in_words(write_example(tmp_path)[1]) == ""
+    assert format_sim_caveat(write_example(tmp_path)[1]) == ""
 
 
 def test_caption_reports_calibration_status(tmp_path: Path) -> None:
     pair = write_example(tmp_path)
-    assert truth_in_words(pair[0]) == "Not calibrated against emulation; run testbed calibrate"
+    assert format_sim_caveat(pair[0]) == "Not calibrated against emulation; run testbed calibrate"
     write_calibration(tmp_path / "demo", compare_engines(pair, [], 1))
-    assert truth_in_words(load_results(tmp_path, "demo")) == (
+    assert format_sim_caveat(load_results(tmp_path, "demo")) == (
         "Compared with emulation (seed 1): time to 80 % off by up to +5.0%, worker times off by up to -20.0%"
     )
 
 
 def test_caption_reports_events_on_one_engine_only(tmp_path: Path) -> None:
     write_example(tmp_path)
-    settings = settings_digest(run_spec("ssgd", 1))
-    probe = Compared("probe", "into-one", "w0", 1, 3.0, None)
+    settings = hash_settings(run_spec("ssgd", 1))
+    probe = EventTiming("probe", "into-one", "w0", 1, 3.0, None)
     write_calibration(tmp_path / "demo", make_calibration(make_target("ssgd", None, 40.0), probe, settings=settings))
-    assert truth_in_words(load_results(tmp_path, "demo")) == (
+    assert format_sim_caveat(load_results(tmp_path, "demo")) == (
         "Compared with emulation (seed 1): time to 80 % of ssgd available only on the virtual engine, "
         "bulk probes of into-one available only on the sim engine"
     )
@@ -251,10 +253,10 @@ def test_detects_inapplicable_calibration(tmp_path: Path) -> None:
 
     def get_mismatch(calibration: Calibration) -> str:
         write_calibration(tmp_path / "demo", calibration)
-        actual = truth_in_words(load_results(tmp_path, "demo"))
+        actual = format_sim_caveat(load_results(tmp_path, "demo"))
         return actual.removeprefix("Not calibrated: ").removesuffix("; run testbed calibrate again")
 
-    other = settings_digest(run_spec("ssgd", 1, network=star((10e6, 99e6))))
+    other = hash_settings(run_spec("ssgd", 1, network=star((10e6, 99e6))))
     assert get_mismatch(replace(good, settings=other)) == "the calibration used different settings"
     assert (
         get_mismatch(replace(good, flow_model="old")) == "the calibration used a different revision of the flow model"

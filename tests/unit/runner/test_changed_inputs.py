@@ -12,13 +12,13 @@ import numpy as np
 import pytest
 
 from testbed.engines.inputs import describe_inputs
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import write_rows
 from testbed.runner.loading import read_single
-from testbed.runner.planning import missing_runs
+from testbed.runner.planning import find_pending_runs
 from testbed.spec.run import AlgorithmChoice, Container, OwnProgram, RunSpec
-from testbed.workload.datasets.registry import ORIGINS, load
+from testbed.workload.datasets.registry import INSTALLERS, load_dataset
 from tests.support.image_archive import layer, write_archive, write_oci
 from tests.support.result_factory import run_spec
 
@@ -51,8 +51,8 @@ def work_in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ite
 
 
 def store(run: RunSpec) -> None:
-    folder = RunFolder.of(RESULTS, run)
-    folder.begin(run, environment(None, run.algorithm) | describe_inputs(run))
+    folder = RunFolder.for_run(RESULTS, run)
+    folder.begin(run, collect_environment(None, run.algorithm) | describe_inputs(run))
     write_rows(folder.table("metrics"), "metrics", [])
     folder.finish()
 
@@ -75,24 +75,24 @@ def test_custom_dataset(head: str, value: str, file: str, content: str) -> None:
     Path("data/a.csv").write_text("1")
     store(read_single(Path("x.yaml"))[1][0])
     os.utime("data/a.csv", (0, 0))
-    assert missing_runs(read_single(Path("x.yaml"))[1], RESULTS) == []
+    assert find_pending_runs(read_single(Path("x.yaml"))[1], RESULTS) == []
     Path(file).write_text(content)
     os.utime("data/a.csv", (0, 0))  # neither size nor modification time reveals the change
-    ((run, _),) = missing_runs(read_single(Path("x.yaml"))[1], RESULTS)
-    assert (load(run.workload.data).train_inputs == 2).all()
+    ((run, _),) = find_pending_runs(read_single(Path("x.yaml"))[1], RESULTS)
+    assert (load_dataset(run.workload.data).train_inputs == 2).all()
 
 
 def test_reinstalled_dataset() -> None:
     def install(label: int) -> None:
-        replace(ORIGINS["mnist"], read=lambda _: {"train_labels": np.array([label])}).get(1, Path("data"))
+        replace(INSTALLERS["mnist"], read=lambda _: {"train_labels": np.array([label])}).install(1, Path("data"))
 
     run = replace(run_spec("ssgd", 1), workload=replace(run_spec("ssgd", 1).workload, data="mnist"))
     install(1)
     store(run)
     install(1)
-    assert not missing_runs([run], RESULTS, again=True)
+    assert not find_pending_runs([run], RESULTS, rerun_stale=True)
     install(2)
-    assert missing_runs([run], RESULTS, again=True)
+    assert find_pending_runs([run], RESULTS, rerun_stale=True)
 
 
 @pytest.mark.parametrize("command", ["cat data/big.bin", "job --in=data/big.bin", "job data", "python job.py"])
@@ -103,9 +103,9 @@ def test_program_input(command: str, tmp_path: Path) -> None:
     Path("data/big.bin").write_bytes(bytes(2_000_000))
     store(run)
     Path("data/big.bin").touch()
-    assert not missing_runs([run], RESULTS)
+    assert not find_pending_runs([run], RESULTS)
     Path("data/big.bin").write_bytes(bytes(1_999_999) + b"1")
-    assert missing_runs([run], RESULTS)
+    assert find_pending_runs([run], RESULTS)
 
 
 def test_image(tmp_path: Path) -> None:
@@ -113,10 +113,10 @@ def test_image(tmp_path: Path) -> None:
     run = replace(run_spec("ssgd", 1), container=Container(str(write_archive(image, layers))))
     store(run)
     write_archive(image, [layer({"/a": b"2"})])
-    assert missing_runs([run], RESULTS)
+    assert find_pending_runs([run], RESULTS)
     write_archive(image, layers, ["THREADS=2"])
-    assert missing_runs([run], RESULTS)
+    assert find_pending_runs([run], RESULTS)
     image.unlink()
-    assert not missing_runs([run], RESULTS)
+    assert not find_pending_runs([run], RESULTS)
     write_oci(image, layers)  # the same image in another format
-    assert not missing_runs([run], RESULTS)
+    assert not find_pending_runs([run], RESULTS)

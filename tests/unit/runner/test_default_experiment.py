@@ -7,7 +7,7 @@ import pytest
 
 from testbed.paths import EXPERIMENTS
 from testbed.runner.loading import read_single
-from testbed.spec.expand import container_warnings
+from testbed.spec.expand import list_container_warnings
 
 
 def test_uses_best_trial_with_equal_tuning_budget():
@@ -33,4 +33,4 @@ def test_uses_best_trial_with_equal_tuning_budget():
 def test_warns_if_containers_are_ignored(file, engine, has_container):
     experiment, runs = read_single(EXPERIMENTS / file, engine)
     assert {run.container is not None for run in runs} == {has_container}
-    assert len(container_warnings(experiment)) == (0 if has_container else 1)
+    assert len(list_container_warnings(experiment)) == (0 if has_container else 1)

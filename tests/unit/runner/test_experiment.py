@@ -8,9 +8,9 @@ import pytest
 
 from testbed.runner import experiment
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, conclude, run_experiment
+from testbed.runner.experiment import Options, report_experiment, run_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.planning import missing_or_outdated
+from testbed.runner.planning import find_missing_or_stale
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -29,8 +29,8 @@ def test_plans_once_per_phase(tune: str, num_phases: int, tmp_path: Path, caplog
     caplog.set_level(logging.DEBUG, "testbed")
     for expected in (num_phases, 1):  # the second call has no trials left
         with (
-            patch.object(experiment, missing_or_outdated.__name__, wraps=missing_or_outdated) as planner,
-            patch.object(experiment, conclude.__name__),
+            patch.object(experiment, find_missing_or_stale.__name__, wraps=find_missing_or_stale) as planner,
+            patch.object(experiment, report_experiment.__name__),
         ):
             assert run_experiment(sweep, tmp_path, Options(), Listener()).failed == 0
         assert planner.call_count == expected

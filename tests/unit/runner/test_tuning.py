@@ -11,15 +11,15 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.analysis.markdown.claims import Finding, judged, overview
+from testbed.analysis.markdown.claims import Finding, describe_validation, render_overview
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.text.tuning import tuned_in_words
+from testbed.analysis.text.tuning import describe_tuning
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
-from testbed.runner.experiment import Options, plan
+from testbed.runner.experiment import Options, plan_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import best, refuse_foreign, tuned
-from testbed.runner.tuning_trials import Tried, missing_trials, trial_runs, trials
+from testbed.runner.tuning import apply_tuning, check_sweep_conflicts, select_best_rate
+from testbed.runner.tuning_trials import TrialResult, build_trial_runs, build_trials, find_pending_trials
 from testbed.spec.claim import read_claims
 from testbed.spec.sweep import Sweep
 from tests.support.cli import command
@@ -30,16 +30,16 @@ TUNE = "tune: {lr: [0.01, 0.3], seeds: [1001]}\n"
 
 
 def test_selects_fastest_rate() -> None:
-    assert best({0.1: Tried(20.0, 1, 0.95), 0.2: Tried(10.0, 1, 0.85)}) == 0.2
-    assert best({0.1: Tried(10.0, 1, 0.85), 0.2: Tried(10.0, 1, 0.95)}) == 0.2
-    assert best({0.1: Tried(math.inf, 0, 0.7), 0.2: Tried(math.inf, 0, 0.6)}) == 0.1
+    assert select_best_rate({0.1: TrialResult(20.0, 1, 0.95), 0.2: TrialResult(10.0, 1, 0.85)}) == 0.2
+    assert select_best_rate({0.1: TrialResult(10.0, 1, 0.85), 0.2: TrialResult(10.0, 1, 0.95)}) == 0.2
+    assert select_best_rate({0.1: TrialResult(math.inf, 0, 0.7), 0.2: TrialResult(math.inf, 0, 0.6)}) == 0.1
     # reaching the target outranks the score
-    assert best({0.1: Tried(math.inf, 1, 0.8), 0.2: Tried(math.inf, 0, 0.85)}) == 0.1
+    assert select_best_rate({0.1: TrialResult(math.inf, 1, 0.8), 0.2: TrialResult(math.inf, 0, 0.85)}) == 0.1
 
 
 def test_algorithms_share_grid_and_tuning_seeds(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE + "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s]}\n")
-    actual = trials(read_experiment(tmp_path / "x.yaml", "sim"))
+    actual = build_trials(read_experiment(tmp_path / "x.yaml", "sim"))
     assert [(name.partition("=")[2], rate) for name, rate, _ in actual] == [
         ("5-Mbit-s", 0.01), ("5-Mbit-s", 0.3), ("50-Mbit-s", 0.01), ("50-Mbit-s", 0.3),
     ]  # fmt: skip
@@ -73,8 +73,8 @@ def test_trials_use_validation_split(finished: Path) -> None:
             name
         )
     expected = "learning rates tuned on a held-out 10% of the training data"
-    assert tuned_in_words(load_results(finished / "results", "x-sim")) == expected
-    runs = trial_runs(read_experiment(finished / "x.yaml", "sim"))
+    assert describe_tuning(load_results(finished / "results", "x-sim")) == expected
+    runs = build_trial_runs(read_experiment(finished / "x.yaml", "sim"))
     assert {run.workload.validation for run in runs} == {0.1}
 
 
@@ -91,25 +91,27 @@ def test_legacy_trials_are_reused_with_warning(finished: Path, tmp_path: Path) -
     result = command(tmp_path / "old", "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 0 and "all runs of x-sim are already done" in result.stdout
     assert "x-sim: an earlier version tuned these learning rates on the test set" in result.stderr
-    tune = tuned(read_experiment(tmp_path / "old" / "x.yaml", "sim"), tmp_path / "old" / "results").first.tune
-    assert tune is not None and "evaluated on the test set" in judged(tune)
+    tune = apply_tuning(read_experiment(tmp_path / "old" / "x.yaml", "sim"), tmp_path / "old" / "results").first.tune
+    assert tune is not None and "evaluated on the test set" in describe_validation(tune)
     (tmp_path / "old" / "results" / "x-sim" / "tuning.json").unlink()  # absent in version 0.1.0
-    assert "TUNED ON THE TEST SET" in tuned_in_words(load_results(tmp_path / "old" / "results", "x-sim"))
+    assert "TUNED ON THE TEST SET" in describe_tuning(load_results(tmp_path / "old" / "results", "x-sim"))
 
 
 def test_incomplete_legacy_trials_are_repeated(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "half")
     downgrade_specs(tmp_path / "half")
     shutil.rmtree(tmp_path / "half" / "results" / "x" / "trials" / "lr=0.01" / "ssgd")
-    pending = missing_trials(read_experiment(tmp_path / "half" / "x.yaml", "sim"), tmp_path / "half" / "results")
+    pending = find_pending_trials(read_experiment(tmp_path / "half" / "x.yaml", "sim"), tmp_path / "half" / "results")
     assert len(pending) == 4 and all(run.workload.validation == 0.1 for run, _ in pending)  # two rates, two algorithms
 
 
 def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("}", ", validation: 20 %}"))
     sweep = read_experiment(tmp_path / "x.yaml", "sim")
-    assert {run.workload.validation for run in trial_runs(sweep)} == {0.2}
-    assert sweep.first.tune is not None and "a held-out 20% of the training data" in judged(sweep.first.tune)
+    assert {run.workload.validation for run in build_trial_runs(sweep)} == {0.2}
+    assert sweep.first.tune is not None and "a held-out 20% of the training data" in describe_validation(
+        sweep.first.tune
+    )
 
 
 def test_quick_claims_match_full_claims() -> None:
@@ -132,7 +134,7 @@ def test_adding_a_worse_rate_keeps_finished_runs(finished: Path, tmp_path: Path)
     shutil.copytree(finished, tmp_path / "more")
     file = tmp_path / "more" / "x.yaml"
     file.write_text(file.read_text().replace("[0.01, 0.3]", "[0.01, 0.3, 0.0001]"))
-    refuse_foreign(read_experiment(file, "sim"), tmp_path / "more" / "results")
+    check_sweep_conflicts(read_experiment(file, "sim"), tmp_path / "more" / "results")
     result = command(file.parent, "run", "x.yaml", "--engine", "sim")
     assert (result.returncode, result.stderr) == (0, "") and "all runs of x-sim are already done" in result.stdout
 
@@ -165,7 +167,7 @@ def test_verdict_depends_on_speedup_and_interval(speedup: Speedup | None, verdic
 
 
 def test_verdict_without_interval_requires_disjoint_ranges() -> None:
-    assert Finding("ssgd", (1.43, 2.79), Speedup(2.0, ">"), apart=False).verdict == "not reproduced"
+    assert Finding("ssgd", (1.43, 2.79), Speedup(2.0, ">"), significant=False).verdict == "not reproduced"
 
 
 def test_overview_lists_all_speedups() -> None:
@@ -175,7 +177,7 @@ def test_overview_lists_all_speedups() -> None:
     fast, slow = Speedup(2.0, interval=(1.8, 2.2)), Speedup(0.5, interval=(0.4, 0.6))
     findings = [Finding(label, claimed, fast, epoch=slow) for label, claimed in baselines]
     other = [Finding("prague", (3.7, 3.7), Speedup(1.5, ">"))]
-    lines = "\n".join(overview("All in all.", [(first, findings), (second, other)])).splitlines()
+    lines = "\n".join(render_overview("All in all.", [(first, findings), (second, other)])).splitlines()
     assert lines[0] == "All in all."
     assert "| faster than | ssgd | fedavg | fedasync | esync |" in lines
     assert f"| {first.claim} |{' **2.00x** (0.50x) |' * 4}" in lines
@@ -192,8 +194,10 @@ def test_claims_refer_to_existing_combinations() -> None:
 
 def test_trials_stop_at_target_and_are_shared_by_engines(finished: Path) -> None:
     default, simulated = (read_experiment(finished / "x.yaml", engine) for engine in (None, "sim"))
-    assert [trial.name for _, _, trial in trials(default)] == [trial.name for _, _, trial in trials(simulated)]
-    assert not missing_trials(default, finished / "results")
+    assert [trial.name for _, _, trial in build_trials(default)] == [
+        trial.name for _, _, trial in build_trials(simulated)
+    ]
+    assert not find_pending_trials(default, finished / "results")
     metrics = load_results(finished / "results", "x/trials/lr=0.3").metrics
     last = metrics.groupby("algorithm")["time"].max()
     target = default.first.horizon.target[1]
@@ -282,7 +286,7 @@ endings: [{claim: C, source: B, experiment: x.yaml, final: {ssgd: 80 %}}]
 
 def test_reruns_when_tuned_rate_changes(finished: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     sweep, results = read_experiment(finished / "x.yaml", "sim"), finished / "results"
-    assert not plan(sweep, results, Options()).runs
+    assert not plan_experiment(sweep, results, Options()).runs
 
     def fake_tuning(sweep: Sweep, results: Path) -> Sweep:
         (part,) = sweep.parts
@@ -291,6 +295,6 @@ def test_reruns_when_tuned_rate_changes(finished: Path, monkeypatch: pytest.Monk
             sweep, parts=(replace(part, experiment=part.experiment.model_copy(update={"algorithms": choices})),)
         )
 
-    monkeypatch.setattr(f"testbed.runner.experiment.{tuned.__name__}", fake_tuning)
-    rerun = plan(sweep, results, Options()).runs
+    monkeypatch.setattr(f"testbed.runner.experiment.{apply_tuning.__name__}", fake_tuning)
+    rerun = plan_experiment(sweep, results, Options()).runs
     assert ("ssgd", 0.01) in {(run.algorithm.label, run.workload.lr) for run, _ in rerun}

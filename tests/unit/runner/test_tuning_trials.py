@@ -5,8 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import tuned
-from testbed.runner.tuning_trials import lasting, missing_trials, trials_so_far, tried
+from testbed.runner.tuning import apply_tuning
+from testbed.runner.tuning_trials import (
+    find_horizon_fractions,
+    find_pending_trials,
+    list_staged_trials,
+    load_trial_results,
+)
 from tests.support.cli import command
 
 EXPERIMENT = """
@@ -30,18 +35,18 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
         assert result.returncode == 0, result.stderr
     results = tmp_path / "results"
     short, full = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
-    assert lasting(full, results) == {"whole": 1.0}
-    fraction = lasting(short, results)["short"]
-    assert fraction < 1 and not missing_trials(short, results)
-    outcomes = tried(full, results, {})["whole"]
+    assert find_horizon_fractions(full, results) == {"whole": 1.0}
+    fraction = find_horizon_fractions(short, results)["short"]
+    assert fraction < 1 and not find_pending_trials(short, results)
+    outcomes = load_trial_results(full, results, {})["whole"]
     times = {label: min(item.time for item in rates.values()) for label, rates in outcomes.items()}
     fastest = sorted(times, key=lambda label: times[label])[:2]
     assert times[fastest[1]] <= 64 * fraction
     chosen, all_rates = (
-        {item.label: item.lr for item in tuned(sweep, results).first.algorithms} for sweep in (short, full)
+        {item.label: item.lr for item in apply_tuning(sweep, results).first.algorithms} for sweep in (short, full)
     )
     assert chosen == {label: all_rates[label] for label in all_rates if label in fastest}
-    assert all((results / run.experiment).is_dir() for run in trials_so_far(short, results))
+    assert all((results / run.experiment).is_dir() for run in list_staged_trials(short, results))
 
 
 def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> None:
@@ -49,6 +54,6 @@ def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> Non
     result = command(tmp_path, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"
-    assert lasting(sweep, results) == {"x": 1.0}
+    assert find_horizon_fractions(sweep, results) == {"x": 1.0}
     folders = sorted(path.name for path in (results / "x" / "trials").iterdir())
     assert folders == ["lr=0.01", "lr=0.01,within=2s", "lr=0.3", "lr=0.3,within=2s"]

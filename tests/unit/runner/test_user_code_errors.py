@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.tasks import reason
-from testbed.spec.user_code import CannotUse, module_of_file
+from testbed.node.tasks import format_task_error
+from testbed.spec.user_code import UserCodeError, import_file
 
 UNPRINTABLE = """
 class Mute(Exception):
@@ -29,9 +29,9 @@ class Mute(Exception):
 def test_error_is_one_short_printable_line(text: str, line: int, expected: str, tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text(text)
-    with pytest.raises(CannotUse) as excinfo:
-        module_of_file(file)
-    assert str(excinfo.value) == f"{file}:{line}: importing the file failed with {expected}"
+    with pytest.raises(UserCodeError) as excinfo:
+        import_file(file)
+    assert str(excinfo.value) == f"{file}:{line}: importing the file fails with {expected}; correct it"
 
 
 @pytest.mark.parametrize(
@@ -47,8 +47,8 @@ def test_error_is_one_short_printable_line(text: str, line: int, expected: str, 
 def test_common_mistakes_get_hints(text: str, hint: str, tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text(text)
-    with pytest.raises(CannotUse) as excinfo:
-        module_of_file(file)
+    with pytest.raises(UserCodeError) as excinfo:
+        import_file(file)
     assert str(excinfo.value).endswith(f"; {hint}")
 
 
@@ -57,7 +57,7 @@ def test_failure_reason_points_to_user_code(tmp_path: Path) -> None:
     file = tmp_path / "mine.py"
     file.write_text("from testbed.spec.parsing.units import DURATION, parse\n\ndef f():\n    parse('20', DURATION)\n")
     with pytest.raises(ValueError, match="no unit") as excinfo:
-        module_of_file(file).f()
+        import_file(file).f()
     assert excinfo.tb is not None
     error = excinfo.value.with_traceback(excinfo.tb.tb_next)  # drop this test's frame
-    assert reason(error).endswith(" (mine.py:4)")
+    assert format_task_error(error).endswith(" (mine.py:4)")

@@ -15,10 +15,10 @@ import pytest
 
 import testbed as tb
 from testbed.node.algorithm_loader import algorithm_of_file
-from testbed.scripting.run import read
-from testbed.scripting.source_export import file_of
+from testbed.scripting.run import parse_experiment
+from testbed.scripting.source_export import export_definition
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.user_code import function_of
+from testbed.spec.user_code import load_function
 
 SECTIONS = {
     "network": {"preset": "star", "workers": 2, "links": {"rate": "10 Mbit/s", "delay": "10 ms"}},
@@ -94,27 +94,27 @@ def script(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
 
 
 def test_exports_class_with_dependencies(script: ModuleType) -> None:
-    file = Path(file_of(script.LocalAverage))
+    file = Path(export_definition(script.LocalAverage))
     assert file.name == "local_average.py"
     text = file.read_text()
     assert "UNUSED" not in text and "FACTOR = 1.0" in text
     cls = algorithm_of_file(file)
     assert (cls.__name__, cls.roles, cls.Hyper().steps) == ("LocalAverage", ("server",), 5)
-    assert Path(file_of(script.LocalAverage)) == file  # a stable path keeps finished runs valid
+    assert Path(export_definition(script.LocalAverage)) == file  # a stable path keeps finished runs valid
 
 
 def test_exports_function_with_callees(script: ModuleType) -> None:
-    assert function_of(file_of(script.net)).__globals__["count_features"]((1, 8, 8)) == 64
+    assert load_function(export_definition(script.net)).__globals__["count_features"]((1, 8, 8)) == 64
 
 
 def test_rejects_unexportable_values(script: ModuleType) -> None:
     script.FACTOR = np.ones(2)
     with pytest.raises(tb.UserError, match="scaled uses the global FACTOR of type ndarray, which cannot be exported"):
-        file_of(script.LocalAverage)
+        export_definition(script.LocalAverage)
     with pytest.raises(tb.UserError, match="a lambda cannot be used in an experiment"):
-        file_of(lambda: None)
+        export_definition(lambda: None)
     with pytest.raises(tb.UserError, match="Settings is not a subclass of"):
-        file_of(script.Settings)
+        export_definition(script.Settings)
 
 
 def test_references_module_in_place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -122,8 +122,8 @@ def test_references_module_in_place(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.syspath_prepend(str(tmp_path))
     import idea_in_a_file  # type: ignore[import-not-found]
 
-    assert file_of(idea_in_a_file.LocalAverage) == str(tmp_path / "idea_in_a_file.py")
-    assert file_of(idea_in_a_file.net) == f"{tmp_path}/idea_in_a_file.py:net"
+    assert export_definition(idea_in_a_file.LocalAverage) == str(tmp_path / "idea_in_a_file.py")
+    assert export_definition(idea_in_a_file.net) == f"{tmp_path}/idea_in_a_file.py:net"
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_references_module_in_place(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 )
 def test_errors_omit_line_numbers(change: dict[str, object], message: str) -> None:
     with pytest.raises(SpecError) as excinfo:
-        read({"name": "x", **SECTIONS, **change})
+        parse_experiment({"name": "x", **SECTIONS, **change})
     assert str(excinfo.value).startswith(message)
 
 
@@ -180,7 +180,7 @@ def test_option_aliases(options: dict[str, object]) -> None:
 def test_experiment_accepts_key_aliases() -> None:
     network = {"preset": "star", "workers": 2, "links": {"bandwidth": "7 Mbit/s", "delay": "10 ms"}}
     workload = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1, "optimizer": "adamw"}
-    (run,) = read(tb.Experiment("x", **SECTIONS | {"network": network, "workload": workload})).runs
+    (run,) = parse_experiment(tb.Experiment("x", **SECTIONS | {"network": network, "workload": workload})).runs
     assert (run.network.links[0].forward.rate, run.workload.batch, run.workload.optimiser) == (7e6, 8, "adamw")
 
 
@@ -190,14 +190,14 @@ def test_write_overwrites_only_generated_files(tmp_path: Path) -> None:
         tb.Experiment("x", **SECTIONS).write(tmp_path / "mine.yaml")
     assert (tmp_path / "mine.yaml").read_text() == "years of work"
     for name in ("one", "two"):
-        assert read(tb.Experiment(name, **SECTIONS).write(tmp_path / "x.yaml")).name == name
+        assert parse_experiment(tb.Experiment(name, **SECTIONS).write(tmp_path / "x.yaml")).name == name
 
 
 def test_yaml_round_trip(tmp_path: Path) -> None:
     sections = {**SECTIONS, "seeds": range(1, 4), "compute": {"step": "20 ms", "slowdown": (1, np.int64(2))}}
     experiment = tb.Experiment("x", **sections)
-    assert read(experiment).runs == read(experiment.write(tmp_path / "x.yaml")).runs
-    assert [run.seed for run in read(experiment).runs] == [1, 2, 3]
+    assert parse_experiment(experiment).runs == parse_experiment(experiment.write(tmp_path / "x.yaml")).runs
+    assert [run.seed for run in parse_experiment(experiment).runs] == [1, 2, 3]
 
 
 def test_script_works_without_main_guard(tmp_path: Path) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.spec.matrix import cells
+from testbed.spec.matrix import expand_matrix
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.parsing.yaml_loader import parse
+from testbed.spec.parsing.yaml_loader import parse_yaml
 
 FILE = """
 network: {preset: star, links: {rate: 1 Mbit/s, delay: 1 ms}}
@@ -20,7 +20,7 @@ matrix:
 
 
 def test_expands_cartesian_product() -> None:
-    result = cells(parse(FILE, "x.yaml"))
+    result = expand_matrix(parse_yaml(FILE, "x.yaml"))
     assert [cell.name for cell in result] == [
         "rate=5-Mbit-s,slowdown=equal", "rate=5-Mbit-s,slowdown=mixed",
         "rate=50-Mbit-s,slowdown=equal", "rate=50-Mbit-s,slowdown=mixed",
@@ -34,19 +34,19 @@ def test_expands_cartesian_product() -> None:
 
 
 def test_overrides_keep_matrix_line_numbers() -> None:
-    mixed = cells(parse(FILE, "x.yaml"))[1].document
+    mixed = expand_matrix(parse_yaml(FILE, "x.yaml"))[1].document
     assert mixed.line(("compute", "slowdown", 1)) == 8
     assert mixed.line(("network", "links", "rate")) == 5
     assert mixed.line(("network", "links", "delay")) == 2
 
 
 def test_no_matrix_gives_single_cell() -> None:
-    document = parse("a: 1", "x.yaml")
-    assert [(cell.name, cell.document) for cell in cells(document)] == [("", document)]
+    document = parse_yaml("a: 1", "x.yaml")
+    assert [(cell.name, cell.document) for cell in expand_matrix(document)] == [("", document)]
 
 
 def test_path_can_index_list() -> None:
-    (first, second) = cells(parse("a: [{b: 1}, {b: 2}]\nmatrix: {'a[1].b': [3, 4]}", "x.yaml"))
+    (first, second) = expand_matrix(parse_yaml("a: [{b: 1}, {b: 2}]\nmatrix: {'a[1].b': [3, 4]}", "x.yaml"))
     assert first.document.value == {"a": [{"b": 1}, {"b": 3}]}
     assert second.document.value == {"a": [{"b": 1}, {"b": 4}]}
 
@@ -61,7 +61,7 @@ matrix:
       a: {c: [6, 7]}
       a.b: 5
 """
-    (small, large) = cells(parse(text, "x.yaml"))
+    (small, large) = expand_matrix(parse_yaml(text, "x.yaml"))
     assert (small.name, large.name) == ("size=small", "size=large")
     assert small.document.value == {"a": {"b": 3, "c": 4}}
     assert large.document.value == {"a": {"b": 5, "c": [6, 7]}}
@@ -106,6 +106,6 @@ matrix:
 )
 def test_rejects_invalid_matrix(matrix: str, expected: str) -> None:
     with pytest.raises(SpecError) as excinfo:
-        cells(parse(f"a: [{{b: 1}}]\nword: aws10\nmatrix: {matrix}", "x.yaml"))
+        expand_matrix(parse_yaml(f"a: [{{b: 1}}]\nword: aws10\nmatrix: {matrix}", "x.yaml"))
     assert str(excinfo.value).startswith("x.yaml:3: ")
     assert expected in str(excinfo.value)

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from rich.console import Console, RenderableType
 
-from testbed.node.algorithm_info import Setting, describe_algorithms
-from testbed.node.algorithm_loader import NoSuchAlgorithm, algorithm_names
-from testbed.terminal.algorithm_list import in_full, json_of, listed
+from testbed.node.algorithm_info import HyperparameterInfo, describe_algorithms
+from testbed.node.algorithm_loader import AlgorithmLoadError, list_algorithm_names
+from testbed.terminal.algorithm_list import format_json, render_algorithms, render_details
 from testbed.terminal.console import show
 
 SOURCE = '''\
@@ -87,18 +87,18 @@ def test_description_is_extracted_from_source(custom_file: str) -> None:
     assert (info.name, info.purpose, info.roles) == (custom_file, "Adds what is odd.", ("monitor", "worker"))
     assert (info.reference, info.family, info.status) == ("Author, A paper, 2020", "", "")
     assert info.settings == (
-        Setting("must", "int", None, True, (), "has no default, so it has to be given."),
-        Setting("share", "float", 0.5, False, ("> 0", "<= 1"), "a share."),
-        Setting("groups", "tuple[int, ...]", [1, 2], False, ("length >= 1",), ""),
-        Setting("kind", '"a" | "b" | null', None, False, (), "which of them."),
-        Setting("steps", "int | null", 3, False, (">= 1",), ""),
-        Setting("names", "dict[str, float]", {}, False, (), ""),
+        HyperparameterInfo("must", "int", None, True, (), "has no default, so it has to be given."),
+        HyperparameterInfo("share", "float", 0.5, False, ("> 0", "<= 1"), "a share."),
+        HyperparameterInfo("groups", "tuple[int, ...]", [1, 2], False, ("length >= 1",), ""),
+        HyperparameterInfo("kind", '"a" | "b" | null', None, False, (), "which of them."),
+        HyperparameterInfo("steps", "int | null", 3, False, (">= 1",), ""),
+        HyperparameterInfo("names", "dict[str, float]", {}, False, (), ""),
     )
 
 
 def test_lists_builtin_algorithms_before_files(custom_file: str) -> None:
-    assert [info.name for info in describe_algorithms([])] == algorithm_names()
-    assert [info.name for info in describe_algorithms([custom_file])] == [*algorithm_names(), custom_file]
+    assert [info.name for info in describe_algorithms([])] == list_algorithm_names()
+    assert [info.name for info in describe_algorithms([custom_file])] == [*list_algorithm_names(), custom_file]
     assert [info.name for info in describe_algorithms(["ssgd", custom_file])] == ["ssgd", custom_file]
 
 
@@ -111,8 +111,8 @@ def test_builtin_algorithms_are_fully_documented() -> None:
 
 def test_json_output(custom_file: str) -> None:
     infos = describe_algorithms(["ssgd", custom_file])
-    assert [info["name"] for info in json.loads(json_of(infos))] == ["ssgd", custom_file]
-    assert json.loads(json_of(infos))[1]["settings"][1] == {
+    assert [info["name"] for info in json.loads(format_json(infos))] == ["ssgd", custom_file]
+    assert json.loads(format_json(infos))[1]["settings"][1] == {
         "name": "share", "type": "float", "default": 0.5, "required": False, "limits": ["> 0", "<= 1"],
         "explanation": "a share.",
     }  # fmt: skip
@@ -120,7 +120,7 @@ def test_json_output(custom_file: str) -> None:
 
 @pytest.mark.parametrize("width", [80, 200])
 def test_output_is_complete_at_any_width(custom_file: str, width: int) -> None:
-    lines = render_lines(in_full(describe_algorithms([custom_file])), width)
+    lines = render_lines(render_details(describe_algorithms([custom_file])), width)
     assert max(map(len, lines)) <= width
     text = " ".join(" ".join(lines).split())
     for info in describe_algorithms([custom_file]):
@@ -131,15 +131,15 @@ def test_output_is_complete_at_any_width(custom_file: str, width: int) -> None:
 
 
 def test_reflows_prose_but_not_equations(custom_file: str) -> None:
-    lines = render_lines(in_full(describe_algorithms([custom_file])), 200)
+    lines = render_lines(render_details(describe_algorithms([custom_file])), 200)
     assert '  Author: "A paper", 2020. A first line of some length, which is reflowed.' in lines
     index = lines.index("      worker:  w = w - lr * g")
     assert lines[index + 1] == "        more:  and so on"
-    assert "A first line" not in "\n".join(render_lines(listed(describe_algorithms([custom_file])), 200))
+    assert "A first line" not in "\n".join(render_lines(render_algorithms(describe_algorithms([custom_file])), 200))
 
 
 def test_prints_plain_text_without_terminal(custom_file: str, capsys: pytest.CaptureFixture[str]) -> None:
-    show(listed(describe_algorithms([custom_file])))
+    show(render_algorithms(describe_algorithms([custom_file])))
     text = capsys.readouterr().out
     assert "\x1b" not in text
     assert all(line == line.rstrip() for line in text.splitlines())
@@ -147,5 +147,5 @@ def test_prints_plain_text_without_terminal(custom_file: str, capsys: pytest.Cap
 
 
 def test_suggests_similar_name() -> None:
-    with pytest.raises(NoSuchAlgorithm, match='"fedavgg" is not an algorithm; did you mean "fedavg"'):
+    with pytest.raises(AlgorithmLoadError, match='"fedavgg" is not an algorithm; did you mean "fedavg"'):
         describe_algorithms(["fedavgg"])

@@ -10,7 +10,7 @@ import pytest
 from rich.console import Console
 
 from testbed.record.progress import Progress
-from testbed.terminal.progress import LiveView, plain_line, visible
+from testbed.terminal.progress import LiveView, format_progress, select_visible
 
 RUN = Progress("fedavg", 1, "training", 24.0, 0.5, 3_400_000, 6.0)
 
@@ -26,11 +26,11 @@ def capture_lines(times: list[float], *updates: Progress) -> list[str]:
 
 
 def test_formats_progress_line() -> None:
-    assert plain_line(RUN, 120.0) == (
+    assert format_progress(RUN, 120.0) == (
         "fedavg seed 1: training, 24.0 s (20%), accuracy 50.0 %, 3.4 MB on links, 6.0 s wall-clock, 4.0x"
     )
     failed = Progress("a", 2, "failed", detail="w3 is lost:\n reset")
-    assert plain_line(failed, 120.0) == (
+    assert format_progress(failed, 120.0) == (
         "a seed 2: failed, 0.0 s (0%), accuracy -, 0.0 MB on links, 0.0 s wall-clock, - - w3 is lost: reset"
     )
 
@@ -101,9 +101,9 @@ def test_hides_finished_runs_first() -> None:
         replace(RUN, seed=3),
         replace(RUN, seed=4, state="booting"),
     ]
-    assert [run.seed for run in visible(runs, 4)] == [1, 2, 3, 4]
-    assert [run.seed for run in visible(runs, 3)] == [2, 3, 4]
-    assert [run.seed for run in visible(runs, 2)] == [3, 4]
+    assert [run.seed for run in select_visible(runs, 4)] == [1, 2, 3, 4]
+    assert [run.seed for run in select_visible(runs, 3)] == [2, 3, 4]
+    assert [run.seed for run in select_visible(runs, 2)] == [3, 4]
 
 
 def test_updates_from_many_threads() -> None:

@@ -19,31 +19,31 @@ from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, Command, Report, Reporter, read_report
 from testbed.record.run_dir import RunFolder
 from testbed.runner.forecast import Countdown
-from testbed.terminal.sparkline import sparkline
-from testbed.terminal.watch import Watched, look
+from testbed.terminal.sparkline import render_sparkline
+from testbed.terminal.watch import CommandStatus, scan_commands
 from tests.support.result_factory import run_spec
 
 
 def start_run(results: Path, label: str = "ssgd", seed: int = 1) -> RunFolder:
     spec = run_spec(label, seed)
-    folder = RunFolder.of(results, spec)
+    folder = RunFolder.for_run(results, spec)
     folder.begin(spec, {})
     return folder
 
 
 def test_sparkline() -> None:
     # Columns end at 2.5, 5, 7.5 and 10; the curve ends at 5.
-    assert sparkline([[(0, 0.0), (5, 1.0)]], until=10, width=4, low=0, high=1) == "▁██ "
-    assert sparkline([[(0, 0.0)], [(0, 1.0)]], until=10, width=1, low=0, high=1) == "▅"  # mean of 0.5
+    assert render_sparkline([[(0, 0.0), (5, 1.0)]], until=10, width=4, low=0, high=1) == "▁██ "
+    assert render_sparkline([[(0, 0.0)], [(0, 1.0)]], until=10, width=1, low=0, high=1) == "▅"  # mean of 0.5
     # A curve that has just started does not affect later columns.
-    assert sparkline([[(0, 0.0), (10, 1.0)], [(0, 0.0)]], until=10, width=2, low=0, high=1) == "▁█"
-    assert sparkline([[(6, 1.0), (9, float("nan"))]], until=10, width=2, low=1, high=1) == " █"
+    assert render_sparkline([[(0, 0.0), (10, 1.0)], [(0, 0.0)]], until=10, width=2, low=0, high=1) == "▁█"
+    assert render_sparkline([[(6, 1.0), (9, float("nan"))]], until=10, width=2, low=1, high=1) == " █"
 
 
 def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -> None:
     folder, now = start_run(tmp_path), [0.0]
     updates: list[Progress] = []
-    update = Reporter([(run_spec("ssgd", 1), folder)], clock=lambda: now[0]).before(updates.append)
+    update = Reporter([(run_spec("ssgd", 1), folder)], clock=lambda: now[0]).wrap(updates.append)
 
     def read_latest() -> Report:
         report = read_report(folder.path / FILE)
@@ -80,31 +80,34 @@ def test_remaining_time_uses_latest_report() -> None:
         Report(state, [], 100.0, "accuracy", command, now - 12 + index, eta)
         for index, (state, eta) in enumerate(estimates)
     )
-    assert Watched("x", command, reports, True, 50.0).headline() == "x: 2 of 4 runs ended after 50 s, about 30 s left"
+    assert (
+        CommandStatus("x", command, reports, True, 50.0).format_headline()
+        == "x: 2 of 4 runs ended after 50 s, about 30 s left"
+    )
 
 
 def test_countdown_extrapolates_before_first_run_finishes() -> None:
     """Completing 0.75 of 3 runs took 12 s, so the remaining 2.25 take 36 s."""
     now = [5.0]
-    countdown = Countdown([run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), at_once=2, clock=lambda: now[0])
-    update = countdown.before(lambda progress: None)
-    assert countdown.seconds() is None
+    countdown = Countdown([run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), jobs=2, clock=lambda: now[0])
+    update = countdown.wrap(lambda progress: None)
+    assert countdown.estimate_remaining() is None
     update(Progress("a", 1, "training", time=60.0))
     update(Progress("a", 2, "training", time=30.0))
     now[0] = 17.0
-    assert countdown.seconds() == pytest.approx(36.0)
+    assert countdown.estimate_remaining() == pytest.approx(36.0)
 
 
 def test_detects_killed_command(tmp_path: Path) -> None:
     with subprocess.Popen(["sleep", "60"]) as process:
-        command = Command.of(process.pid, runs=2)
+        command = Command.from_pid(process.pid, runs=2)
         for seed, state in ((1, "done"), (2, "training")):
             progress = Progress("ssgd", seed, state, time=60.0)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
             (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
         start_run(tmp_path, "damaged").path.joinpath(FILE).write_text("{}")
-        (status,) = look(tmp_path)
-        assert (status.experiment, status.going, status.killed) == ("demo", True, False)
+        (status,) = scan_commands(tmp_path)
+        assert (status.experiment, status.active, status.killed) == ("demo", True, False)
         process.kill()
     result = CliRunner().invoke(app, ["watch", str(tmp_path)])
     assert result.exit_code == 1
@@ -116,7 +119,7 @@ def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     """The run starts between the first two polls and is then interrupted, which does not count as a failure."""
     folder = start_run(tmp_path)
     with subprocess.Popen(["sleep", "60"]) as process:
-        command = Command.of(process.pid, runs=1)
+        command = Command.from_pid(process.pid, runs=1)
         events = iter([("training", ""), ("failed", "interrupted: KeyboardInterrupt signal 2")])
 
         def advance(_: float) -> None:
@@ -151,7 +154,7 @@ def test_rejects_invalid_directory(tmp_path: Path) -> None:
 def test_follows_next_batch_of_same_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The main runs start shortly after the tuning trials finish."""
     with subprocess.Popen(["sleep", "60"]) as process:
-        trials, results = (replace(Command.of(process.pid, runs=1), began=start) for start in (1.0, 2.0))
+        trials, results = (replace(Command.from_pid(process.pid, runs=1), began=start) for start in (1.0, 2.0))
 
         def write(seed: int, state: str, command: Command) -> None:
             progress = Progress("ssgd", seed, state)  # type: ignore[arg-type]

@@ -151,7 +151,7 @@ def test_missing_package_error_shows_install_command(monkeypatch: pytest.MonkeyP
 def test_skips_algorithms_removed_from_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     for run in read_experiment(tmp_path / "x.yaml").runs:
-        folder = RunFolder.of(tmp_path / "results", run)
+        folder = RunFolder.for_run(tmp_path / "results", run)
         folder.begin(run, {})
         model = {"time": 1.0, "node": "server", "version": 1, "samples": 32, "loss": 1.0, "accuracy": 0.5}
         write_rows(folder.table("metrics"), "metrics", [model])

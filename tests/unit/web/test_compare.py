@@ -14,7 +14,7 @@ import pytest
 
 from testbed.commands import serve
 from testbed.runner.loading import read_experiment
-from testbed.trackers.tracked_run import parameters
+from testbed.trackers.tracked_run import flatten_spec
 from testbed.web.compare import describe_workload
 from testbed.web.link_diff import diff_links
 from tests.support.result_factory import MadeUp, run_spec, star
@@ -33,7 +33,7 @@ def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(serve, "_listen", lambda host, port: nullcontext(listener))
         patch.setattr(serve, "getfqdn", lambda: "machine.example")
-        patch.setattr("testbed.web.server.application", lambda root, hosts: allowed.extend(hosts))
+        patch.setattr("testbed.web.server.create_app", lambda root, hosts: allowed.extend(hosts))
         patch.setattr("uvicorn.Server.run", lambda self, sockets: None)
         serve.serve(tmp_path, "0.0.0.0", allow_host=["Lab.example"])
     accepted = ["localhost:8000", "192.0.2.7:8000", "[2001:db8::1]:8000", "machine.example", "lab.example:80"]
@@ -87,4 +87,4 @@ def test_programs_have_no_workload(tmp_path: Path) -> None:
     )
     run = read_experiment(tmp_path / "x.yaml").runs[0]
     assert describe_workload(run) == "custom programs"
-    assert not {"digits", "softmax"} & set(parameters(run).values())
+    assert not {"digits", "softmax"} & set(flatten_spec(run).values())

@@ -19,7 +19,7 @@ from socket import create_server
 import pytest
 
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.text.headline import answer
+from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results
 from testbed.record.energy import write_power
 from testbed.record.progress import Progress
@@ -52,7 +52,7 @@ def base_url(results: Path) -> Iterator[str]:
 
 def start_run(results: Path, progress: Progress, experiment: str = "demo") -> RunFolder:
     spec = run_spec(progress.label, progress.seed, experiment)
-    folder = RunFolder.of(results, spec)
+    folder = RunFolder.for_run(results, spec)
     folder.begin(spec, {})
     Reporter([(spec, folder)]).update(progress)
     return folder
@@ -119,7 +119,7 @@ def test_omits_energy(results: Path, base_url: str) -> None:
     """Energy depends on the messages table, which the server does not load."""
     three_against_three(results)
     write_power(results / "demo", {"w0": Power(computing=10, waiting=3, sent=5e-6, received=4e-6)})
-    assert "the least energy" in answer(summarise(load_results(results, "demo")))
+    assert "the least energy" in format_headline(summarise(load_results(results, "demo")))
     page = read_loaded(base_url)
     assert "fedavg reaches 80 % first" in page and "energy" not in page
 

@@ -10,15 +10,15 @@ import pytest
 from sklearn.datasets import load_digits
 
 from testbed.spec.run import Workload
-from testbed.workload.datasets.registry import load
-from testbed.workload.layout import dimension
-from testbed.workload.objective import NotFinite, Objective
+from testbed.workload.datasets.registry import load_dataset
+from testbed.workload.layout import count_parameters
+from testbed.workload.objective import NonFiniteError, Objective
 
 WORKLOAD = Workload("digits", "softmax", batch=16, lr=0.05)
 
 
 def test_digits_split_sizes() -> None:
-    data = load("digits")
+    data = load_dataset("digits")
     assert data.train_inputs.shape == (1438, 8, 8)
     assert data.test_inputs.shape == (359, 8, 8)
     assert data.train_inputs.max() == 16
@@ -27,7 +27,7 @@ def test_digits_split_sizes() -> None:
 
 def test_digits_splits_are_disjoint() -> None:
     """Each of the 1,797 images is in exactly one split."""
-    data, images = load("digits"), load_digits().images.reshape(1797, 64)
+    data, images = load_dataset("digits"), load_digits().images.reshape(1797, 64)
     combined = np.concatenate([data.train_inputs, data.test_inputs]).reshape(1797, 64)
     np.testing.assert_array_equal(np.sort(combined, axis=0), np.sort(images, axis=0))
     assert len({image.tobytes() for image in data.test_inputs} & {image.tobytes() for image in data.train_inputs}) == 0
@@ -46,13 +46,13 @@ def test_digits_splits_are_disjoint() -> None:
     ],
 )
 def test_parameter_count(model: str, data: str, size: int) -> None:
-    assert dimension(model, data) == size
+    assert count_parameters(model, data) == size
 
 
 @pytest.mark.parametrize("model", ["softmax", "mlp", "lenet"])
 def test_initial_model_matches_layout(model: str) -> None:
     objective = Objective(dataclasses.replace(WORKLOAD, model=model), workers=2, seed=1)
-    assert len(objective.initial) == dimension(model, "digits")
+    assert len(objective.initial) == count_parameters(model, "digits")
 
 
 def test_softmax_gradient_matches_closed_form() -> None:
@@ -111,7 +111,7 @@ def test_chunked_evaluation_matches_full() -> None:
 
 def test_non_finite_loss_suggests_lower_lr() -> None:
     objective = Objective(WORKLOAD, workers=1, seed=1)
-    with pytest.raises(NotFinite, match=r"a smaller lr than 0\.05"):
+    with pytest.raises(NonFiniteError, match=r"a smaller lr than 0\.05"):
         objective.gradient(np.full(objective.dimension, np.inf, np.float32), 0, 0)
 
 

@@ -10,24 +10,24 @@ from testbed.record.evaluations import Evaluations
 from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS
 from testbed.spec.run import Workload
-from testbed.workload.datasets.base import Data, Kind, Source
+from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality
 from testbed.workload.objective import Objective
 from testbed.workload.per_worker_eval import Strata
 from tests.support.result_factory import run_spec
 
 
-def fail_on_load() -> Data:
+def fail_on_load() -> Dataset:
     raise AssertionError
 
 
-TWO_CLASSES = Source(Kind.TABLE, (1,), 2, 8, fail_on_load, rarest=4)
+TWO_CLASSES = DatasetInfo(Modality.TABLE, (1,), 2, 8, fail_on_load, rarest=4)
 
 
 def test_scores_are_weighted_by_local_distribution() -> None:
     """Accuracy is 1.0 on class 0 and 0.25 on class 1."""
     train = np.array([0, 0, 0, 0, 1, 1, 1, 1], np.uint8)
     test = np.array([0, 1, 1, 1, 1, 0], np.uint8)
-    data = Data(np.zeros((8, 1)), train, np.zeros((6, 1)), test)
+    data = Dataset(np.zeros((8, 1)), train, np.zeros((6, 1)), test)
     parts = [np.array([0, 1, 2]), np.array([3, 4]), np.array([5, 6, 7])]  # class 0, both classes, class 1
     strata = Strata("iid", TWO_CLASSES, data, parts)
     correct, losses = np.array([1, 1, 0, 0, 0, 1.0]), np.array([0.1, 1, 2, 3, 4, 0.3])
@@ -41,7 +41,7 @@ def test_scores_are_weighted_by_local_distribution() -> None:
 def test_natural_partition_stratifies_by_group() -> None:
     groups = np.array([0, 0, 1, 1, 2, 2], np.int32)
     labels = np.zeros(6, np.uint8)
-    data = Data(np.zeros((6, 1)), labels, np.zeros((3, 1)), labels[:3], groups, np.array([0, 1, 1], np.int32))
+    data = Dataset(np.zeros((6, 1)), labels, np.zeros((3, 1)), labels[:3], groups, np.array([0, 1, 1], np.int32))
     parts = [np.array([0, 1, 2, 3]), np.array([4, 5])]  # groups 0 and 1; group 2, which has no test samples
     strata = Strata("natural", TWO_CLASSES, data, parts)
     scores = strata.scores(strata.sums(np.zeros(3), np.array([1.0, 0.0, 1.0]), 0))
@@ -78,4 +78,4 @@ def test_run_score_is_latest_mean_model() -> None:
         (2.0, "w0", 0.4), (2.0, "w1", 0.6), (4.0, "w0", 0.4), (4.0, "w1", 0.6),
     ]  # fmt: skip
     assert {row["node"] for row in evaluations.by_worker} == {MEAN}
-    assert METRICS["perplexity"].of({"loss": 2.0}) == pytest.approx(7.389056)
+    assert METRICS["perplexity"].extract({"loss": 2.0}) == pytest.approx(7.389056)

@@ -6,17 +6,17 @@ import signal
 import sys
 
 from testbed.engines.emulated import platform
-from testbed.engines.emulated.session import carry_out
+from testbed.engines.emulated.session import execute_run
 from testbed.engines.emulated.status import RESULTS
 from testbed.engines.virtual.platform import GuestPlatform
-from testbed.node.participant import live
+from testbed.node.participant import run_participant
 
 
 def run_or_crash(context, placement, pipes, enter):
     if placement.name == "w2":
         os.kill(os.getpid(), signal.SIGSEGV)
-    live(context, placement, pipes, enter)
+    run_participant(context, placement, pipes, enter)
 
 
-setattr(platform, live.__name__, run_or_crash)
-carry_out(json.loads(sys.argv[1]), RESULTS, GuestPlatform({}))
+setattr(platform, run_participant.__name__, run_or_crash)
+execute_run(json.loads(sys.argv[1]), RESULTS, GuestPlatform({}))

@@ -94,22 +94,22 @@ def check_mismatches(net: Any, plan: Plan) -> None:
         except shaping.ShapingError as error:
             results[name] = [error.node, error.port, error.setting, error.expected, error.actual]
         if name != "gone":
-            shaping.change(net, port, port.channel)
+            shaping.change_port(net, port, port.channel)
 
 
 def check_reconfiguration(net: Any, plan: Plan) -> None:
     """Reconfigure middle>east in place; the previous check deleted the qdiscs of west>middle."""
     port = next(port for port in plan.ports if port.name == "middle>east")
-    shaping.change(net, port, replace(port.channel, delay=0.125, rate=20e6))
-    trips = {(t.source, t.target): t.measured for t in probe.round_trips(net, plan)}
+    shaping.change_port(net, port, replace(port.channel, delay=0.125, rate=20e6))
+    trips = {(t.source, t.target): t.measured for t in probe.measure_rtts(net, plan)}
     results["changed trip"] = trips["m1", "e1"]
     expectations = tuple(replace(e, rate=20e6, round_trip=0.151) for e in plan.expectations)
-    results["changed rate"] = probe.goodput(net, replace(plan, expectations=expectations), "m1", "e1").measured
-    shaping.change(net, port, replace(port.channel, rate=None))
-    shaping.change(net, port, port.channel)
-    results["restored"] = {(t.source, t.target): t.measured for t in probe.round_trips(net, plan)}["m1", "e1"]
+    results["changed rate"] = probe.measure_goodput(net, replace(plan, expectations=expectations), "m1", "e1").measured
+    shaping.change_port(net, port, replace(port.channel, rate=None))
+    shaping.change_port(net, port, port.channel)
+    results["restored"] = {(t.source, t.target): t.measured for t in probe.measure_rtts(net, plan)}["m1", "e1"]
     try:
-        shaping.change(net, replace(port, index=99), port.channel)
+        shaping.change_port(net, replace(port, index=99), port.channel)
     except OSError as error:
         results["no such port"] = str(error)
 

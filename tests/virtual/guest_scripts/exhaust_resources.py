@@ -9,20 +9,20 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from testbed.emulation.build import build
-from testbed.emulation.namespaces import connect, inside
+from testbed.emulation.namespaces import connect, use_netns
 from testbed.emulation.shared_resources import ResourceMonitor
 from testbed.network.model import Channel, Tcp
-from testbed.network.planner import plan
+from testbed.network.planner import plan_network
 from testbed.network.presets import star
 
 assert "time-travel=" in Path("/proc/cmdline").read_text(), "changes global limits, so it runs only in a guest"
-net = build(plan(star([(Channel(), Channel())]), Tcp(), ()))
+net = build(plan_network(star([(Channel(), Channel())]), Tcp(), ()))
 worker, server = net["w1"], net["server"]
 
 
 def send_broadcasts() -> None:
     """Send three datagrams to an address that has no permanent neighbour entry."""
-    with inside(worker.namespace), socket.socket(type=socket.SOCK_DGRAM) as sock:
+    with use_netns(worker.namespace), socket.socket(type=socket.SOCK_DGRAM) as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         for _ in range(3):
             with suppress(OSError):
@@ -32,10 +32,10 @@ def send_broadcasts() -> None:
 def send_burst() -> None:
     """Send twenty segments in one call. That exceeds the interface's GSO limit, so they enter the backlog singly."""
     udp_segment = 103
-    with inside(server.namespace):
+    with use_netns(server.namespace):
         receiver = socket.socket(type=socket.SOCK_DGRAM)
         receiver.bind((server.IP(), 9))
-    with receiver, inside(worker.namespace), socket.socket(type=socket.SOCK_DGRAM) as sock:
+    with receiver, use_netns(worker.namespace), socket.socket(type=socket.SOCK_DGRAM) as sock:
         sock.setsockopt(socket.SOL_UDP, udp_segment, 100)
         sock.sendto(bytes(2000), (server.IP(), 9))
 

@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 
 from testbed.emulation import probe
-from testbed.emulation.build import build, widen_tcp_memory
-from testbed.emulation.shaping import port_counters, shape
+from testbed.emulation.build import build, raise_network_limits
+from testbed.emulation.shaping import read_port_counters, shape
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
@@ -18,21 +18,21 @@ from testbed.spec.serialisation import from_plain
 def main(path: str, a: str, b: str) -> None:
     plan = from_plain(Plan, json.loads(Path(path).read_text()))
     source, target = plan.hosts[0].name, plan.hosts[-1].name
-    widen_tcp_memory()
+    raise_network_limits()
     net = build(plan)
     shape(net, plan)
 
     def measure_rtt() -> float | None:
-        rtts = probe.round_trips(net, plan, 1)
+        rtts = probe.measure_rtts(net, plan, 1)
         return next(rtt.measured for rtt in rtts if (rtt.source, rtt.target) == (source, target))
 
     result = {"before": measure_rtt()}
     cut = threading.Timer(2.0, net.configLinkStatus, (a, b, "down"))
     cut.start()
     start = time.monotonic()
-    flow = probe.goodput(net, plan, source, target, 40_000_000)
+    flow = probe.measure_goodput(net, plan, source, target, 40_000_000)
     result |= {"seconds": time.monotonic() - start, "goodput": flow.measured, "cut": measure_rtt()}
-    result["bytes"] = {name: counters.bytes for name, counters in port_counters(net, plan).items()}
+    result["bytes"] = {name: counters.bytes for name, counters in read_port_counters(net, plan).items()}
     net.configLinkStatus(a, b, "up")
     time.sleep(2)
     result["healed"] = measure_rtt()

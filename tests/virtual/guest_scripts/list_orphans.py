@@ -2,6 +2,6 @@
 
 import json
 
-from testbed.engines.host.cleanup import leftovers
+from testbed.engines.host.cleanup import find_orphans
 
-print(json.dumps([orphan.what for orphan in leftovers()]))
+print(json.dumps([orphan.description for orphan in find_orphans()]))

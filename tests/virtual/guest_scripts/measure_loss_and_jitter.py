@@ -10,9 +10,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import address, build, namespace_fd
-from testbed.emulation.namespaces import inside
-from testbed.emulation.shaping import port_counters, shape
+from testbed.emulation.build import build, get_address, get_namespace_fd
+from testbed.emulation.namespaces import use_netns
+from testbed.emulation.shaping import read_port_counters, shape
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
@@ -21,16 +21,16 @@ COUNT = 4000
 
 def measure_delays(net: Any, source: str, target: str) -> list[float]:
     """Send COUNT datagrams and return the one-way delays of those received, in seconds. Hosts share a clock."""
-    with inside(namespace_fd(net.get(target))):
+    with use_netns(get_namespace_fd(net.get(target))):
         rx = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    rx.bind((address(net.get(target)), 5000))
+    rx.bind((get_address(net.get(target)), 5000))
     rx.settimeout(0.5)
-    with inside(namespace_fd(net.get(source))):
+    with use_netns(get_namespace_fd(net.get(source))):
         tx = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     samples = []
     for _ in range(COUNT):
         sent = time.monotonic()
-        tx.sendto(b"x", (address(net.get(target)), 5000))
+        tx.sendto(b"x", (get_address(net.get(target)), 5000))
         try:
             rx.recv(16)
         except TimeoutError:
@@ -46,7 +46,7 @@ def main(path: str) -> None:
     lossy, jittery = measure_delays(net, "h1", "h2"), measure_delays(net, "h2", "h3")
     result = {
         "arrived": len(lossy) / COUNT,
-        "lost": port_counters(net, plan)["a>b"].lost,
+        "lost": read_port_counters(net, plan)["a>b"].lost,
         "steady": [min(lossy), max(lossy)],
         "mean": statistics.mean(jittery),
         "deviation": statistics.stdev(jittery),

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from testbed.emulation.build import build
-from testbed.emulation.shaping import port_counters, shape
+from testbed.emulation.shaping import read_port_counters, shape
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
 
@@ -37,7 +37,7 @@ def main(path: str) -> None:
         bulk.kill()
         sink.kill()
         rtts[host] = float(re.findall(r"= [\d.]+/([\d.]+)/", output)[0])
-    drops = {name: count.drops for name, count in port_counters(net, plan).items()}
+    drops = {name: count.drops for name, count in read_port_counters(net, plan).items()}
     print(json.dumps({"means": rtts, "drops": drops}))
 
 

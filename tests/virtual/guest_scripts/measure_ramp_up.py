@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import address, build, namespace_fd, widen_tcp_memory
-from testbed.emulation.namespaces import inside
+from testbed.emulation.build import build, get_address, get_namespace_fd, raise_network_limits
+from testbed.emulation.namespaces import use_netns
 from testbed.emulation.shaping import shape
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
@@ -21,10 +21,10 @@ CHUNK = 1 << 20
 
 def transfer(net: Any, congestion: str, seconds: float, port: int) -> list[float]:
     """Return the goodput in Mbit/s for each second of a transfer."""
-    endpoint = (address(net["h2"]), port)
-    with inside(namespace_fd(net["h2"])):
+    endpoint = (get_address(net["h2"]), port)
+    with use_netns(get_namespace_fd(net["h2"])):
         listener = socket.create_server(endpoint)
-    with inside(namespace_fd(net["h1"])):
+    with use_netns(get_namespace_fd(net["h1"])):
         sender = socket.socket()
     sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, congestion.encode())
     sender.connect(endpoint)
@@ -49,7 +49,7 @@ def transfer(net: Any, congestion: str, seconds: float, port: int) -> list[float
 
 def main(path: str, seconds: str, *algorithms: str) -> None:
     plan = from_plain(Plan, json.loads(Path(path).read_text()))
-    widen_tcp_memory()
+    raise_network_limits()
     net = build(plan)
     shape(net, plan)
     print(json.dumps({name: transfer(net, name, float(seconds), 7000 + i) for i, name in enumerate(algorithms)}))

@@ -12,9 +12,9 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from testbed.emulation.build import address, build, namespace_fd
-from testbed.emulation.namespaces import inside
-from testbed.emulation.shaping import change, port_counters, shape
+from testbed.emulation.build import build, get_address, get_namespace_fd
+from testbed.emulation.namespaces import use_netns
+from testbed.emulation.shaping import change_port, read_port_counters, shape
 from testbed.network.model import Channel
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import from_plain
@@ -28,15 +28,15 @@ _IDLE_TIMEOUT = 30.0
 
 def open_sockets(source: Any, target: Any) -> tuple[socket.socket, socket.socket]:
     """Open a sending and a receiving UDP socket."""
-    with inside(namespace_fd(target)):
+    with use_netns(get_namespace_fd(target)):
         rx = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    rx.bind((address(target), 5000))
+    rx.bind((get_address(target), 5000))
     rx.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 24)
     rx.settimeout(_IDLE_TIMEOUT)
-    with inside(namespace_fd(source)):
+    with use_netns(get_namespace_fd(source)):
         tx = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     tx.setsockopt(socket.IPPROTO_UDP, _UDP_SEGMENT, _DATAGRAM_SIZE)
-    tx.connect((address(target), 5000))
+    tx.connect((get_address(target), 5000))
     return tx, rx
 
 
@@ -54,7 +54,7 @@ def replay(
     samples = []
 
     def sample() -> None:
-        counters = port_counters(net, plan)[port.name]
+        counters = read_port_counters(net, plan)[port.name]
         samples.append([counters.drops, counters.lost, counters.backlog])
 
     start = time.monotonic()
@@ -65,7 +65,7 @@ def replay(
         time.sleep(max(0.0, start + offset - time.monotonic()))
         if index < 0:
             sample()
-            change(net, port, value)
+            change_port(net, port, value)
             sample()
         else:
             tx.send(bytes([index]) * (value * _DATAGRAM_SIZE))

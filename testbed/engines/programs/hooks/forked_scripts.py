@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 PR_SET_CHILD_SUBREAPER = 36
-LONGEST = 1 << 20
+MAX_REQUEST_SIZE = 1 << 20
 """Maximum size in bytes of a serialised command and its environment."""
 
 
@@ -29,7 +29,7 @@ def fork_scripts(run: Callable[[list[str]], None]) -> None:
     """Patch `subprocess.Popen` to start Python scripts through a fork server, which calls `run` with their argv."""
     client, server = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     for endpoint in (client, server):
-        endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LONGEST)
+        endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, MAX_REQUEST_SIZE)
     # Adopt orphaned descendants.
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
     if os.fork() == 0:
@@ -44,7 +44,7 @@ def fork_scripts(run: Callable[[list[str]], None]) -> None:
         errread: int, errwrite: int, *rest: Any,
     ) -> None:  # fmt: skip
         environ = dict(os.environ if env is None else env)
-        script = None if shell or preexec_fn or pass_fds or p2cread != -1 else script_of(args, environ)
+        script = None if shell or preexec_fn or pass_fds or p2cread != -1 else parse_script_command(args, environ)
         if script is None:
             execute(
                 self, args, executable, preexec_fn, close_fds, pass_fds, cwd, env, startupinfo, creationflags, shell,
@@ -62,7 +62,7 @@ def fork_scripts(run: Callable[[list[str]], None]) -> None:
     subprocess.Popen._execute_child = start  # type: ignore[attr-defined]
 
 
-def script_of(args: Any, environ: Mapping[str, str]) -> list[str] | None:
+def parse_script_command(args: Any, environ: Mapping[str, str]) -> list[str] | None:
     """Return the script and its arguments if a command runs a script with this interpreter, else None."""
     argv = [os.fsdecode(arg) for arg in args] if isinstance(args, Sequence) and not isinstance(args, str) else []
     program = shutil.which(argv[0], path=environ.get("PATH")) if argv else None
@@ -87,7 +87,7 @@ def _is_this_python(program: str) -> bool:
 def _serve(sock: socket.socket, run: Callable[[list[str]], None]) -> None:
     """Fork a process for each request until the launcher exits."""
     while True:
-        message, descriptors, *_ = socket.recv_fds(sock, LONGEST, 2)
+        message, descriptors, *_ = socket.recv_fds(sock, MAX_REQUEST_SIZE, 2)
         if not message:
             os._exit(0)
         request = json.loads(message)

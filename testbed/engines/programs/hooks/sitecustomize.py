@@ -17,13 +17,13 @@ import time
 from itertools import cycle
 from typing import Any
 
-FORWARD = 1 / 3
+FORWARD_FRACTION = 1 / 3
 """Fraction of a step spent in the forward pass. The backward pass takes about twice as long."""
-PACE = "TESTBED_PACE"
+SCHEDULE_ENV_VAR = "TESTBED_PACE"
 """Environment variable with the path of this worker's step times and slowdown schedule."""
 
 
-class Pace:
+class StepTimer:
     """Module hooks that stretch training steps to their modelled duration."""
 
     def __init__(self) -> None:
@@ -65,8 +65,8 @@ class Pace:
                 self._hooked.add(id(param))
                 param.register_post_accumulate_grad_hook(self._on_gradient)
         self._numel = sum(param.numel() for param in parameters)
-        self._backward_time = (1 - FORWARD) * seconds
-        self._sleep(FORWARD * seconds)
+        self._backward_time = (1 - FORWARD_FRACTION) * seconds
+        self._sleep(FORWARD_FRACTION * seconds)
 
     def post_forward(self, module: Any, *_: Any) -> None:
         """Handle the end of a forward pass."""
@@ -89,7 +89,7 @@ class Pace:
 
     def _next_step_time(self) -> float:
         """Return the duration of the next step, reloading the schedule if its path changed after a fork."""
-        path = os.environ.get(PACE, "")
+        path = os.environ.get(SCHEDULE_ENV_VAR, "")
         if not path:
             return 0.0
         if path != self._file:
@@ -106,7 +106,7 @@ def _now() -> float:
     return time.clock_gettime(time.CLOCK_MONOTONIC)
 
 
-class Finder:
+class TorchImportHook:
     """Import hook that installs the module hooks once torch is imported."""
 
     def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
@@ -119,23 +119,23 @@ class Finder:
 
             def load_and_hook(module: Any) -> None:
                 load(module)
-                hook()
+                install_hooks()
 
             spec.loader.exec_module = load_and_hook  # type: ignore[method-assign]
         return spec
 
 
-def hook() -> None:
+def install_hooks() -> None:
     """Register global forward hooks. They act only on the outermost module."""
     from torch.nn.modules import module
 
-    timer = Pace()
+    timer = StepTimer()
     module.register_module_forward_pre_hook(timer.pre_forward)
     module.register_module_forward_hook(timer.post_forward, always_call=True)
     atexit.register(timer.record_step)
 
 
-def run_next() -> None:
+def run_shadowed_module() -> None:
     """Run the `sitecustomize` module that this one shadows, if any."""
     hook_dir = os.path.dirname(os.path.abspath(__file__))
     search_path = [folder for folder in sys.path if os.path.abspath(folder) != hook_dir]
@@ -144,6 +144,6 @@ def run_next() -> None:
         spec.loader.exec_module(importlib.util.module_from_spec(spec))
 
 
-if os.environ.get(PACE):
-    sys.meta_path.insert(0, Finder())
-run_next()
+if os.environ.get(SCHEDULE_ENV_VAR):
+    sys.meta_path.insert(0, TorchImportHook())
+run_shadowed_module()

@@ -23,8 +23,8 @@ import forked_scripts  # type: ignore[import-not-found]  # sibling of this stand
 
 CLONE_NEWUTS = 0x04000000
 LIBC = ctypes.CDLL(None, use_errno=True)
-OURS = (__file__, forked_scripts.__file__, runpy.__file__, "<frozen runpy>")
-OFTEN = {"torch": ("torch.distributed", "torch.nn.parallel")}
+LAUNCHER_FILES = (__file__, forked_scripts.__file__, runpy.__file__, "<frozen runpy>")
+SUBMODULES = {"torch": ("torch.distributed", "torch.nn.parallel")}
 """Commonly used submodules to preload as well."""
 
 
@@ -32,7 +32,7 @@ def main(path: str) -> None:
     with open(path) as file:
         config = json.load(file)
     for name in config["modules"]:
-        for module in (name, *OFTEN.get(name, ())):
+        for module in (name, *SUBMODULES.get(name, ())):
             with contextlib.suppress(Exception):  # the program's own import will report the error
                 importlib.import_module(module)
     os.environ.pop("TESTBED_PACE", None)  # the warm-up must not count as a training step
@@ -45,10 +45,10 @@ def main(path: str) -> None:
     for process in config["processes"]:
         pid_namespace, *_ = process["namespaces"]
         if pid_namespace:
-            enter(pid_namespace)
+            enter_namespace(pid_namespace)
         pid = os.fork()
         if pid == 0:
-            become(process)
+            set_up_child(process)
             if config["launcher"]:
                 forked_scripts.fork_scripts(run)
             return run(process["command"])
@@ -67,11 +67,11 @@ def train_once(torch: Any) -> None:
     torch.set_rng_state(state)
 
 
-def become(process: dict[str, Any]) -> None:
+def set_up_child(process: dict[str, Any]) -> None:
     """Move this process to its host, and set up its limits, output and environment."""
     cwd = os.getcwd()
     for namespace in process["namespaces"][1:]:
-        enter(namespace)
+        enter_namespace(namespace)
     os.chdir(cwd)  # entering a mount namespace resets the working directory
     if LIBC.unshare(CLONE_NEWUTS):
         raise OSError(ctypes.get_errno(), "unshare(CLONE_NEWUTS) failed")
@@ -89,7 +89,7 @@ def become(process: dict[str, Any]) -> None:
     os.environ.update(process["environment"])
 
 
-def enter(namespace: str) -> None:
+def enter_namespace(namespace: str) -> None:
     descriptor = os.open(namespace, os.O_RDONLY)
     if LIBC.setns(descriptor, 0):
         raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
@@ -102,16 +102,16 @@ def run(command: list[str]) -> None:
         sys.modules["numpy"].random.seed()
     script = command[0]
     sys.argv[:], sys.path[0] = command, os.path.dirname(os.path.abspath(script))
-    sys.excepthook = without_this_file(sys.excepthook)
+    sys.excepthook = hide_launcher_frames(sys.excepthook)
     runpy.run_path(script, run_name="__main__")
 
 
-def without_this_file(hook: Any) -> Any:
+def hide_launcher_frames(hook: Any) -> Any:
     """Wrap an exception hook to omit launcher frames from tracebacks."""
 
     def report(exc_type: Any, error: Any, trace: Any) -> None:
         inner = trace
-        while inner and inner.tb_frame.f_code.co_filename in OURS:
+        while inner and inner.tb_frame.f_code.co_filename in LAUNCHER_FILES:
             inner = inner.tb_next
         hook(exc_type, error.with_traceback(inner or trace), inner or trace)
 

@@ -6,14 +6,14 @@ import asyncio
 import math
 from typing import Protocol
 
-from testbed.engines.sim.flow_scheduler import Wires, on_the_wire
-from testbed.engines.sim.tcp.cwnd import Window
-from testbed.engines.sim.tcp.in_flight import Flight
-from testbed.engines.sim.tcp.losses import Losses
-from testbed.network.model import FRAME, SEGMENT, Tcp
+from testbed.engines.sim.flow_scheduler import FlowScheduler, to_wire_bytes
+from testbed.engines.sim.tcp.cwnd import CongestionWindow
+from testbed.engines.sim.tcp.in_flight import InFlightQueue
+from testbed.engines.sim.tcp.losses import LossModel
+from testbed.network.model import FRAME_SIZE, MSS, Tcp
 
 
-class Outgoing(Protocol):
+class OutgoingMessage(Protocol):
     """Interface of the message being transmitted."""
 
     @property
@@ -35,19 +35,19 @@ class Connection:
         "path", "pending_bytes", "reverse", "rtt", "scheduler", "send_lock", "window",
     )  # fmt: skip
 
-    def __init__(self, scheduler: Wires, source: str, target: str, tcp: Tcp, losses: Losses) -> None:
+    def __init__(self, scheduler: FlowScheduler, source: str, target: str, tcp: Tcp, losses: LossModel) -> None:
         self.scheduler, self._endpoints, self.losses = scheduler, (source, target), losses
         self._loop = asyncio.get_running_loop()
-        self.window = Window(*self._refresh_path(), tcp.congestion, tcp.slow_start_after_idle)
+        self.window = CongestionWindow(*self._refresh_path(), tcp.congestion, tcp.slow_start_after_idle)
         scheduler.subscribe(self._on_link_change)
         self._round_delay = self.delay
         """One-way propagation delay at the start of the current round, in seconds."""
-        self.in_flight = Flight()
+        self.in_flight = InFlightQueue()
         self.send_lock = asyncio.Lock()
         """Lock held while a message is being transmitted."""
         self.pending_bytes = 0.0
         """Total size of the messages waiting for `send_lock`."""
-        self.outgoing: Outgoing | None = None
+        self.outgoing: OutgoingMessage | None = None
         self.established = False
         self.last_used = math.inf
         """Time at which the last byte was sent."""
@@ -55,11 +55,14 @@ class Connection:
     def _refresh_path(self) -> tuple[float, float, float]:
         """Refresh the path and return the arguments for `CongestionWindow.set_path`."""
         source, target = self._endpoints
-        self.path, self.reverse = self.scheduler.paths.path(source, target), self.scheduler.paths.path(target, source)
+        self.path, self.reverse = (
+            self.scheduler.paths.get_path(source, target),
+            self.scheduler.paths.get_path(target, source),
+        )
         self.delay = self.path.delay
         self.rtt = self.delay + self.reverse.delay
         self.losses.set_probability(self.path.loss)
-        capacity, queue = (size * SEGMENT / FRAME for size in (self.path.capacity, self.path.queue))
+        capacity, queue = (size * MSS / FRAME_SIZE for size in (self.path.capacity, self.path.queue))
         return self.rtt, capacity, queue
 
     def _on_link_change(self) -> None:
@@ -79,21 +82,21 @@ class Connection:
         if self.outgoing is not None:
             self.outgoing.reschedule()
 
-    def begin(self, now: float, queue_delay: float, full: bool, others: float) -> None:
+    def start_round(self, now: float, queue_delay: float, saturated: bool, cross_traffic: float) -> None:
         """Start a round; see `CongestionWindow.start_round`."""
-        self.window.begin(now, queue_delay, full, others)
+        self.window.start_round(now, queue_delay, saturated, cross_traffic)
         self._round_delay = self.delay
         self._loop.call_at(self.first_arrival, self._acknowledge, now)
 
     @property
     def is_bursty(self) -> bool:
         """Whether the connection's queue drains in every round."""
-        return not self.window.full
+        return not self.window.saturated
 
     @property
     def first_arrival(self) -> float:
         """Arrival time of the first byte of the current round."""
-        return self.window.begun + self.window.queue_delay + self._round_delay
+        return self.window.round_start + self.window.queue_delay + self._round_delay
 
     def get_backlog(self, remaining: float, rate: float) -> float:
         """Return the wire bytes queued at the bottleneck for a flow with `remaining` bytes to send at `rate`.
@@ -101,11 +104,11 @@ class Connection:
         A saturating connection always has a full window outstanding, of which one bandwidth-delay product is not
         queued.
         """
-        if self.window.full:
-            return max(0.0, min(remaining, on_the_wire(self.window.size) - rate * self.rtt))
-        return remaining + on_the_wire(min(self.window.room, self.pending_bytes))
+        if self.window.saturated:
+            return max(0.0, min(remaining, to_wire_bytes(self.window.size) - rate * self.rtt))
+        return remaining + to_wire_bytes(min(self.window.available, self.pending_bytes))
 
     def _acknowledge(self, round_start: float) -> None:
         """Compute the queueing delay of the round's first ACK, unless a new round has started."""
-        if self.window.begun == round_start:
+        if self.window.round_start == round_start:
             self.window.ack_delay = self.scheduler.get_queue_delay(self.reverse, self, bursts=True)

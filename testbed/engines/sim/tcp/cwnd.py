@@ -8,47 +8,47 @@ from __future__ import annotations
 
 import math
 
-from testbed.engines.sim.tcp.congestion_avoidance import CUBIC_GROWTH, DECREASE_FACTOR, FRIENDLY_GROWTH, Avoidance
-from testbed.network.model import SEGMENT
+from testbed.engines.sim.tcp.congestion_avoidance import CUBIC_ALPHA, CUBIC_C, DECREASE_FACTOR, CongestionAvoidance
+from testbed.network.model import MSS
 
-INITIAL_WINDOW = 10 * SEGMENT
+INITIAL_WINDOW = 10 * MSS
 """Initial window in bytes (RFC 6928)."""
 MIN_RTO = 0.2
 """Minimum retransmission timeout of Linux in seconds, which is added to the RTT."""
-HYSTART_LOW_WINDOW = 16 * SEGMENT
+HYSTART_LOW_WINDOW = 16 * MSS
 """Window in bytes below which HyStart is inactive."""
 HYSTART_DELAY_MIN, HYSTART_DELAY_MAX = 0.004, 0.016
 """Bounds in seconds on the delay increase (RTT / 8) that ends slow start."""
-BUNDLE = 5 * SEGMENT
+BYTES_PER_ACK = 5 * MSS
 """Bytes covered by one ACK with segmentation offload."""
-HYSTART_MIN_SAMPLES = 8 * BUNDLE
+HYSTART_MIN_SAMPLES = 8 * BYTES_PER_ACK
 """Bytes that must be acknowledged before HyStart detects a delay increase."""
 HYSTART_ACK_DELTA = 0.002
 """Maximum spacing within an ACK train, in seconds. A long train also ends slow start."""
 
 
-def rescheduled(due: float, propagation: float, now: float, factor: float) -> float:
+def rescale_deadline(due: float, propagation: float, now: float, factor: float) -> float:
     """Scale the time remaining until `due` by `factor`, except for the final `propagation` seconds."""
     wait = due - propagation - now
     return due + wait * (factor - 1) if wait > 0 else due
 
 
-class Window:
+class CongestionWindow:
     """The sender's congestion window of one connection."""
 
     def __init__(self, rtt: float, capacity: float, queue: float, congestion: str, restart: bool) -> None:
         """Initialise the window for a path (see `set_path`). `restart` enables slow start after idle."""
         self.size = float(INITIAL_WINDOW)
         """Congestion window in bytes."""
-        self.begun = -math.inf
+        self.round_start = -math.inf
         """Start time of the current round."""
         self.queue_delay = 0.0
         """Queueing delay of this round caused by other connections, in seconds."""
         self.ack_delay = 0.0
         """Queueing delay of the first ACK on the reverse path, in seconds."""
-        self.full = False
+        self.saturated = False
         """Whether the path is saturated, so that the sender never waits for an ACK."""
-        self.repaired = -math.inf
+        self.recovered_at = -math.inf
         """Arrival time of the last retransmission, until which later data is head-of-line blocked."""
         self._used = self.size
         self._was_idle = True
@@ -69,7 +69,7 @@ class Window:
         """Remaining rounds of loss recovery."""
         self._loss_offset = math.inf
         """Byte offset of the first random loss in this round."""
-        self._avoidance: Avoidance | None = None
+        self._avoidance: CongestionAvoidance | None = None
         """Congestion avoidance after the first random loss."""
         self.set_path(rtt, capacity, queue)
         self._propagation = rtt
@@ -94,47 +94,47 @@ class Window:
         `forward` and `reverse` scale the queueing delay in each direction. `propagation` is the round's new RTT in
         seconds, excluding queueing.
         """
-        wait = self.begun + self.queue_delay - now
+        wait = self.round_start + self.queue_delay - now
         self.queue_delay *= forward
         if wait > 0:
-            self.begun = now + wait * forward - self.queue_delay
+            self.round_start = now + wait * forward - self.queue_delay
         self.ack_delay *= reverse
         self._propagation = propagation
-        self.repaired = rescheduled(self.repaired, 1.5 * self._rtt, now, forward)
+        self.recovered_at = rescale_deadline(self.recovered_at, 1.5 * self._rtt, now, forward)
 
     @property
-    def room(self) -> float:
+    def available(self) -> float:
         """Bytes that may still be sent in this round."""
-        usable = self.size if self._avoidance is None else self.size // SEGMENT * SEGMENT
+        usable = self.size if self._avoidance is None else self.size // MSS * MSS
         return max(0.0, usable - self._used)
 
     @property
     def ack_due(self) -> float:
         """Current estimate of the arrival time of the round's first ACK."""
-        return self.begun + self.queue_delay + self._propagation + self.ack_delay
+        return self.round_start + self.queue_delay + self._propagation + self.ack_delay
 
-    def use(self, size: float) -> None:
+    def consume(self, size: float) -> None:
         """Count `size` bytes as sent in this round."""
         self._used += size
         if self._used > self._drop_offset:
             self._on_overflow()
 
-    def begin(self, now: float, queue_delay: float, full: bool, others: float = 0.0) -> None:
+    def start_round(self, now: float, queue_delay: float, saturated: bool, cross_traffic: float = 0.0) -> None:
         """Start a round.
 
         `queue_delay` is the delay due to standing queues, in seconds. `cross_traffic` is the number of bytes that other
         connections have queued at the bottleneck.
         """
-        self._was_idle = self.begun == -math.inf
+        self._was_idle = self.round_start == -math.inf
         in_flight = 0.0 if self._was_idle else self._used
         delayed_ack = 0.0
         if self._avoidance is not None:  # lossy paths have no GSO, and every second segment is acknowledged
-            delayed_ack = 2 * SEGMENT / self._capacity
+            delayed_ack = 2 * MSS / self._capacity
             if not self._was_idle:
-                self._avoidance.elapse(now - self.begun)
-        self.begun, self.queue_delay, self.ack_delay, self.full = now, queue_delay, 0.0, full
+                self._avoidance.advance(now - self.round_start)
+        self.round_start, self.queue_delay, self.ack_delay, self.saturated = now, queue_delay, 0.0, saturated
         self._used, self._drop_offset, self._propagation = 0.0, math.inf, self._rtt + delayed_ack
-        self._max_in_flight = max(0.0, self._queue - others) + min(in_flight, self._bdp)
+        self._max_in_flight = max(0.0, self._queue - cross_traffic) + min(in_flight, self._bdp)
         if self.size > self._max_in_flight and not self._recovery_rounds and self._congestion in DECREASE_FACTOR:
             self._drop_offset = self._find_drop_offset(in_flight)
 
@@ -156,17 +156,17 @@ class Window:
         """
         if now < self.ack_due or now == last_used:  # back-to-back messages count as one
             return
-        if self.begun > -math.inf:
+        if self.round_start > -math.inf:
             self._recovery_rounds = min(self._recovery_rounds, 1)
-            self.acknowledged()
-        self.begun, self._used = -math.inf, self.size
+            self.on_ack()
+        self.round_start, self._used = -math.inf, self.size
         rto = self._rtt + MIN_RTO
         idle = now - last_used - self._rtt
         if self._restart and idle > rto and self.size > INITIAL_WINDOW:
             self._ssthresh = max(self._ssthresh, 0.75 * self.size)
             self.size = max(INITIAL_WINDOW, self.size / 2 ** min(60, int(idle / rto)))
 
-    def acknowledged(self) -> None:
+    def on_ack(self) -> None:
         """Update the window once the round's bytes are acknowledged."""
         if self._loss_offset < math.inf:
             self._on_random_loss()
@@ -186,8 +186,8 @@ class Window:
                 cwnd = max(self.size, min(cwnd, 2 * self._used))
             self.size = min(cwnd, self._ssthresh)
         elif self._avoidance is not None:
-            cwnd = self._avoidance.grown(self.size / SEGMENT, self._used / SEGMENT, self._rtt)
-            self.size = cwnd * SEGMENT
+            cwnd = self._avoidance.grow(self.size / MSS, self._used / MSS, self._rtt)
+            self.size = cwnd * MSS
         elif self._used >= self.size:
             self.size += self._compute_increase(delay)
         if self._congestion not in DECREASE_FACTOR:
@@ -198,7 +198,7 @@ class Window:
         if self._capacity == math.inf:
             return math.inf
         duration = self._used / self._capacity
-        is_train = duration > self._rtt / 2 and BUNDLE / self._capacity <= HYSTART_ACK_DELTA
+        is_train = duration > self._rtt / 2 and BYTES_PER_ACK / self._capacity <= HYSTART_ACK_DELTA
         train = self._bdp / 2 if is_train else math.inf
         self_delay = max(0.0, duration - self._rtt)
         bound = min(max(self._rtt / 8, HYSTART_DELAY_MIN), HYSTART_DELAY_MAX)
@@ -207,23 +207,23 @@ class Window:
     def _compute_increase(self, delay: float) -> float:
         """Return the per-round increase in congestion avoidance, in bytes. CUBIC catches up quickly after idling."""
         if self._congestion == "reno":
-            return SEGMENT
+            return MSS
         self._origin = self._origin or self.size
         self._cubic_time += self._rtt + delay
-        deficit = self._origin + SEGMENT * CUBIC_GROWTH * self._cubic_time**3 - self.size
-        return max(SEGMENT * FRIENDLY_GROWTH, min(deficit, self.size / 2))
+        deficit = self._origin + MSS * CUBIC_C * self._cubic_time**3 - self.size
+        return max(MSS * CUBIC_ALPHA, min(deficit, self.size / 2))
 
-    def lose(self, until: float, bytes_after: float) -> None:
+    def record_loss(self, until: float, bytes_after: float) -> None:
         """Record a random loss that is recovered at `until` and followed by `bytes_after` bytes in its round."""
-        self.repaired = max(self.repaired, until)
+        self.recovered_at = max(self.recovered_at, until)
         if self._congestion in DECREASE_FACTOR:
             self._loss_offset = min(self._loss_offset, self._used - bytes_after)
 
     def _on_random_loss(self) -> None:
         """Reduce the window after a random loss, accounting for its growth until the loss was detected."""
         size = self.size if self.size >= self._ssthresh else min(self.size + self._loss_offset, self._ssthresh)
-        self._avoidance = self._avoidance or Avoidance(self._congestion)
-        self.size = self._ssthresh = self._avoidance.after_loss(size / SEGMENT) * SEGMENT
+        self._avoidance = self._avoidance or CongestionAvoidance(self._congestion)
+        self.size = self._ssthresh = self._avoidance.on_loss(size / MSS) * MSS
         self._loss_offset = math.inf
 
     def _on_overflow(self) -> None:
@@ -232,14 +232,14 @@ class Window:
         Real slow start overshoots by a factor of two and takes several lossy rounds to converge. The model sets the
         final window immediately.
         """
-        self.repaired = self.begun + self._drop_offset / self._capacity + 1.5 * self._rtt
+        self.recovered_at = self.round_start + self._drop_offset / self._capacity + 1.5 * self._rtt
         if not self._was_idle:  # the retransmission waits behind a full queue
-            self.repaired += self._queue / self._capacity
+            self.recovered_at += self._queue / self._capacity
         factor = DECREASE_FACTOR[self._congestion]
         self._origin = max(INITIAL_WINDOW, min(self.size, self._max_in_flight))
-        self._cubic_time = -((self._origin / SEGMENT * (1 - factor) / CUBIC_GROWTH) ** (1 / 3))
+        self._cubic_time = -((self._origin / MSS * (1 - factor) / CUBIC_C) ** (1 / 3))
         self._ssthresh = max(INITIAL_WINDOW, factor * self._origin)
         self.size = max(INITIAL_WINDOW, min(self.size, self._max_in_flight))
         self._drop_offset, self._recovery_rounds = math.inf, 2
         if self._avoidance is not None:
-            self._ssthresh = self._avoidance.after_loss(self._origin / SEGMENT) * SEGMENT
+            self._ssthresh = self._avoidance.on_loss(self._origin / MSS) * MSS

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from testbed.engines.sim.tcp.cwnd import rescheduled
+from testbed.engines.sim.tcp.cwnd import rescale_deadline
 
 
 @dataclass(slots=True)
@@ -23,7 +23,7 @@ class _Message:
     timer: asyncio.TimerHandle
 
 
-class Flight:
+class InFlightQueue:
     """The messages in flight on one connection."""
 
     __slots__ = ("_hold_until", "_loop", "_messages", "last_arrival")
@@ -53,8 +53,8 @@ class Flight:
         """Reschedule all arrivals, scaling their remaining queueing delay by `factor`."""
         now, arrival = self._loop.time(), -math.inf
         for message in self._messages:
-            message.due = rescheduled(message.due, message.delay, now, factor)
-            message.recovered_at = rescheduled(message.recovered_at, 1.5 * rtt, now, factor)
+            message.due = rescale_deadline(message.due, message.delay, now, factor)
+            message.recovered_at = rescale_deadline(message.recovered_at, 1.5 * rtt, now, factor)
             arrival = max(message.due, message.recovered_at, arrival)
             message.timer.cancel()
             message.timer = self._loop.call_at(arrival, self._deliver)

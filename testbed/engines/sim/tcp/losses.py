@@ -9,7 +9,7 @@ import numpy as np
 
 from testbed.engines.sim.tcp.cwnd import MIN_RTO
 
-ENOUGH_BEHIND = 2
+REORDER_THRESHOLD = 2
 """Subsequent segments needed to detect a loss immediately. With fewer, RACK waits another RTT / 4 (RFC 8985)."""
 INITIAL_RTO = 1.0
 """Retransmission timeout before the first RTT sample, in seconds (RFC 6298). It doubles on each expiry."""
@@ -17,7 +17,7 @@ TICK = 0.01
 """Timer resolution of the guest kernel in seconds. Timers fire one or two ticks late."""
 
 
-class Losses:
+class LossModel:
     """The random loss process of one connection."""
 
     def __init__(self, rng: np.random.Generator, enabled: bool = True) -> None:
@@ -36,7 +36,7 @@ class Losses:
     def _sample_gap(self) -> None:
         self._until_loss = int(self._rng.geometric(self.probability)) - 1 if self.probability else math.inf
 
-    def lost_among(self, segments: int) -> Iterator[int]:
+    def sample_losses(self, segments: int) -> Iterator[int]:
         """Yield the zero-based indices of the lost segments among the next `segments`."""
         start = 0
         while start + self._until_loss < segments:
@@ -46,7 +46,7 @@ class Losses:
             start = index + 1
         self._until_loss -= segments - start
 
-    def repair_time(self, rtt: float, num_after: int, single_segment: bool) -> float:
+    def sample_recovery_time(self, rtt: float, num_after: int, single_segment: bool) -> float:
         """Sample the time in seconds from a lost transmission to its successful retransmission.
 
         `num_after` is the number of later segments in the message. If it is 0, the loss is detected only by a timeout.
@@ -54,10 +54,10 @@ class Losses:
         if not num_after:
             rto = rtt + MIN_RTO + 1.5 * TICK
             return rto * float(2 ** self._sample_retries(self.probability)) + (0.0 if single_segment else rtt)
-        detection = rtt if num_after >= ENOUGH_BEHIND else 1.25 * rtt + 1.5 * TICK
+        detection = rtt if num_after >= REORDER_THRESHOLD else 1.25 * rtt + 1.5 * TICK
         return detection + self._sample_retries(self.probability) * rtt
 
-    def handshake_delay(self, reverse_loss: float) -> float:
+    def sample_handshake_delay(self, reverse_loss: float) -> float:
         """Sample the delay in seconds due to lost SYNs and SYN-ACKs. `reverse_loss` is the SYN-ACK loss probability."""
         loss = 1 - (1 - self.probability) * (1 - reverse_loss)
         return INITIAL_RTO * float(2 ** self._sample_retries(loss) - 1) if loss and self._enabled else 0.0

@@ -11,16 +11,16 @@ from collections.abc import Callable
 
 from testbed.engines.sim.fluid import Flow
 from testbed.engines.sim.tcp.connection import Connection
-from testbed.network.model import SEGMENT
+from testbed.network.model import MSS
 
-MAX_PIECES = 16
+MAX_CHUNKS = 16
 """Maximum chunks per message on a saturated path, which bounds the cost of simulating large messages."""
 
 OnSent = Callable[[float], None]
 """Callback invoked after the last byte is sent, with its queueing delay due to other connections in seconds."""
 
 
-class Departure:
+class MessageSender:
     """State machine that transmits one message on a connection."""
 
     __slots__ = (
@@ -69,14 +69,16 @@ class Departure:
 
     def _send_more(self) -> None:
         window = self._conn.window
-        if window.room:
-            coalesce = window.full and not self._conn.losses.probability
-            chunk = min(self._remaining, max(window.room, self._size / MAX_PIECES) if coalesce else window.room)
+        if window.available:
+            coalesce = window.saturated and not self._conn.losses.probability
+            chunk = min(
+                self._remaining, max(window.available, self._size / MAX_CHUNKS) if coalesce else window.available
+            )
             self._chunk_start = self._loop.time()
-            window.use(chunk)
+            window.consume(chunk)
             self._remaining -= chunk
             self._flow = self._conn.scheduler.start(self._conn.path, chunk, self._on_chunk_sent, self._conn)
-        elif window.begun == -math.inf:
+        elif window.round_start == -math.inf:
             self._start_round()
         else:
             self._awaiting_ack = False
@@ -100,14 +102,14 @@ class Departure:
 
     def _sample_losses(self) -> None:
         """Sample random losses in the chunk just sent and record their recovery times."""
-        conn, total = self._conn, math.ceil(self._size / SEGMENT)
-        offset, self._num_checked = self._num_checked, math.ceil((self._size - self._remaining) / SEGMENT)
+        conn, total = self._conn, math.ceil(self._size / MSS)
+        offset, self._num_checked = self._num_checked, math.ceil((self._size - self._remaining) / MSS)
         segments, duration = self._num_checked - offset, self._loop.time() - self._chunk_start
-        for index in conn.losses.lost_among(segments):
+        for index in conn.losses.sample_losses(segments):
             sent_at = self._chunk_start + duration * (index + 1) / segments
-            recovery = conn.losses.repair_time(conn.rtt, total - offset - index - 1, total == 1)
+            recovery = conn.losses.sample_recovery_time(conn.rtt, total - offset - index - 1, total == 1)
             arrival = sent_at + conn.window.queue_delay + recovery + conn.delay
-            conn.window.lose(arrival, (segments - index) * SEGMENT)
+            conn.window.record_loss(arrival, (segments - index) * MSS)
 
     def _on_first_byte(self) -> None:
         window = self._conn.window
@@ -116,7 +118,7 @@ class Departure:
 
     def _on_ack(self) -> None:
         self._timer = None  # break the reference cycle, since GC runs infrequently
-        self._conn.window.acknowledged()
+        self._conn.window.on_ack()
         self._start_round()
 
     def _start_round(self) -> None:
@@ -124,7 +126,7 @@ class Departure:
         conn, now = self._conn, self._loop.time()
         queue_delay = conn.scheduler.get_queue_delay(conn.path, conn, bursts=self._small)
         cross_traffic = 0.0 if self._small else conn.scheduler.get_queued_payload(conn.path, conn)
-        conn.begin(now, queue_delay, self._saturated, cross_traffic)
+        conn.start_round(now, queue_delay, self._saturated, cross_traffic)
         self._saturated = False
         self._send_more()
 

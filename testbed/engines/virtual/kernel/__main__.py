@@ -11,13 +11,13 @@ import sys
 import time
 from pathlib import Path
 
-from testbed.engines.virtual.kernel.build import EXPECTED_OBJECTS, find_kernel, kernel
+from testbed.engines.virtual.kernel.build import EXPECTED_OBJECTS, ensure_kernel, find_kernel
 from testbed.engines.virtual.kernel.recipe import KernelError
 
 STEP = "kernel"
 
 
-class Lines:
+class LineProgress:
     """Progress callback that prints one line per stage and per 10% of compiled objects."""
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class Lines:
 def build_with_progress(lines: bool = False) -> Path:
     """Build the kernel, showing a progress bar on a terminal unless `lines` is set."""
     if lines or not sys.stdout.isatty():
-        return kernel(Lines())
+        return ensure_kernel(LineProgress())
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
     columns = (
@@ -45,7 +45,9 @@ def build_with_progress(lines: bool = False) -> Path:
     )
     with Progress(*columns, transient=True) as bars:
         task = bars.add_task(STEP, total=EXPECTED_OBJECTS, stage="")
-        return kernel(lambda stage, done, expected: bars.update(task, completed=done, total=expected, stage=stage))
+        return ensure_kernel(
+            lambda stage, done, expected: bars.update(task, completed=done, total=expected, stage=stage)
+        )
 
 
 def main(*options: str) -> int:

@@ -18,22 +18,22 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.engines.virtual.kernel.commands import CommandFailed, Commands, Stalled
-from testbed.engines.virtual.kernel.configuration import lost_options
+from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
+from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.recipe import FRAGMENT, PATCH, KernelError, Recipe, read_recipe
-from testbed.paths import SETUP, cache_folder
+from testbed.paths import SETUP_COMMAND, get_cache_dir
 
 # Arguments: stage, objects compiled, objects expected (counted for Linux 6.1; other versions differ slightly).
-Progress: TypeAlias = Callable[[str, int, int], None]
+ProgressCallback: TypeAlias = Callable[[str, int, int], None]
 
 EXPECTED_OBJECTS = 670
-PATIENCE = 1200.0
+IDLE_TIMEOUT = 1200.0
 """Maximum seconds without output. Linking, the slowest step, may take minutes on a busy machine."""
-CONFIGURED = ".wan-testbed-configured"
+CONFIG_STAMP = ".wan-testbed-configured"
 """Stamp file of a configured source tree, from which an interrupted build resumes."""
 
 # Sources that User-Mode Linux never compiles. Their Kconfig files and Makefiles are still required.
-UNUSED = [
+EXCLUDED_SOURCES = [
     *(f"*/arch/[a-t]*/*.{suffix}" for suffix in ("[chS]", "dts", "dtsi")),  # all but um and x86
     *(f"*/drivers/{name}/*.[ch]" for name in ("gpu", "media", "net/ethernet", "net/wireless", "staging")),
     *("*/sound/*.[ch]", "*/Documentation/*/*", "*/tools/testing/*"),
@@ -48,18 +48,18 @@ def find_kernel() -> Path | None:
             raise KernelError(f"TESTBED_KERNEL: {override} is not an executable file", "correct or unset it")
         return Path(override).resolve()
     try:
-        cached = kernel_path(read_recipe())
+        cached = get_kernel_path(read_recipe())
     except KernelError:
         return None
     return cached if cached.is_file() else None
 
 
-def kernel_path(recipe: Recipe) -> Path:
+def get_kernel_path(recipe: Recipe) -> Path:
     """Return the cache path of the kernel for a recipe."""
-    return cache_folder() / f"kernel-{recipe.key()}" / "linux"
+    return get_cache_dir() / f"kernel-{recipe.compute_key()}" / "linux"
 
 
-def kernel(progress: Progress = lambda stage, done, expected: None) -> Path:
+def ensure_kernel(progress: ProgressCallback = lambda stage, done, expected: None) -> Path:
     """Return the path of the kernel, building it first if necessary (two to five minutes).
 
     Raises:
@@ -71,7 +71,7 @@ def kernel(progress: Progress = lambda stage, done, expected: None) -> Path:
     if platform.machine() != "x86_64":
         raise KernelError(f"the guest kernel requires x86-64, found {platform.machine()}")
     recipe = read_recipe()
-    target = kernel_path(recipe)
+    target = get_kernel_path(recipe)
     target.parent.parent.mkdir(parents=True, exist_ok=True)
     with _lock_build(target.parent.with_suffix(".lock"), progress) as lock:
         if not target.is_file():
@@ -80,7 +80,7 @@ def kernel(progress: Progress = lambda stage, done, expected: None) -> Path:
 
 
 @contextmanager
-def _lock_build(path: Path, progress: Progress) -> Iterator[int]:
+def _lock_build(path: Path, progress: ProgressCallback) -> Iterator[int]:
     """Acquire the build lock and yield its descriptor.
 
     Build commands inherit the descriptor, so a killed build holds the lock until its last compiler has exited.
@@ -94,7 +94,7 @@ def _lock_build(path: Path, progress: Progress) -> Iterator[int]:
         yield lock.fileno()
 
 
-def _build(recipe: Recipe, target: Path, lock: int, progress: Progress) -> None:
+def _build(recipe: Recipe, target: Path, lock: int, progress: ProgressCallback) -> None:
     """Build the kernel in a sibling of the target directory, then install it.
 
     The build tree is kept after an interruption or a hang, and deleted after a failure.
@@ -103,20 +103,20 @@ def _build(recipe: Recipe, target: Path, lock: int, progress: Progress) -> None:
     install_dir = target.parent
     tree = install_dir.with_suffix(".build")
     log = install_dir.with_suffix(".log")
-    commands = Commands(tree, log, PATIENCE, lock)
+    commands = CommandRunner(tree, log, IDLE_TIMEOUT, lock)
     try:
-        if not (tree / CONFIGURED).exists():
+        if not (tree / CONFIG_STAMP).exists():
             shutil.rmtree(tree, ignore_errors=True)
             tree.mkdir()
             _configure(recipe, commands, progress)
         _compile(commands, progress)
         _install(recipe, tree / "linux", install_dir, time.monotonic() - start)
-    except Stalled as error:
+    except CommandTimeoutError as error:
         raise KernelError(f"the kernel build hung: {error}", f"run again to resume it (log: {log})") from None
     except KernelError:  # the configuration was rejected
         shutil.rmtree(tree, ignore_errors=True)
         raise
-    except CommandFailed as error:
+    except CommandError as error:
         shutil.rmtree(tree, ignore_errors=True)
         raise KernelError(_format_failure(error, log)) from None
     except OSError as error:
@@ -127,28 +127,28 @@ def _build(recipe: Recipe, target: Path, lock: int, progress: Progress) -> None:
     log.unlink(missing_ok=True)
 
 
-def _configure(recipe: Recipe, commands: Commands, progress: Progress) -> None:
+def _configure(recipe: Recipe, commands: CommandRunner, progress: ProgressCallback) -> None:
     """Unpack, patch and configure the source tree."""
     progress("unpacking", 0, EXPECTED_OBJECTS)
-    excluded = [f"--exclude={pattern}" for pattern in UNUSED]
+    excluded = [f"--exclude={pattern}" for pattern in EXCLUDED_SOURCES]
     commands.run("tar", "-xf", str(recipe.source.tarball), "--strip-components=1", *excluded)
     commands.run("patch", "-p1", "--batch", "--forward", "-i", str(PATCH))
     progress("configuring", 0, EXPECTED_OBJECTS)
     commands.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
-    missing = lost_options(recipe.fragment, (commands.folder / ".config").read_text())
+    missing = find_missing_options(recipe.fragment, (commands.folder / ".config").read_text())
     if missing:
         raise KernelError(
             f"{recipe.source.package} {recipe.source.version} did not accept {', '.join(missing)}",
             f"remove these options from {FRAGMENT}, or add their dependencies",
         )
-    (commands.folder / CONFIGURED).touch()
+    (commands.folder / CONFIG_STAMP).touch()
 
 
-def _compile(commands: Commands, progress: Progress) -> None:
+def _compile(commands: CommandRunner, progress: ProgressCallback) -> None:
     """Compile and strip the `linux` executable, reusing existing objects."""
     done = sum(1 for _ in commands.folder.rglob("*.o.cmd"))
     # Disabling warnings saves about 6% of the build time.
-    for line in commands.lines("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
+    for line in commands.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
         done += line.startswith(("  CC  ", "  AS  "))
         progress("compiling", min(done, EXPECTED_OBJECTS), EXPECTED_OBJECTS)
     commands.run("strip", "linux")
@@ -160,7 +160,7 @@ def _install(recipe: Recipe, executable: Path, install_dir: Path, seconds: float
     staging.mkdir(exist_ok=True)  # may remain from an interrupted build
     executable.rename(staging / "linux")
     metadata = {
-        "key": recipe.key(),
+        "key": recipe.compute_key(),
         "source": recipe.source.package,
         "version": recipe.source.version,
         "tools": recipe.tools.splitlines(),
@@ -172,13 +172,13 @@ def _install(recipe: Recipe, executable: Path, install_dir: Path, seconds: float
     staging.rename(install_dir)
 
 
-def _format_failure(error: CommandFailed, log: Path) -> str:
+def _format_failure(error: CommandError, log: Path) -> str:
     """Format a build failure with its last output lines, the log path and possible fixes."""
     tail = "\n".join(f"    | {line}" for line in error.last_lines)
     return (
         f"building the kernel failed: {error}\n{tail}\n"
         f"Full log: {log}\n"
-        f"If a program or a header is missing, `{SETUP}` installs the packages the build needs; "
+        f"If a program or a header is missing, `{SETUP_COMMAND}` installs the packages the build needs; "
         "if the disk is full, it needs 700 MB in the cache directory (XDG_CACHE_HOME moves it). "
         "Set TESTBED_KERNEL to use a prebuilt kernel."
     )

@@ -11,10 +11,10 @@ from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 
-LAST_LINES = 30
+NUM_TAIL_LINES = 30
 
 # A fixed timestamp, user and host make the build reproducible.
-FIXED = {
+BUILD_ENV = {
     "LC_ALL": "C",
     "TZ": "UTC",
     "KBUILD_BUILD_TIMESTAMP": "2024-01-01",
@@ -25,7 +25,7 @@ FIXED = {
 }
 
 
-class CommandFailed(Exception):
+class CommandError(Exception):
     """A build command failed. `last_lines` holds the tail of its log."""
 
     def __init__(self, message: str, last_lines: list[str]) -> None:
@@ -33,7 +33,7 @@ class CommandFailed(Exception):
         self.last_lines = last_lines
 
 
-class Stalled(CommandFailed):
+class CommandTimeoutError(CommandError):
     """A build command was killed by the idle timeout. Its completed outputs remain valid."""
 
 
@@ -56,7 +56,7 @@ class _Watchdog:
         self._cancelled.set()
 
 
-class Commands:
+class CommandRunner:
     """Runner for commands that share a directory, a log and an idle timeout, and inherit the descriptor `lock`."""
 
     def __init__(self, folder: Path, log: Path, timeout: float, lock: int) -> None:
@@ -64,7 +64,7 @@ class Commands:
         self._log = log
         self._timeout = timeout
         self._lock = lock
-        self._tail: deque[str] = deque(maxlen=LAST_LINES)
+        self._tail: deque[str] = deque(maxlen=NUM_TAIL_LINES)
         log.write_text("")
 
     def run(self, *command: str) -> None:
@@ -73,10 +73,10 @@ class Commands:
         Raises:
             CommandError: If it fails or hangs.
         """
-        for _ in self.lines(*command):
+        for _ in self.stream(*command):
             pass
 
-    def lines(self, *command: str) -> Iterator[str]:
+    def stream(self, *command: str) -> Iterator[str]:
         """Run a command and yield the lines of its stdout and stderr.
 
         Output goes through a pipe, so if this process is killed, the command receives SIGPIPE on its next write.
@@ -110,14 +110,14 @@ class Commands:
             process.stdout.close()
             process.wait()
         if watchdog.killed:
-            raise Stalled(f"{command[0]} printed nothing for {self._timeout:g} s", list(self._tail))
+            raise CommandTimeoutError(f"{command[0]} printed nothing for {self._timeout:g} s", list(self._tail))
         if code != 0:
-            raise CommandFailed(f"{command[0]} exited with code {code}", list(self._tail))
+            raise CommandError(f"{command[0]} exited with code {code}", list(self._tail))
 
 
 def _build_env() -> dict[str, str]:
     """Return a minimal environment, so that the caller's MAKEFLAGS or CFLAGS cannot affect the build."""
-    return {name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ} | FIXED
+    return {name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ} | BUILD_ENV
 
 
 def _kill(process: subprocess.Popen[str]) -> None:

@@ -10,7 +10,7 @@ import re
 _OPTION = re.compile(r"^(CONFIG_\w+)=(.*)$", re.MULTILINE)
 
 
-def lost_options(fragment: str, config: str) -> list[str]:
+def find_missing_options(fragment: str, config: str) -> list[str]:
     """Return the options of `fragment` that are absent from `config` or have a different value there."""
     actual = dict(_OPTION.findall(config))
     requested = dict(_OPTION.findall(fragment))

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.paths import SETUP
+from testbed.paths import SETUP_COMMAND
 
-HERE = Path(__file__).parent
-FRAGMENT = HERE / "guest.config"
-PATCH = HERE / "guest.patch"
-SOURCES = Path("/usr/src")
+RECIPE_DIR = Path(__file__).parent
+FRAGMENT = RECIPE_DIR / "guest.config"
+PATCH = RECIPE_DIR / "guest.patch"
+SOURCE_DIR = Path("/usr/src")
 
 # Required tools and the packages that provide them.
 TOOLS = {
@@ -61,7 +61,7 @@ class Recipe:
     patch: str
     tools: str  # compiler and linker versions
 
-    def key(self) -> str:
+    def compute_key(self) -> str:
         """Return the cache key as 16 hex digits. It ignores the tarball's directory, which varies by distribution."""
         parts = (self.source.package, self.source.version, self.source.tarball.name)
         digest = hashlib.sha256()
@@ -78,17 +78,17 @@ def read_recipe() -> Recipe:
     """
     missing = sorted({package for tool, package in TOOLS.items() if shutil.which(tool) is None})
     if missing:
-        raise KernelError(f"not installed: {' '.join(missing)}", f"run `{SETUP}`")
+        raise KernelError(f"not installed: {' '.join(missing)}", f"run `{SETUP_COMMAND}`")
     tools = f"{_read_first_line('gcc', '--version')}\n{_read_first_line('ld', '--version')}"
     return Recipe(find_source(), FRAGMENT.read_text(), PATCH.read_text(), tools)
 
 
-def find_source(folder: Path = SOURCES) -> Source:
+def find_source(folder: Path = SOURCE_DIR) -> Source:
     """Resolve the linux-source metapackage: 6.1 on Debian 12, 6.8.0 on Ubuntu 24.04."""
     depends = _query_dpkg("${Depends}", "linux-source")
     names = [word for word in depends.replace(",", " ").split() if word.startswith("linux-source-")]
     if not names:
-        raise KernelError("the package linux-source is not installed", f"run `{SETUP}`")
+        raise KernelError("the package linux-source is not installed", f"run `{SETUP_COMMAND}`")
     package = names[0]
     version = _query_dpkg("${Version}", package)
     # Debian installs the tarball directly in this directory; Ubuntu uses a subdirectory and may add a symlink.

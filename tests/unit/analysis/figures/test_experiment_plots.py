@@ -10,14 +10,14 @@ import pytest
 from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
 
-from testbed.analysis.figures.breakdown import breakdown
-from testbed.analysis.figures.local_steps import by_round, local_steps
-from testbed.analysis.figures.metric_vs_rounds import counted, over_rounds
-from testbed.analysis.figures.paper_layout import Sheet
-from testbed.analysis.figures.render import draw_figures
-from testbed.analysis.figures.speedups import speedups
-from testbed.analysis.figures.staleness import staleness
-from testbed.analysis.measures.phases import phase_shares, worker_shares
+from testbed.analysis.figures.breakdown import plot_breakdown
+from testbed.analysis.figures.local_steps import plot_local_steps, tabulate_steps
+from testbed.analysis.figures.metric_vs_rounds import compute_progress_curves, plot_metric_vs_rounds
+from testbed.analysis.figures.paper_layout import PaperFigure
+from testbed.analysis.figures.render import render_figures
+from testbed.analysis.figures.speedups import plot_speedups
+from testbed.analysis.figures.staleness import plot_staleness
+from testbed.analysis.measures.phases import compute_mean_phases, compute_worker_phases
 from testbed.record import load_results
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import MadeUp, run_spec, three_against_three
@@ -29,7 +29,7 @@ def get_bars(axes: Axes) -> list[tuple[float, float, float]]:
     return [(bar.get_x(), bar.get_width(), bar.get_height()) for bar in patches]
 
 
-def get_caption(figure: Sheet | None) -> str:
+def get_caption(figure: PaperFigure | None) -> str:
     assert figure is not None
     return figure.caption
 
@@ -37,7 +37,7 @@ def get_caption(figure: Sheet | None) -> str:
 def test_speedup_bar_and_whisker(tmp_path: Path) -> None:
     # Medians 22 and 55 s. The interval is derived in test_summary.py.
     three_against_three(tmp_path)
-    figure = speedups(load_results(tmp_path, "demo"))
+    figure = plot_speedups(load_results(tmp_path, "demo"))
     assert "FedAvg reaches 80 % 2.5 times faster than SSGD" in get_caption(figure)
     assert figure is not None
     (axes,) = figure.axes
@@ -49,7 +49,7 @@ def test_narrow_speedup_axis_has_linear_ticks(tmp_path: Path) -> None:
     for label, times in {"a": (40.0, 50.0), "b": (48.0, 60.0)}.items():
         for seed, time in enumerate(times, 1):
             MadeUp(label, seed, [(time, 0.9)]).write(tmp_path)
-    figure = speedups(load_results(tmp_path, "demo"))  # 1.2x
+    figure = plot_speedups(load_results(tmp_path, "demo"))  # 1.2x
     assert figure is not None
     assert [tick.get_text() for tick in figure.axes[0].get_xticklabels()] == ["0.8x", "1x", "1.2x", "1.4x"]
 
@@ -58,7 +58,7 @@ def test_censored_speedup_is_drawn_as_bound(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     MadeUp("never", 1, [(10.0, 0.5)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
-    slower, faster = speedups(results), speedups(results, "never")
+    slower, faster = plot_speedups(results), plot_speedups(results, "never")
     assert slower is not None and faster is not None
     # The ratios are 55 / 22 and 55 / 120, then 120 / 22 and 120 / 55.
     assert [text.get_text() for text in slower.axes[0].texts] == ["2.50x", "< 0.46x"]
@@ -66,13 +66,13 @@ def test_censored_speedup_is_drawn_as_bound(tmp_path: Path) -> None:
     assert {line.get_marker() for line in slower.axes[0].lines} >= {"<"}
     assert {line.get_marker() for line in faster.axes[0].lines} >= {">"}
     with pytest.raises(ValueError, match="'unknown' has no finished run; choose one of"):
-        speedups(results, "unknown")
+        plot_speedups(results, "unknown")
 
 
 def test_plots_score_against_rounds_and_samples(tmp_path: Path) -> None:
     # Versions 1 to 3 have 320 samples each. FedAvg ends at 91%, 92% and 93%.
     three_against_three(tmp_path)
-    figure = over_rounds(load_results(tmp_path, "demo"))
+    figure = plot_metric_vs_rounds(load_results(tmp_path, "demo"))
     assert "Minimum to reach 80 %: 2 rounds (FedAvg), 640 samples (FedAvg)" in get_caption(figure)
     assert figure is not None
     assert [text.get_text() for text in figure.legends[0].texts][:2] == ["FedAvg", "SSGD"]
@@ -89,8 +89,8 @@ def test_rounds_use_highest_published_version() -> None:
     # w1 lags behind w0. The untrained initial model is not drawn.
     metrics = [(0.0, "w0", 0, 0, 2.0, 0.1), (10.0, "w0", 5, 320, 1.0, 0.6), (20.0, "w1", 3, 480, 1.0, 0.8)]
     results = recorded(run_spec("a", 1), metrics=metrics)
-    assert counted(results)[["rounds", "samples"]].to_numpy().tolist() == [[0, 0], [5, 320], [5, 480]]
-    figure = over_rounds(results)
+    assert compute_progress_curves(results)[["rounds", "samples"]].to_numpy().tolist() == [[0, 0], [5, 320], [5, 480]]
+    figure = plot_metric_vs_rounds(results)
     assert figure is not None
     (line,) = [line for line in figure.axes[1].lines if line.get_label() == "a"]
     assert list(line.get_xdata()) == [320, 480]
@@ -100,7 +100,7 @@ def test_breakdown_per_worker_and_mean() -> None:
     # Out of 120 s, w0 computes for 30 s and then transfers for 6 s. w1 computes for 60 s, overlapping the transfer.
     spans = [("w0", "compute", "", 0.0, 30.0), ("w1", "compute", "", 0.0, 60.0)]
     results = recorded(run_spec("a", 1), spans=spans, messages=[("w0", "w1", "m", 1, 10, 30.0, 36.0)])
-    figure = breakdown(results)
+    figure = plot_breakdown(results)
     assert figure is not None
     assert get_bars(figure.axes[0]) == [
         (0, pytest.approx(0.25), 0.8), (0, pytest.approx(0.5), 0.8),
@@ -108,9 +108,9 @@ def test_breakdown_per_worker_and_mean() -> None:
         (pytest.approx(0.3), pytest.approx(0.7), 0.8), (pytest.approx(0.5), pytest.approx(0.5), 0.8),
     ]  # fmt: skip
     assert "with a: 38% compute, 2% transfer, 60% wait" in get_caption(figure)
-    per_worker = worker_shares(results.spans, results.messages, 120.0).set_index("node")
+    per_worker = compute_worker_phases(results.spans, results.messages, 120.0).set_index("node")
     assert per_worker.loc["w0", ["compute", "transfer", "wait"]].tolist() == pytest.approx([0.25, 0.05, 0.7])
-    mean = phase_shares(results.spans, results.messages, 120.0)
+    mean = compute_mean_phases(results.spans, results.messages, 120.0)
     assert mean == pytest.approx({"compute": 0.375, "transfer": 0.025, "wait": 0.6})
 
 
@@ -120,8 +120,8 @@ def test_tabulates_local_steps() -> None:
              (4.0, "w1", "steps", "", 2), (5.0, "w0", "steps", "", 8)]  # fmt: skip
     results = recorded(run_spec("nbsync", 1), notes=notes)
     expected = np.array([[4, 6, 8], [1, 2, np.nan]])
-    np.testing.assert_array_equal(by_round(results).to_numpy(float), expected)
-    figure = local_steps(results)
+    np.testing.assert_array_equal(tabulate_steps(results).to_numpy(float), expected)
+    figure = plot_local_steps(results)
     assert figure is not None
     cells: Any = figure.axes[0].images[0].get_array()
     np.testing.assert_array_equal(np.ma.filled(cells, np.nan), expected)
@@ -131,24 +131,27 @@ def test_tabulates_local_steps() -> None:
 
 def test_attributes_server_step_notes_to_peer() -> None:
     notes = [(1.0, "ps", "steps", "w1", 3), (2.0, "ps", "steps", "w0", 4), (3.0, "ps", "steps", "w1", 5)]
-    steps = by_round(recorded(run_spec("decoupled_diloco", 1), notes=notes))
+    steps = tabulate_steps(recorded(run_spec("decoupled_diloco", 1), notes=notes))
     np.testing.assert_array_equal(steps.loc[["w0", "w1"]].to_numpy(float), [[4, np.nan], [3, 5]])
 
 
 def test_renders_staleness_without_other_data(tmp_path: Path) -> None:
     notes = [(float(t), "ps", "staleness", "w0", value) for t, value in enumerate((0, 1, 1, 2))]
     results = recorded(run_spec("asgd", 1), notes=notes)
-    figure = staleness(results)
-    assert [staleness(results, width).get_figwidth() for width in (3.3, 7.0)] == [3.3, 7.0]
+    figure = plot_staleness(results)
+    assert [plot_staleness(results, width).get_figwidth() for width in (3.3, 7.0)] == [3.3, 7.0]
     assert figure is not None
     assert [height for _, _, height in get_bars(figure.axes[0])][:3] == [0.25, 0.5, 0.25]
     assert "ASGD 1" in get_caption(figure)
     names = ["staleness.png", "staleness.pdf", "staleness.txt", "figures.tex"]
-    files = [str(path.relative_to(tmp_path)) for path in draw_figures(results, tmp_path)]
+    files = [str(path.relative_to(tmp_path)) for path in render_figures(results, tmp_path)]
     assert files == [*names, *(f"column/{name}" for name in names)]
 
 
 def test_empty_results_produce_no_figures(tmp_path: Path) -> None:
     results = recorded(run_spec("a", 1))
-    assert [plot(results) for plot in (speedups, over_rounds, breakdown, local_steps, staleness)] == [None] * 5
-    assert draw_figures(results, tmp_path / "new") == [] and not (tmp_path / "new").exists()
+    assert [
+        plot(results)
+        for plot in (plot_speedups, plot_metric_vs_rounds, plot_breakdown, plot_local_steps, plot_staleness)
+    ] == [None] * 5
+    assert render_figures(results, tmp_path / "new") == [] and not (tmp_path / "new").exists()

@@ -15,13 +15,13 @@ from matplotlib.text import Text
 from matplotlib.transforms import Bbox
 from pypdf import PdfReader
 
-from testbed.analysis.figures.breakdown import breakdown
-from testbed.analysis.figures.layout import lay_out
-from testbed.analysis.figures.metric_axis import score_axis, score_limits
-from testbed.analysis.figures.metric_vs_rounds import over_rounds
-from testbed.analysis.figures.render import COMPARISONS, OF_ONE_RUN, write_figures
-from testbed.analysis.figures.time_to_target import time_to_target
-from testbed.analysis.measures.curves import score_steps
+from testbed.analysis.figures.breakdown import plot_breakdown
+from testbed.analysis.figures.layout import finalise_layout
+from testbed.analysis.figures.metric_axis import get_score_limits, set_score_axis
+from testbed.analysis.figures.metric_vs_rounds import plot_metric_vs_rounds
+from testbed.analysis.figures.render import EXPERIMENT_PLOTS, RUN_PLOTS, write_figures
+from testbed.analysis.figures.time_to_target import plot_time_to_target
+from testbed.analysis.measures.curves import compute_scores
 from testbed.record import load_results
 from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS
@@ -60,7 +60,7 @@ def all_results(tmp_path_factory: pytest.TempPathFactory) -> Results:
 
 
 def test_pdf_width_fonts_and_captions(all_results: Results, tmp_path: Path) -> None:
-    plots = {stem: partial(COMPARISONS[stem], all_results) for stem in ("time_to_target", "breakdown")}
+    plots = {stem: partial(EXPERIMENT_PLOTS[stem], all_results) for stem in ("time_to_target", "breakdown")}
     paths = write_figures(plots, tmp_path)
     assert len(paths) == 2 * (2 * 3 + 1)
     for file in (path for path in paths if path.suffix == ".pdf"):
@@ -97,11 +97,11 @@ def get_text_boxes(figure: Figure) -> list[tuple[Text, Bbox]]:
 @pytest.mark.parametrize("count", [2, 11])
 def test_text_and_legends_do_not_overlap_or_overflow(all_results: Results, count: int, width: float) -> None:
     subset = all_results.only([(label, seed) for label in LABELS[:count] for seed in (1, 2)])
-    plots = COMPARISONS | (OF_ONE_RUN if count == 2 else {})
+    plots = EXPERIMENT_PLOTS | (RUN_PLOTS if count == 2 else {})
     figures = [plot(subset, width=width) for plot in plots.values()]
     assert sum(figure is not None for figure in figures) >= 5
     for figure in filter(None, figures):
-        lay_out(figure)
+        finalise_layout(figure)
         texts = get_text_boxes(figure)
         assert all(7 <= text.get_fontsize() <= 9 for text, _ in texts)
         for (first, box), (other, other_box) in combinations(texts, 2):
@@ -123,7 +123,7 @@ def test_time_to_target_shows_seeds_median_and_interval(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     MadeUp("late", 1, [(90.0, 0.9)]).write(tmp_path)
     MadeUp("late", 2, [(90.0, 0.5)]).write(tmp_path)
-    figure = time_to_target(load_results(tmp_path, "demo"))
+    figure = plot_time_to_target(load_results(tmp_path, "demo"))
     assert figure is not None
     (axes,) = figure.axes
     lines: dict[tuple[int, str], list[float]] = {}
@@ -142,15 +142,15 @@ def test_score_axis_zooms_in_on_target(tmp_path: Path) -> None:
     """The error at the 80% target is 20%, so the axis starts at twice that error, or 60%."""
     for label, end in (("a", 0.84), ("b", 0.82)):
         MadeUp(label, 1, [(10.0, 0.1), (20.0, end)]).write(tmp_path)
-    steps = score_steps(load_results(tmp_path, "demo").metrics)
-    assert score_limits(steps, ACCURACY, 0.8) == pytest.approx((0.6, 0.84 + 0.05 * 0.24))
+    steps = compute_scores(load_results(tmp_path, "demo").metrics)
+    assert get_score_limits(steps, ACCURACY, 0.8) == pytest.approx((0.6, 0.84 + 0.05 * 0.24))
     # A final score of 50% extends the axis, but 10% does not.
     MadeUp("c", 1, [(10.0, 0.5)]).write(tmp_path)
     MadeUp("d", 1, [(10.0, 0.1)]).write(tmp_path)
-    low, _ = score_limits(score_steps(load_results(tmp_path, "demo").metrics), ACCURACY, 0.8)
+    low, _ = get_score_limits(compute_scores(load_results(tmp_path, "demo").metrics), ACCURACY, 0.8)
     assert 0.4 < low < 0.5
     # Every loss is 1, so that the perplexity is e.
-    low, high = score_limits(score_steps(load_results(tmp_path, "demo").metrics, metric=METRICS["perplexity"]),
+    low, high = get_score_limits(compute_scores(load_results(tmp_path, "demo").metrics, metric=METRICS["perplexity"]),
                              METRICS["perplexity"], 4.0)  # fmt: skip
     assert (low, high) == (pytest.approx(math.e - 0.05 * (8 - math.e)), 8)
 
@@ -160,23 +160,23 @@ def test_loss_spike_does_not_stretch_axis(losses: list[float], scale: str) -> No
     """The axis is logarithmic only if the initial loss exceeds 100 times the target."""
     steps = pd.DataFrame({"algorithm": "a", "seed": 1, "score": losses})
     axes = Figure().add_subplot()
-    score_axis(axes, steps, METRICS["loss"], 5.5)
+    set_score_axis(axes, steps, METRICS["loss"], 5.5)
     assert axes.get_yscale() == scale
     assert scale == "log" or axes.get_ylim() == pytest.approx((5 - 0.05 * 6, 11))
 
 
 def test_elides_long_panel_titles(tmp_path: Path) -> None:
     results = make_results(tmp_path, ("an-algorithm-with-quite-a-long-name", "another-one-with-a-name-as-long"))
-    figure = breakdown(results, width=3.3)
+    figure = plot_breakdown(results, width=3.3)
     assert figure is not None
-    lay_out(figure)
+    finalise_layout(figure)
     assert ["\N{HORIZONTAL ELLIPSIS}" in axes.get_title(loc="left") for axes in figure.axes] == [True, True]
 
 
 def test_every_curve_has_unclipped_markers(all_results: Results) -> None:
-    figure = over_rounds(all_results)
+    figure = plot_metric_vs_rounds(all_results)
     assert figure is not None
-    lay_out(figure)
+    finalise_layout(figure)
     for axes in figure.axes:
         frame = axes.get_window_extent()
         for line in axes.get_lines():

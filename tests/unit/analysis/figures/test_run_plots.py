@@ -9,13 +9,18 @@ import numpy as np
 import pytest
 from matplotlib.collections import LineCollection, PolyCollection
 
-from testbed.analysis.figures.link_rates import altered_ports, link_name, port_rates, slow_ports
-from testbed.analysis.figures.peer_selection import chances, outline, policy, shares
+from testbed.analysis.figures.link_rates import find_altered_ports, find_slow_ports, format_link, get_port_rates
+from testbed.analysis.figures.peer_selection import (
+    compute_mean_policy,
+    compute_pull_fractions,
+    plot_peer_selection,
+    trace_outline,
+)
 from testbed.analysis.figures.timeline import timeline
-from testbed.analysis.figures.traffic import megabytes, traffic, utilisation
-from testbed.analysis.figures.utilisation_map import load_map
-from testbed.analysis.measures.activity import extract_window, middle_rounds
-from testbed.analysis.measures.intervals import covered_shares, union
+from testbed.analysis.figures.traffic import compute_traffic_matrix, compute_utilisation, plot_traffic
+from testbed.analysis.figures.utilisation_map import plot_utilisation_map
+from testbed.analysis.measures.activity import extract_window, find_default_window
+from testbed.analysis.measures.intervals import compute_bin_coverage, merge_intervals
 from testbed.network.model import Channel, Link, Network, Site
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import run_spec, star
@@ -57,7 +62,7 @@ def test_default_window_covers_three_middle_rounds() -> None:
     spans = [(worker, "compute", "", time + step, time + step + 1) for worker, time in rounds for step in (0, 1)]
     sent = [(w, "ps", "m", 1, size, time + 5, time + 9) for w, time in rounds for size in (1000, 10)]
     results = recorded(RUN, spans=spans, messages=sent)
-    assert middle_rounds(results.spans, results.messages, 120.0) == (45.0, 75.0)  # sent at 45, 55 and 65 s
+    assert find_default_window(results.spans, results.messages, 120.0) == (45.0, 75.0)  # sent at 45, 55 and 65 s
 
 
 def test_window_samples_data_messages() -> None:
@@ -68,9 +73,9 @@ def test_window_samples_data_messages() -> None:
 
 
 def test_bin_coverage() -> None:
-    busy = union([0.0, 0.5, 3.0], [1.0, 2.0, 9.0])
-    np.testing.assert_allclose(covered_shares(busy, np.array([0.0, 1.0, 2.0, 4.0, 5.0])), [1, 1, 0.5, 1])
-    np.testing.assert_allclose(covered_shares(union([], []), np.array([0.0, 1.0])), [0])
+    busy = merge_intervals([0.0, 0.5, 3.0], [1.0, 2.0, 9.0])
+    np.testing.assert_allclose(compute_bin_coverage(busy, np.array([0.0, 1.0, 2.0, 4.0, 5.0])), [1, 1, 0.5, 1])
+    np.testing.assert_allclose(compute_bin_coverage(merge_intervals([], []), np.array([0.0, 1.0])), [0])
 
 
 def test_rejects_unknown_run_and_empty_window() -> None:
@@ -79,7 +84,9 @@ def test_rejects_unknown_run_and_empty_window() -> None:
         timeline(results, "b", 2)
     with pytest.raises(ValueError, match=r"empty timeline window \(130 s to 120 s\)"):
         timeline(results, start=130.0)
-    assert [plot(recorded(RUN)) for plot in (timeline, traffic, load_map, policy)] == [None] * 4
+    assert [plot(recorded(RUN)) for plot in (timeline, plot_traffic, plot_utilisation_map, plot_peer_selection)] == [
+        None
+    ] * 4
 
 
 def test_derives_utilisation_from_counters_and_bandwidth() -> None:
@@ -88,9 +95,9 @@ def test_derives_utilisation_from_counters_and_bandwidth() -> None:
     counters = [(float(t), "s0>centre", size) for t, size in enumerate((0, 625_000, 1_250_000, 1_718_750))]
     sent = [("w0", "ps", "m", 1, 1_500_000, 0.0, 2.0), ("w0", "ps", "m", 2, 500_000, 2.0, 3.0)]
     results = recorded(RUN, messages=sent, links=counters, changes=changes)
-    assert utilisation(results).loc["s0>centre"].tolist() == pytest.approx([0.5, 1.0, 0.5])
-    assert megabytes(results).loc["w0", "ps"] == 2.0
-    figure = traffic(results)
+    assert compute_utilisation(results).loc["s0>centre"].tolist() == pytest.approx([0.5, 1.0, 0.5])
+    assert compute_traffic_matrix(results).loc["w0", "ps"] == 2.0
+    figure = plot_traffic(results)
     assert figure is not None
     cells: Any = figure.axes[0].images[0].get_array()
     np.testing.assert_array_equal(np.ma.filled(cells, 0), [[0, 0], [2, 0]])  # ps, w0
@@ -100,7 +107,7 @@ def test_map_shows_utilisation_and_changed_links() -> None:
     # The capacity per minute is 75 MB and then 7.5 MB, so 15 MB is 20% and 6 MB is 80%.
     counters = [(0.0, "s0>centre", 0), (60.0, "s0>centre", 15_000_000), (120.0, "s0>centre", 21_000_000)]
     results = recorded(RUN, links=counters, changes=[(60.0, "s0>centre", 1e6, 0.01, 0, 0.0)])
-    figure = load_map(results)
+    figure = plot_utilisation_map(results)
     assert figure is not None
     assert "mean link utilisation 50%, peak 80% (w0 to centre, 60\N{EN DASH}120 s)" in figure.caption
     before, after = figure.axes[:2]
@@ -121,7 +128,7 @@ def test_port_counts_as_altered_at_ten_percent_of_period() -> None:
     # Out of 100 s, latency changes for 10 s and packet loss for 5 s.
     changes = [(20.0, "s0>centre", 1e7, 0.5, 0, 0.0), (30.0, "s0>centre", 1e7, 0.01, 0, 0.0),
                (20.0, "centre>s0", 1e7, 0.01, 0, 0.1), (25.0, "centre>s0", 1e7, 0.01, 0, 0.0)]  # fmt: skip
-    assert altered_ports(recorded(RUN, changes=changes), RUN, 0.0, 100.0) == {"s0>centre": 1.0}
+    assert find_altered_ports(recorded(RUN, changes=changes), RUN, 0.0, 100.0) == {"s0>centre": 1.0}
 
 
 def test_policy_is_time_weighted() -> None:
@@ -132,9 +139,9 @@ def test_policy_is_time_weighted() -> None:
              for peer, value in zip(workers, row, strict=True)]  # fmt: skip
     run = replace(run_spec("netmax", 1), network=star((10e6, 10e6, 10e6)))
     results = recorded(run, notes=[*notes, (10.0, "w0", "weight", "w1", 0.5), (10.0, "w1", "weight", "w0", 0.5)])
-    np.testing.assert_allclose(chances(results, workers, 0.0, 60.0)[:2], [[0.1, 0.5, 0.4], [0.5, 0, 0.5]])
-    np.testing.assert_allclose(chances(results, workers, 60.0, 120.0)[0], [1, 0, 0])
-    figure = policy(results)
+    np.testing.assert_allclose(compute_mean_policy(results, workers, 0.0, 60.0)[:2], [[0.1, 0.5, 0.4], [0.5, 0, 0.5]])
+    np.testing.assert_allclose(compute_mean_policy(results, workers, 60.0, 120.0)[0], [1, 0, 0])
+    figure = plot_peer_selection(results)
     assert figure is not None
     assert [axes.get_title(loc="left") for axes in figure.axes[:4]] == [
         "0\N{EN DASH}20 s", "observed", "20\N{EN DASH}40 s", "observed",
@@ -149,8 +156,10 @@ def test_normalises_pulls_and_outlines_slow_paths() -> None:
     results = recorded(run, notes=[*notes, (70.0, "w0", "weight", "w2", 0.5)],
                        changes=[(t, port, rate, 0.01, 0, 0.0) for t, port, rate in slowed])  # fmt: skip
     workers = ["w0", "w1", "w2"]
-    np.testing.assert_allclose(shares(results, workers, 0.0, 60.0), [[0, 0.8, 0.2], [1, 0, 0], [0.5, 0.5, 0]])
-    figure = policy(results)
+    np.testing.assert_allclose(
+        compute_pull_fractions(results, workers, 0.0, 60.0), [[0, 0.8, 0.2], [1, 0, 0], [0.5, 0.5, 0]]
+    )
+    figure = plot_peer_selection(results)
     assert figure is not None
     first, second = figure.axes[:2]
     np.testing.assert_allclose(np.ma.filled(first.images[0].get_array(), 0)[0], [0, 0.8, 0.2])
@@ -162,18 +171,18 @@ def test_normalises_pulls_and_outlines_slow_paths() -> None:
 
 
 def test_outline_of_single_cell() -> None:
-    lines = {tuple(map(tuple, line.tolist())) for line in outline(np.array([[False, True]]))}
+    lines = {tuple(map(tuple, line.tolist())) for line in trace_outline(np.array([[False, True]]))}
     assert lines == {((0.5, -0.5), (1.5, -0.5)), ((0.5, 0.5), (1.5, 0.5)), ((0.5, -0.5), (0.5, 0.5)),
                      ((1.5, -0.5), (1.5, 0.5))}  # fmt: skip
 
 
 def test_port_slowdown_and_link_names() -> None:
     results = recorded(RUN, changes=[(10.0, "s1>centre", 1e7, 0.01, 0, 0.0), (30.0, "s1>centre", 1e8, 0.01, 0, 1.0)])
-    rates = port_rates(results, RUN)
+    rates = get_port_rates(results, RUN)
     # The bandwidth drops from 100 to 10 Mbit/s at 10 s, and the link goes down at 30 s.
-    assert slow_ports(rates, 10.0, 30.0) == {"s1>centre": pytest.approx(10.0)}
-    assert slow_ports(rates, 0.0, 20.0) == {"s1>centre": pytest.approx(2000 / 1100)}
-    assert slow_ports(rates, 30.0, 40.0) == {"s1>centre": np.inf}
-    assert link_name(RUN.network, "s1>centre") == link_name(RUN.network, "centre>s1") == "w1's link"
+    assert find_slow_ports(rates, 10.0, 30.0) == {"s1>centre": pytest.approx(10.0)}
+    assert find_slow_ports(rates, 0.0, 20.0) == {"s1>centre": pytest.approx(2000 / 1100)}
+    assert find_slow_ports(rates, 30.0, 40.0) == {"s1>centre": np.inf}
+    assert format_link(RUN.network, "s1>centre") == format_link(RUN.network, "centre>s1") == "w1's link"
     pair = Network("pair", (Site("a", ("x",)), Site("b", ("y",))), (Link("a", "b", Channel(), Channel()),), ("x", "y"))
-    assert link_name(pair, "a>b") == "a\N{EN DASH}b"
+    assert format_link(pair, "a>b") == "a\N{EN DASH}b"

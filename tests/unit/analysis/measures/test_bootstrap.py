@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from testbed.analysis.measures.bootstrap import interval, interval_name, mean, ratio_interval
+from testbed.analysis.measures.bootstrap import compute_interval, compute_ratio_interval, describe_interval, mean
 
 TRIALS = 600
 MIN_COVERAGE = 0.95 - 3 * math.sqrt(0.95 * 0.05 / TRIALS)
@@ -40,7 +40,7 @@ def sample_intervals(seeds: int, pairing: str, noise: str, condition: str, speed
     times[times > horizon] = math.inf
     paired = pairing != "different seeds"
     ends = [
-        ratio_interval(values, others, paired, censored_at=(horizon, horizon), resolution=(step, step))
+        compute_ratio_interval(values, others, paired, censored_at=(horizon, horizon), resolution=(step, step))
         for values, others in zip(*times, strict=True)
     ]
     return np.array(ends).T
@@ -71,8 +71,8 @@ def test_median_interval_has_nominal_coverage_or_is_called_a_range(seeds: int) -
     for noise in NOISE.values():
         samples = noise.rvs((TRIALS, seeds), random_state=np.random.default_rng(0))
         samples[samples > noise.ppf(0.7)] = math.inf
-        low, high = np.array([interval(sample) for sample in samples]).T
-        if "95" in interval_name(seeds):
+        low, high = np.array([compute_interval(sample) for sample in samples]).T
+        if "95" in describe_interval(seeds):
             assert np.mean((low <= noise.median()) & (noise.median() <= high)) >= MIN_COVERAGE
         else:
             assert (low == samples.min(axis=1)).all() and (high == samples.max(axis=1)).all()
@@ -81,20 +81,22 @@ def test_median_interval_has_nominal_coverage_or_is_called_a_range(seeds: int) -
 def test_t_intervals_match_scipy() -> None:
     values, others = [22.0, 20.0, 24.0], [55.0, 50.0, 66.0]
     expected = np.exp(stats.ttest_rel(np.log(others), np.log(values)).confidence_interval())
-    assert ratio_interval(values, others, paired=True) == pytest.approx(tuple(expected))
-    assert interval(values + others, mean) == pytest.approx(stats.ttest_1samp(values + others, 0).confidence_interval())
+    assert compute_ratio_interval(values, others, paired=True) == pytest.approx(tuple(expected))
+    assert compute_interval(values + others, mean) == pytest.approx(
+        stats.ttest_1samp(values + others, 0).confidence_interval()
+    )
 
 
 def test_identical_quantised_times_leave_the_rounding_error() -> None:
     """The crossings lie in (8, 10] and (18, 20]."""
-    assert ratio_interval([10.0] * 3, [20.0] * 3, True, resolution=(2, 2)) == pytest.approx((18 / 10, 20 / 8))
+    assert compute_ratio_interval([10.0] * 3, [20.0] * 3, True, resolution=(2, 2)) == pytest.approx((18 / 10, 20 / 8))
 
 
 def test_censored_interval_uses_the_tabulated_mann_whitney_rank() -> None:
     """The critical U for five against five is 2, so the bound is the third smallest of the 25 ratios."""
     values, others = [10.0, 11.0, 12.0, 13.0, 14.0], [24.0, 40.0, 50.0, 60.0, math.inf]
-    assert ratio_interval(values, others, True, censored_at=(70, 70)) == (24 / 12, math.inf)
+    assert compute_ratio_interval(values, others, True, censored_at=(70, 70)) == (24 / 12, math.inf)
 
 
 def test_single_seed_gives_no_interval() -> None:
-    assert ratio_interval([10.0], [20.0], paired=True) == (0.0, math.inf)
+    assert compute_ratio_interval([10.0], [20.0], paired=True) == (0.0, math.inf)

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.exports import comparison_frame, readable
-from testbed.analysis.figures.energy import draw_energy, energy_to_accuracy
-from testbed.analysis.measures.energy import energy_by_host, energy_frame, energy_until
+from testbed.analysis.exports import comparison_frame, format_comparison
+from testbed.analysis.figures.energy import plot_energy_to_accuracy, save_energy_figure
+from testbed.analysis.measures.energy import build_energy_frame, compute_energy, compute_host_energy
 from testbed.analysis.measures.summary import summarise
 from testbed.analysis.measures.sweep import summarise_sweep
-from testbed.analysis.report.build import write_page
-from testbed.analysis.text.headline import answer, joules, kilojoules
+from testbed.analysis.report.build import write_report
+from testbed.analysis.text.headline import format_headline, format_joules, format_kilojoules
 from testbed.errors import UserError
 from testbed.record import load_results
 from testbed.record.energy import FILE, write_power
@@ -45,25 +45,25 @@ def test_energy_sums_compute_idle_and_traffic(results: Results) -> None:
     assert energy["fedavg"] is not None and energy["ssgd"] is not None
     assert energy["fedavg"].by_seed == pytest.approx({1: 291, 2: 265, 3: 317})
     assert energy["ssgd"].by_seed == pytest.approx({1: 370, 2: 340, 3: 436})
-    assert energy["fedavg"].whole == pytest.approx(30 * 10 + 90 * 3 + 120 * 3 + 2 * 5)
+    assert energy["fedavg"].total == pytest.approx(30 * 10 + 90 * 3 + 120 * 3 + 2 * 5)
 
 
 def test_includes_server_with_power_model(results: Results) -> None:
     """The server is idle for 22 s and receives 1 MB at 11 s."""
     with_server = replace(results, power={**WORKERS, "ps": Power(0, 60, received=4e-6)})
-    totals = [energy_until(case, "fedavg", 1, [22.0])[0] for case in (results, with_server)]
+    totals = [compute_energy(case, "fedavg", 1, [22.0])[0] for case in (results, with_server)]
     assert totals == pytest.approx([291, 291 + 22 * 60 + 4])
 
 
 def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
     """The medians are 291 J and 370 J, and the per-seed ratios 1.27, 1.28 and 1.38."""
     expected = "fedavg uses the least energy to reach 80 %: 291 J, 1.27x [1.17, 1.51] less than ssgd."
-    assert answer(summarise(results)).endswith(f" faster than ssgd. {expected}")
-    table = readable(results).set_index("algorithm")
+    assert format_headline(summarise(results)).endswith(f" faster than ssgd. {expected}")
+    table = format_comparison(results).set_index("algorithm")
     assert table["energy (kJ)"].to_dict() == {"fedavg": "0.291 [0.265, 0.317]", "ssgd": "0.37 [0.34, 0.436]"}
     tidy = comparison_frame(results).set_index(["quantity", "algorithm"])
     assert tidy.loc[("energy", "fedavg"), ["median", "factor"]].tolist() == pytest.approx([291, 370 / 291])
-    frame = summarise_sweep("x", [({"joules": "1"}, results)]).frame()
+    frame = summarise_sweep("x", [({"joules": "1"}, results)]).to_frame()
     assert frame.set_index("algorithm")["joules"].to_dict() == pytest.approx({"fedavg": 291, "ssgd": 370})
     assert set(frame["joules_matrix"]) == {"1"}
 
@@ -71,26 +71,26 @@ def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
 def test_fastest_algorithm_can_use_more_energy(results: Results) -> None:
     """At 50 W of compute power, FedAvg uses 1,100 + 66 + 5 J."""
     high_power = replace(results, power={"w0": replace(WORKER, computing=50), "w1": WORKER})
-    assert "ssgd uses the least energy to reach 80 %: 370 J, 3.16x" in answer(summarise(high_power))
+    assert "ssgd uses the least energy to reach 80 %: 370 J, 3.16x" in format_headline(summarise(high_power))
 
 
 def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> None:
     write_power(tmp_path / "demo", {})
     assert not (tmp_path / "demo" / FILE).exists()
-    assert len(draw_energy(results, tmp_path)) == len([*tmp_path.glob("energy*")]) == 2
+    assert len(save_energy_figure(results, tmp_path)) == len([*tmp_path.glob("energy*")]) == 2
     no_power = load_results(tmp_path, "demo")
-    assert draw_energy(no_power, tmp_path) == [*tmp_path.glob("energy*")] == []
-    assert "energy" not in answer(summarise(no_power)) and energy_to_accuracy(no_power) is None
-    assert not [name for name in readable(no_power).columns if "energy" in name]
-    assert "joules" not in summarise_sweep("x", [({}, no_power)]).frame().columns
-    assert energy_frame(no_power).empty
-    assert "vs energy" not in write_page(no_power, tmp_path / "plain.html").read_text()
-    assert "vs energy" in write_page(results, tmp_path / "known.html").read_text()
+    assert save_energy_figure(no_power, tmp_path) == [*tmp_path.glob("energy*")] == []
+    assert "energy" not in format_headline(summarise(no_power)) and plot_energy_to_accuracy(no_power) is None
+    assert not [name for name in format_comparison(no_power).columns if "energy" in name]
+    assert "joules" not in summarise_sweep("x", [({}, no_power)]).to_frame().columns
+    assert build_energy_frame(no_power).empty
+    assert "vs energy" not in write_report(no_power, tmp_path / "plain.html").read_text()
+    assert "vs energy" in write_report(results, tmp_path / "known.html").read_text()
 
 
 def test_curves_end_at_last_evaluation(results: Results) -> None:
     """At 100 s FedAvg has used 30 * 10 + 70 * 3 + 100 * 3 + 10 J. The shortest SSGD run uses 40 + 6 * 50 J."""
-    figure = energy_to_accuracy(results)
+    figure = plot_energy_to_accuracy(results)
     assert figure is not None
     (axes,) = figure.axes
     ends = {line.get_label(): max(line.get_xdata()) for line in axes.lines}
@@ -106,7 +106,7 @@ def test_overlapping_spans_local_messages_and_host_failure() -> None:
     run = replace(run, workload=replace(run.workload, scale=0.01))
     spans = [("w0", "compute", "", 2.0, 6.0), ("w0", "compute", "", 4.0, 8.0), ("w0", "compute", "", 9.0)]
     messages = [("w0", "monitor@w0", "x", 1, 10_000, 1.0, 1.0), ("monitor@w0", "w1", "x", 1, 10_000, 5.0, 7.0)]
-    frame = energy_by_host(
+    frame = compute_host_energy(
         replace(recorded(run, spans=spans, messages=messages), power=WORKERS), "any", 1, [1.0, 5.0, 10.0, 50.0]
     ).set_index("node")
     assert frame.loc["w0", "computing"].tolist() == [0, 3, 7, 17]
@@ -124,5 +124,17 @@ def test_reports_corrupt_power_file(tmp_path: Path) -> None:
 
 
 def test_formats_energy() -> None:
-    assert [joules(value) for value in (0.5, 291.4, 1234, 9e7, math.inf)] == ["0.5 J", "291 J", "1.23 kJ", "90 MJ", "-"]
-    assert [kilojoules(value) for value in (0, 0.5, 52.3, 1234, 4.5e6)] == ["0", "< 0.001", "0.0523", "1.23", "4,500"]
+    assert [format_joules(value) for value in (0.5, 291.4, 1234, 9e7, math.inf)] == [
+        "0.5 J",
+        "291 J",
+        "1.23 kJ",
+        "90 MJ",
+        "-",
+    ]
+    assert [format_kilojoules(value) for value in (0, 0.5, 52.3, 1234, 4.5e6)] == [
+        "0",
+        "< 0.001",
+        "0.0523",
+        "1.23",
+        "4,500",
+    ]

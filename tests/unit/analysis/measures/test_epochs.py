@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from testbed.analysis.exports import comparison_frame, readable
-from testbed.analysis.figures.epochs import epochs
+from testbed.analysis.exports import comparison_frame, format_comparison
+from testbed.analysis.figures.epochs import plot_epochs
 from testbed.analysis.measures.milestones import milestones
-from testbed.analysis.measures.summary import quicker, summarise
-from testbed.analysis.measures.sweep import swept_of
+from testbed.analysis.measures.summary import compute_epoch_speedup, summarise
+from testbed.analysis.measures.sweep import build_sweep_summary
 from testbed.record import load_results
 from testbed.record.results import Results
 from testbed.record.tables import write_rows
-from testbed.terminal.comparison_table import table
-from testbed.terminal.sweep_table import sweep_table
+from testbed.terminal.comparison_table import build_comparison_table
+from testbed.terminal.sweep_table import build_sweep_table
 from tests.support.result_factory import MadeUp
 
 CLASS_COUNTS = [{"node": node, "label": label, "samples": 400} for node in ("w0", "w1") for label in (0, 1)]
@@ -42,10 +42,8 @@ def test_epoch_covers_samples_of_all_workers(results: Results) -> None:
     summary = summarise(results)
     fast, slow = summary.algorithms
     assert fast.epochs == pytest.approx({1: 50.0, 2: 55.0, 3: 60.0}) and slow.epochs[2] == pytest.approx(250.0)
-    assert fast.epoch is not None and (fast.epoch.middle, fast.epoch.low, fast.epoch.high) == pytest.approx(
-        (55, 50, 60)
-    )
-    factor = quicker(fast, slow)
+    assert fast.epoch is not None and (fast.epoch.value, fast.epoch.low, fast.epoch.high) == pytest.approx((55, 50, 60))
+    factor = compute_epoch_speedup(fast, slow)
     assert factor is not None and factor.factor == pytest.approx(250 / 55)
     # The ratios have a geometric mean of 4.558, and exp(4.303 * 0.0912 / sqrt(3)) = 1.254.
     assert factor.interval == pytest.approx((4.558 / 1.254, 4.558 * 1.254), rel=1e-3)
@@ -56,13 +54,16 @@ def test_epoch_time_is_independent_of_target(results: Results) -> None:
     assert epoch_times["slow", 1] == pytest.approx(250.0)
     tidy = comparison_frame(results, "slow").set_index(["algorithm", "quantity"])
     assert tidy.loc[("fast", "epoch"), "factor"] == pytest.approx(250 / 55)
-    cells = readable(results, "slow").set_index("algorithm")["time per epoch (s)"]
+    cells = format_comparison(results, "slow").set_index("algorithm")["time per epoch (s)"]
     assert cells.to_dict() == {"fast": "55 [50, 60]", "slow": "250"}
 
 
 def test_tables_show_epoch_time(results: Results) -> None:
     summary = summarise(results)
-    for renderable in (table(summary), sweep_table(swept_of("demo", [({"rate": "1"}, results, summary)]))):
+    for renderable in (
+        build_comparison_table(summary),
+        build_sweep_table(build_sweep_summary("demo", [({"rate": "1"}, results, summary)])),
+    ):
         console = Console(width=80, file=io.StringIO(), force_terminal=False)
         console.print(renderable)
         text = console.file.getvalue()  # type: ignore[attr-defined]
@@ -72,7 +73,7 @@ def test_tables_show_epoch_time(results: Results) -> None:
 
 def test_figure_shows_epoch_time_and_count(results: Results) -> None:
     """960 samples are 0.6 epochs."""
-    figure = epochs(results)
+    figure = plot_epochs(results)
     assert figure is not None
     assert figure.caption.startswith(
         "fast has the shortest epochs (55 s), and it needs the fewest to reach 80 % (0.6)."
@@ -81,7 +82,7 @@ def test_figure_shows_epoch_time_and_count(results: Results) -> None:
 
 
 def test_censored_row_does_not_shrink_panels(results: Results) -> None:
-    figure = epochs(results)
+    figure = plot_epochs(results)
     assert figure is not None
     figure.draw_without_rendering()
     left, right = (axes.get_position().width for axes in figure.axes)
@@ -91,5 +92,5 @@ def test_censored_row_does_not_shrink_panels(results: Results) -> None:
 def test_no_epoch_time_without_dataset_size(tmp_path: Path) -> None:
     MadeUp("old", 1, [(10.0, 0.9)]).write(tmp_path)
     legacy = load_results(tmp_path, "demo")
-    assert summarise(legacy).algorithms[0].epoch is None and epochs(legacy) is None
+    assert summarise(legacy).algorithms[0].epoch is None and plot_epochs(legacy) is None
     assert "epoch" not in milestones(legacy)

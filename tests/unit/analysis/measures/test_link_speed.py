@@ -8,8 +8,8 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.analysis.measures.link_speed import Pace, Point, SpeedCurve, _measure_runs
-from testbed.analysis.text.link_speed import needed_speeds, speed, speeds_in_words
+from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint, RoundStats, _measure_runs
+from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, format_bandwidth_headline
 from testbed.record.results import load_results
 from tests.support.cli import command
 from tests.support.result_factory import MadeUp
@@ -28,44 +28,51 @@ sim: {slow_start: false}
 """
 
 
-def make_curve(delay: float, *rates: float) -> SpeedCurve:
+def make_curve(delay: float, *rates: float) -> BandwidthCurve:
     """Build a curve for rounds with 1 s of compute and 125 MB of traffic, which takes 1 s at 1 Gbit/s."""
-    rounds = [(rate, Pace(1.0, 1e9 / rate + delay, 125e6)) for rate in rates]
-    return SpeedCurve("a", {"delay": f"{delay:g} s"}, tuple(Point(rate, {1: stats}) for rate, stats in rounds))
+    rounds = [(rate, RoundStats(1.0, 1e9 / rate + delay, 125e6)) for rate in rates]
+    return BandwidthCurve(
+        "a", {"delay": f"{delay:g} s"}, tuple(BandwidthPoint(rate, {1: stats}) for rate, stats in rounds)
+    )
 
 
 def test_interpolation_is_exact_for_linear_transfer_time() -> None:
     """The budget for sending 1 Gbit, including latency, is 1 s at 50% utilisation and 0.25 s at 80%."""
     slow = make_curve(0.1, 0.5e9, 20e9)
-    assert slow.needed(0.5) == pytest.approx(1e9 / 0.9)
-    assert slow.needed(0.8) == pytest.approx(1e9 / 0.15)
-    assert math.isinf(slow.needed(0.9))  # budget 0.11 s; the transfer takes 0.15 s at 20 Gbit/s
-    assert slow.needed(0.3) == 0  # budget 2.33 s; the transfer takes 2.1 s at 0.5 Gbit/s
-    assert slow.share_at(1e9) == pytest.approx(1 / 2.1)
+    assert slow.required_bandwidth(0.5) == pytest.approx(1e9 / 0.9)
+    assert slow.required_bandwidth(0.8) == pytest.approx(1e9 / 0.15)
+    assert math.isinf(slow.required_bandwidth(0.9))  # budget 0.11 s; the transfer takes 0.15 s at 20 Gbit/s
+    assert slow.required_bandwidth(0.3) == 0  # budget 2.33 s; the transfer takes 2.1 s at 0.5 Gbit/s
+    assert slow.interpolate(1e9) == pytest.approx(1 / 2.1)
 
 
 def test_ideal_link_ignores_latency() -> None:
     slow = make_curve(0.1, 0.5e9, 20e9)
-    assert slow.by_formula(0.5) == pytest.approx(1e9)
-    assert slow.by_formula(0.99) == pytest.approx(99e9)
-    assert slow.share_by_formula(4e9) == pytest.approx(0.8)
+    assert slow.ideal_bandwidth(0.5) == pytest.approx(1e9)
+    assert slow.ideal_bandwidth(0.99) == pytest.approx(99e9)
+    assert slow.ideal_utilisation(4e9) == pytest.approx(0.8)
 
 
 def test_headline_and_table() -> None:
     curves = [make_curve(0.0, 0.5e9, 20e9), make_curve(0.1, 0.5e9, 20e9)]
-    assert speeds_in_words(curves) == (
+    assert format_bandwidth_headline(curves) == (
         "a reaches 90% compute utilisation at 9 Gbit/s (0 s); 20 Gbit/s is not enough with 0.1 s."
     )
-    assert speeds_in_words([make_curve(0.0, 20e9), make_curve(0.05, 5e9, 20e9)]) == (
+    assert format_bandwidth_headline([make_curve(0.0, 20e9), make_curve(0.05, 5e9, 20e9)]) == (
         "a reaches 90% compute utilisation at 16 Gbit/s (0.05 s), and even at 20 Gbit/s (0 s)."
     )
-    assert needed_speeds(curves) == [
+    assert build_bandwidth_rows(curves) == [
         ["algorithm", "delay", "50%", "80%", "90%", "95%", "99%"],
         ["a", "formula", "1 Gbit/s", "4 Gbit/s", "9 Gbit/s", "19 Gbit/s", "99 Gbit/s"],
         ["", "0 s", "1 Gbit/s", "4 Gbit/s", "9 Gbit/s", "19 Gbit/s", "-"],
         ["", "0.1 s", "1.1 Gbit/s", "6.7 Gbit/s", "-", "-", "-"],
     ]
-    assert [speed(rate) for rate in (999e6, 994e6, 12.4e3, 3)] == ["1 Gbit/s", "990 Mbit/s", "12 kbit/s", "3 bit/s"]
+    assert [format_bandwidth(rate) for rate in (999e6, 994e6, 12.4e3, 3)] == [
+        "1 Gbit/s",
+        "990 Mbit/s",
+        "12 kbit/s",
+        "3 bit/s",
+    ]
 
 
 def test_bandwidth_interval_over_seeds() -> None:
@@ -76,12 +83,12 @@ def test_bandwidth_interval_over_seeds() -> None:
     """
     curves = [make_curve(delay, 0.5e9, 20e9) for delay in (0.0, 0.1, 0.19)]
     points = [
-        Point(rate, {seed: single.points[index].paces[1] for seed, single in enumerate(curves)})
+        BandwidthPoint(rate, {seed: single.points[index].by_seed[1] for seed, single in enumerate(curves)})
         for index, rate in enumerate([0.5e9, 20e9])
     ]
-    combined = SpeedCurve("a", {}, tuple(points))
-    assert combined.needed_between(0.5) == pytest.approx((1e9, 1e9 / 0.81))
-    assert needed_speeds([combined])[2][2:] == [
+    combined = BandwidthCurve("a", {}, tuple(points))
+    assert combined.bandwidth_interval(0.5) == pytest.approx((1e9, 1e9 / 0.81))
+    assert build_bandwidth_rows([combined])[2][2:] == [
         "1.1 Gbit/s (1 to 1.2 Gbit/s)", "6.7 Gbit/s (4 to 17 Gbit/s)", "- (9 to > 20 Gbit/s)",
         "- (19 to > 20 Gbit/s)", "-",
     ]  # fmt: skip
@@ -112,7 +119,7 @@ def test_excludes_workers_that_missed_last_round(tmp_path: Path) -> None:
     """Worker w0 computes for 2 s per round and idles for 1 s, then 4 s. Worker w1 does not start round three."""
     spans = [("w0", 0.0, 2.0), ("w0", 3.0, 5.0), ("w0", 9.0, 9.5), ("w1", 0.0, 2.0), ("w1", 3.0, 5.0)]
     MadeUp("a", 1, [(9.5, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
-    assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: Pace(computing=2.0, blocked=4.0, sent=0.0)}}
+    assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: RoundStats(computing=2.0, blocked=4.0, sent=0.0)}}
 
 
 def test_includes_all_asynchronous_workers(tmp_path: Path) -> None:
@@ -120,4 +127,4 @@ def test_includes_all_asynchronous_workers(tmp_path: Path) -> None:
     spans = [("w0", float(second), second + 1.0) for second in range(9)]
     spans += [("w1", float(second), second + 1.0) for second in (0, 4, 8)]
     MadeUp("a", 1, [(9.0, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
-    assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: Pace(computing=1.0, blocked=1.5, sent=0.0)}}
+    assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: RoundStats(computing=1.0, blocked=1.5, sent=0.0)}}

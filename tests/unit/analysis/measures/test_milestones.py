@@ -9,32 +9,34 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.analysis.exports import comparison_frame, export, readable
-from testbed.analysis.measures.bootstrap import interval, mean, ratio_interval
+from testbed.analysis.exports import comparison_frame, export, format_comparison
+from testbed.analysis.measures.bootstrap import compute_interval, compute_ratio_interval, mean
 from testbed.analysis.measures.milestones import milestones
 from testbed.record import load_results
 from tests.support.result_factory import MadeUp, three_against_three
 
 
 def test_median_interval_is_range_up_to_five_seeds() -> None:
-    assert interval([20.0, 22.0, 24.0]) == (20.0, 24.0)
-    assert interval([5.0, 1.0, 2.0, 4.0, 3.0]) == (1.0, 5.0)
+    assert compute_interval([20.0, 22.0, 24.0]) == (20.0, 24.0)
+    assert compute_interval([5.0, 1.0, 2.0, 4.0, 3.0]) == (1.0, 5.0)
 
 
 def test_median_interval_of_nine_excludes_extremes() -> None:
     """P(Bin(9, 1/2) <= 1) = 2% and P(Bin(9, 1/2) <= 2) = 9%, so the ends are the second values."""
-    assert interval([float(n) for n in range(1, 10)]) == (2.0, 8.0)
+    assert compute_interval([float(n) for n in range(1, 10)]) == (2.0, 8.0)
 
 
 def test_censored_runs_give_bounds() -> None:
-    assert interval([4.0, 6.0, math.inf]) == (4.0, math.inf)
-    assert ratio_interval([10.0] * 3, [math.inf] * 3, True, censored_at=(60, 60)) == pytest.approx((6, math.inf))
-    assert ratio_interval([math.inf] * 3, [math.inf] * 3, paired=True) == (0.0, math.inf)
+    assert compute_interval([4.0, 6.0, math.inf]) == (4.0, math.inf)
+    assert compute_ratio_interval([10.0] * 3, [math.inf] * 3, True, censored_at=(60, 60)) == pytest.approx(
+        (6, math.inf)
+    )
+    assert compute_ratio_interval([math.inf] * 3, [math.inf] * 3, paired=True) == (0.0, math.inf)
 
 
 def test_mean_interval_approaches_normal_interval() -> None:
     values = np.random.default_rng(4).normal(10, 2, 400)
-    low, high = interval(list(values), mean)
+    low, high = compute_interval(list(values), mean)
     error = values.std() / 20
     assert (low, high) == pytest.approx((values.mean() - 1.96 * error, values.mean() + 1.96 * error), abs=0.03)
 
@@ -42,8 +44,8 @@ def test_mean_interval_approaches_normal_interval() -> None:
 def test_pairing_narrows_interval() -> None:
     """The times vary widely between seeds, but their ratio is always 2."""
     times = [10.0, 20.0, 30.0, 40.0, 50.0]
-    assert ratio_interval(times, [2 * time for time in times], paired=True) == pytest.approx((2.0, 2.0))
-    low, high = ratio_interval(times, [2 * time for time in times], paired=False)
+    assert compute_ratio_interval(times, [2 * time for time in times], paired=True) == pytest.approx((2.0, 2.0))
+    low, high = compute_ratio_interval(times, [2 * time for time in times], paired=False)
     assert low < 1 and high > 4
 
 
@@ -78,7 +80,7 @@ def test_formats_one_sided_interval(tmp_path: Path) -> None:
     for seed, time in ((1, 40.0), (2, 48.0), (3, 50.0)):
         MadeUp("fast", seed, [(30.0, 0.9)]).write(tmp_path)
         MadeUp("slow", seed, [(time, 0.5 if seed == 3 else 0.9)]).write(tmp_path)
-    table = readable(load_results(tmp_path, "demo"), "fast").set_index("algorithm")
+    table = format_comparison(load_results(tmp_path, "demo"), "fast").set_index("algorithm")
     assert table.loc["slow", "speedup over fast"] == "0.62 [< 2.11]"
 
 
@@ -93,7 +95,7 @@ def test_table_includes_censored_algorithm(tmp_path: Path) -> None:
     for label, accuracy in (("fast", 0.9), ("slow", 0.5)):
         MadeUp(label, 1, [(24.0, accuracy)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
-    table = readable(results).set_index("algorithm")
+    table = format_comparison(results).set_index("algorithm")
     assert table.loc["slow"].tolist() == ["> 120", "-", "-", "-", "-"]
     assert table.loc["fast", "speedup over slow"] == "> 5.00"  # the horizon is 120 s
     assert (

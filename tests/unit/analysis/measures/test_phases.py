@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.analysis.measures.intervals import union_length
-from testbed.analysis.measures.phases import phase_shares
+from testbed.analysis.measures.phases import compute_mean_phases
 
 NO_MESSAGES: list[tuple[str, str, float, float]] = []
 
@@ -16,7 +16,7 @@ NO_MESSAGES: list[tuple[str, str, float, float]] = []
 def compute_phases(
     spans: list[tuple[str, str, float, float]], messages: list[tuple[str, str, float, float]]
 ) -> dict[str, float] | None:
-    return phase_shares(
+    return compute_mean_phases(
         pd.DataFrame(spans, columns=["node", "phase", "start", "end"]).assign(algorithm="a", seed=1),
         pd.DataFrame(messages, columns=["source", "target", "sent", "arrived"]).assign(algorithm="a", seed=1),
         100.0,

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.retarget import aimed_at
+from testbed.analysis.measures.retarget import retarget
 from testbed.analysis.measures.summary import summarise
-from testbed.spec.sections.target import read_goal
+from testbed.spec.sections.target import parse_target_option
 from tests.support.cli import command
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import MadeUp, run_spec, three_against_three
@@ -29,7 +29,7 @@ from tests.support.result_factory import MadeUp, run_spec, three_against_three
     ],
 )
 def test_parses_target(text: str, default_metric: str, expected: tuple[str, float]) -> None:
-    assert read_goal(text, default_metric) == expected
+    assert parse_target_option(text, default_metric) == expected
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_parses_target(text: str, default_metric: str, expected: tuple[str, floa
 )
 def test_rejects_invalid_target(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
-        read_goal(text, "accuracy")
+        parse_target_option(text, "accuracy")
 
 
 def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
@@ -85,7 +85,7 @@ def test_rejects_harder_target_after_early_stop() -> None:
     early = replace(run, horizon=replace(run.horizon, until_target=True))
     metrics = [(10.0, "ps", 1, 320, 0.9, 0.7), (20.0, "ps", 2, 640, 0.5, 0.8)]
     results = recorded(early, metrics=metrics)
-    assert summarise(aimed_at(results, "accuracy", 0.7)).algorithms[0].time.middle == 10
+    assert summarise(retarget(results, "accuracy", 0.7)).algorithms[0].time.value == 10
     for metric, target in (("accuracy", 0.9), ("loss", 0.6)):
         with pytest.raises(ValueError, match="runs stopped at 80 %"):
-            aimed_at(results, metric, target)
+            retarget(results, metric, target)

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.analysis.measures.sanity_checks import undelivered_in_words
+from testbed.analysis.measures.sanity_checks import format_delivery_warning
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.text.caption import warnings
-from testbed.analysis.text.headline import answer
-from testbed.network.scaling import scaled_network
+from testbed.analysis.text.caption import list_warnings
+from testbed.analysis.text.headline import format_headline
+from testbed.network.scaling import scale_network
 from testbed.spec.run import RunSpec
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import run_spec, star
@@ -25,7 +25,7 @@ WAITING = [("w0", "recv", "ps", 0.0, 120.0, 0)]
 
 
 def make_spec(payload: int | None = MODEL, scale: float = 1.0) -> RunSpec:
-    spec = run_spec("ssgd", 1, network=scaled_network(SLOW, scale))
+    spec = run_spec("ssgd", 1, network=scale_network(SLOW, scale))
     return replace(spec, workload=replace(spec.workload, payload=payload, scale=scale))
 
 
@@ -33,34 +33,34 @@ def make_spec(payload: int | None = MODEL, scale: float = 1.0) -> RunSpec:
 def test_warning_includes_minimum_transfer_time(scale: float) -> None:
     results = recorded(make_spec(scale=scale), metrics=CURVE, spans=WAITING)
     expected = "No model was delivered within 120 s (ssgd): one transfer takes at least 62 min"
-    assert undelivered_in_words(results) == expected
-    assert expected in warnings(results)
-    assert answer(summarise(results)).endswith(f" {expected}.")
+    assert format_delivery_warning(results) == expected
+    assert expected in list_warnings(results)
+    assert format_headline(summarise(results)).endswith(f" {expected}.")
 
 
 @pytest.mark.parametrize(("size", "warns"), [(48, True), (MODEL // 1000, False), (MODEL, False)])
 def test_distinguishes_control_messages_from_sparse_updates(size: int, warns: bool) -> None:
     """A top-k update may be as small as 0.1% of the model."""
     results = recorded(make_spec(), metrics=LATER, spans=WAITING, messages=[("w0", "ps", "push", 0, size, 0.0, 1.0)])
-    assert bool(undelivered_in_words(results)) == warns
+    assert bool(format_delivery_warning(results)) == warns
 
 
 def test_infers_model_size_from_send_spans() -> None:
     results = recorded(make_spec(None), metrics=CURVE, spans=[("w0", "send", "ps", 0.0, 120.0, 1_000_000)])
-    assert undelivered_in_words(results).endswith("(ssgd): one transfer takes at least 84 s")  # 8e6 x 1.0456 / 1e5
+    assert format_delivery_warning(results).endswith("(ssgd): one transfer takes at least 84 s")  # 8e6 x 1.0456 / 1e5
     unknown = recorded(make_spec(None), metrics=CURVE, spans=WAITING)
-    assert undelivered_in_words(unknown) == "No model was delivered within 120 s (ssgd)"
+    assert format_delivery_warning(unknown) == "No model was delivered within 120 s (ssgd)"
 
 
 def test_no_warning_without_communication() -> None:
     results = recorded(make_spec(), metrics=LATER, spans=[("w0", "compute", "", 0.0, 120.0, 0)])
-    assert undelivered_in_words(results) == ""
+    assert format_delivery_warning(results) == ""
 
 
 def test_warns_if_no_snapshot_is_published() -> None:
     sent = [("w0", "ps", "push", 0, MODEL, 0.0, 1.0)]
     results = recorded(make_spec(), metrics=CURVE, spans=WAITING, messages=sent)
-    assert undelivered_in_words(results).startswith("Only the initial model was evaluated (ssgd): the first round")
+    assert format_delivery_warning(results).startswith("Only the initial model was evaluated (ssgd): the first round")
     spec = make_spec()
     short = replace(spec, horizon=replace(spec.horizon, evaluate_every=spec.horizon.time))
-    assert undelivered_in_words(recorded(short, metrics=CURVE, spans=WAITING, messages=sent)) == ""
+    assert format_delivery_warning(recorded(short, metrics=CURVE, spans=WAITING, messages=sent)) == ""

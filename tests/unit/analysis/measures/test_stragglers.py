@@ -6,7 +6,12 @@ from collections.abc import Iterable, Sequence
 
 import pytest
 
-from testbed.analysis.measures.stragglers import Waits, awaited_messages, waits, waits_in_words
+from testbed.analysis.measures.stragglers import (
+    StragglerStats,
+    analyse_stragglers,
+    describe_stragglers,
+    find_blocking_messages,
+)
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import run_spec
 
@@ -16,9 +21,9 @@ Message = tuple[str, str, str, int, int, float, float]
 """Tuple of source, target, tag, version, size, send time and arrival time."""
 
 
-def analyse(spans: Iterable[Span], messages: Iterable[Message], horizon: float) -> Waits:
+def analyse(spans: Iterable[Span], messages: Iterable[Message], horizon: float) -> StragglerStats:
     run = recorded(run_spec("any", 1), spans=list(spans), messages=list(messages))
-    return waits(run.spans, run.messages, horizon)
+    return analyse_stragglers(run.spans, run.messages, horizon)
 
 
 def make_spans(node: str, *times: tuple[float, float]) -> list[Span]:
@@ -54,15 +59,15 @@ def make_barrier_rounds() -> tuple[list[Span], list[Message]]:
 def test_attributes_wait_to_last_sender() -> None:
     """Worker w3 is last by 6 s and 4 s, and w2 once by 7 s, which gives 10 s and 7 s out of 25 s."""
     stats = analyse(*make_barrier_rounds(), horizon=25.0)
-    assert stats.shares == pytest.approx({"w3": 0.4, "w2": 0.28})
+    assert stats.fractions == pytest.approx({"w3": 0.4, "w2": 0.28})
     assert stats.deadlines == 0
-    assert waits_in_words(stats) == "Rounds wait for straggler w3 for 40% of the time."
+    assert describe_stragglers(stats) == "Rounds wait for straggler w3 for 40% of the time."
 
 
 def test_finds_last_message_of_each_round() -> None:
     spans, messages = make_barrier_rounds()
     run = recorded(run_spec("any", 1), spans=spans, messages=messages)
-    blocking = awaited_messages(run.spans, run.messages)
+    blocking = find_blocking_messages(run.spans, run.messages)
     assert blocking[["source", "arrived"]].to_numpy().tolist() == [["w3", 8.0], ["w3", 14.0], ["w2", 23.0]]
 
 
@@ -83,7 +88,7 @@ def test_ignores_worker_outside_quorum(reads_stale: bool) -> None:
         messages += make_broadcast(version + 1, begin + 2)
     spans += [*make_spans("w1", (10.0, 11.0)), *make_spans("w2", (10.0, 11.0)), *make_spans("w3", (10.0, 11.0))]
     stats = analyse(spans, messages, horizon=10.0)
-    assert stats.shares == pytest.approx({"w2": 0.5})
+    assert stats.fractions == pytest.approx({"w2": 0.5})
 
 
 def test_attributes_timeout_to_deadline() -> None:
@@ -92,8 +97,8 @@ def test_attributes_timeout_to_deadline() -> None:
     spans += [*make_spans("w3", (0.0, 30.0)), ("server", "recv", "w1", 0.0, 1.0), ("server", "recv", "w2", 1.0, 2.0)]
     spans.append(("server", "recv", "w3", 2.0, 5.0))
     stats = analyse(spans, [make_update("w1", 0, 1.0), make_update("w2", 0, 2.0), *make_broadcast(1, 5.0)], horizon=6.0)
-    assert stats == Waits({}, deadlines=0.5)
-    assert waits_in_words(stats) == "Rounds wait for a deadline 50% of the time."
+    assert stats == StragglerStats({}, deadlines=0.5)
+    assert describe_stragglers(stats) == "Rounds wait for a deadline 50% of the time."
 
 
 def test_ignores_server_wait_while_workers_compute() -> None:
@@ -101,7 +106,7 @@ def test_ignores_server_wait_while_workers_compute() -> None:
     spans, messages = make_barrier_rounds()
     spans = [span for span in spans if span[0] == "server"]
     spans += [span for worker in ("w1", "w2", "w3") for span in make_spans(worker, (0.0, 12.0), (12.0, 25.0))]
-    assert analyse(spans, messages, horizon=25.0) == Waits({})
+    assert analyse(spans, messages, horizon=25.0) == StragglerStats({})
 
 
 def test_asynchronous_replies_have_no_straggler() -> None:
@@ -112,7 +117,7 @@ def test_asynchronous_replies_have_no_straggler() -> None:
         messages += [(worker, "server", "gradient", 0, 1000, time - 0.5, time)]
         messages += [("server", worker, "model", 1, 1000, time, time + 0.5)]
     spans += [("server", "recv", "", start, end) for start, end in ((0.0, 1.0), (1.0, 2.0), (2.0, 6.0))]
-    assert analyse(spans, messages, horizon=8.0) == Waits({})
+    assert analyse(spans, messages, horizon=8.0) == StragglerStats({})
 
 
 def test_averages_waits_in_all_to_all_exchange() -> None:
@@ -121,16 +126,19 @@ def test_averages_waits_in_all_to_all_exchange() -> None:
     spans = [span for worker in workers for span in make_spans(worker, (0.0, ready[worker]), (5.0, 6.0))]
     spans += [(worker, "recv", "w3", 1.0, 5.0) for worker in ("w1", "w2")]
     messages = [(a, b, "model", 0, 1000, ready[a], ready[a]) for a in workers for b in workers if a != b]
-    assert analyse(spans, messages, horizon=6.0).shares == pytest.approx({"w3": 2 / 3 * 4 / 6})
+    assert analyse(spans, messages, horizon=6.0).fractions == pytest.approx({"w3": 2 / 3 * 4 / 6})
 
 
 def test_no_stragglers_without_messages() -> None:
-    assert waits_in_words(analyse([], [], 10.0)) == ""
-    assert analyse(make_spans("w1", (0.0, 1.0), (2.0, 3.0)), [], 10.0) == Waits({})
+    assert describe_stragglers(analyse([], [], 10.0)) == ""
+    assert analyse(make_spans("w1", (0.0, 1.0), (2.0, 3.0)), [], 10.0) == StragglerStats({})
 
 
 def test_no_dominant_straggler() -> None:
-    text = waits_in_words(Waits({"w1": 0.2, "w2": 0.15, "w3": 0.1, "w4": 0.05}))
+    text = describe_stragglers(StragglerStats({"w1": 0.2, "w2": 0.15, "w3": 0.1, "w4": 0.05}))
     assert text == "Rounds wait for varying stragglers: w1 20%, w2 15%, w3 10% of the time."
-    assert waits_in_words(Waits({f"w{n}": 0.004 for n in range(50)}, 0)) == "Rounds wait for varying stragglers."
-    assert waits_in_words(Waits({"w1": 0.004})) == ""
+    assert (
+        describe_stragglers(StragglerStats({f"w{n}": 0.004 for n in range(50)}, 0))
+        == "Rounds wait for varying stragglers."
+    )
+    assert describe_stragglers(StragglerStats({"w1": 0.004})) == ""

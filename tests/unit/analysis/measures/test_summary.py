@@ -9,12 +9,12 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.analysis.measures.speedup import Speedup, compare, slowest
-from testbed.analysis.measures.summary import Spread, spread, summarise
+from testbed.analysis.measures.speedup import Speedup, compare_times, find_slowest
+from testbed.analysis.measures.summary import Estimate, compute_estimate, summarise
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
-from testbed.terminal.comparison_table import table
-from testbed.terminal.console import as_text
+from testbed.terminal.comparison_table import build_comparison_table
+from testbed.terminal.console import render_plain
 from tests.support.result_factory import MadeUp, run_spec, three_against_three
 
 
@@ -22,8 +22,8 @@ def test_times_ranges_and_speedups(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     summary = summarise(load_results(tmp_path, "demo"))
     fedavg, ssgd = summary.algorithms
-    assert (fedavg.algorithm, fedavg.time) == ("fedavg", Spread(22.0, 20.0, 24.0))
-    assert (ssgd.algorithm, ssgd.time) == ("ssgd", Spread(55.0, 50.0, 66.0))
+    assert (fedavg.algorithm, fedavg.time) == ("fedavg", Estimate(22.0, 20.0, 24.0))
+    assert (ssgd.algorithm, ssgd.time) == ("ssgd", Estimate(55.0, 50.0, 66.0))
     # The paired ratios are 55 / 22, 50 / 20 and 66 / 24.
     # Ratios 2.5, 2.5, 2.75: geometric mean 2.581, t margin 4.303 * 0.03177; rounding 0.0362 below and 0.0959 above.
     interval = pytest.approx((2.240, 3.050), abs=1e-3)
@@ -41,10 +41,10 @@ def test_bytes_rounds_samples_accuracy_and_phases(tmp_path: Path) -> None:
     assert (fedavg.payload, fedavg.payload_to_target) == (2e6, 1e6)
     assert (ssgd.payload, ssgd.payload_to_target) == (12e6, 8e6)
     assert (fedavg.rounds, fedavg.samples) == (2, 640)  # two versions of 320 samples each
-    assert fedavg.final is not None and fedavg.final.middle == pytest.approx(0.92)
+    assert fedavg.final is not None and fedavg.final.value == pytest.approx(0.92)
     assert (fedavg.final.low, fedavg.final.high) == (0.91, 0.93)
-    assert fedavg.shares is not None and fedavg.shares["compute"] == pytest.approx(30 / 120)
-    assert ssgd.shares is None
+    assert fedavg.phase_fractions is not None and fedavg.phase_fractions["compute"] == pytest.approx(30 / 120)
+    assert ssgd.phase_fractions is None
 
 
 def test_censored_runs_bound_speedup_and_rank_last_in_bytes(tmp_path: Path) -> None:
@@ -52,7 +52,7 @@ def test_censored_runs_bound_speedup_and_rank_last_in_bytes(tmp_path: Path) -> N
         MadeUp("fast", seed, [(24.0, accuracy)], [(20.0 * seed, 10)]).write(tmp_path)
         MadeUp("slow", seed, [(24.0, 0.5)]).write(tmp_path)
     fast, slow = summarise(load_results(tmp_path, "demo")).algorithms
-    assert fast.time == Spread(24.0, 24.0, math.inf)
+    assert fast.time == Estimate(24.0, 24.0, math.inf)
     assert fast.reached == 2
     assert fast.speedup == Speedup(5.0, ">")  # at least 120 / 24
     assert fast.payload_to_target == 10.0  # median of 10, 0 and infinity
@@ -67,7 +67,7 @@ def test_round_limit_gives_per_algorithm_time_limits(tmp_path: Path) -> None:
     specs = {run: replace(spec, horizon=replace(spec.horizon, rounds=2)) for run, spec in results.specs.items()}
     links = pd.DataFrame({"algorithm": ["quick", "slow", "stalled"], "seed": 1, "time": [10.0, 40.0, 25.0]})
     summary = summarise(replace(results, specs=specs, links=links))
-    assert [(row.time.middle, row.limit) for row in summary.algorithms] == [(8.0, 10.0), (30.0, 40.0), (math.inf, 25.0)]
+    assert [(row.time.value, row.limit) for row in summary.algorithms] == [(8.0, 10.0), (30.0, 40.0), (math.inf, 25.0)]
     without_ports = replace(results, specs=specs)  # without port counters, a run ends at its last evaluation
     assert without_ports.ends == {("quick", 1): 8.0, ("slow", 1): 30.0, ("stalled", 1): 20.0}
 
@@ -75,7 +75,7 @@ def test_round_limit_gives_per_algorithm_time_limits(tmp_path: Path) -> None:
 def test_distinguishes_pending_from_failed_algorithms(tmp_path: Path) -> None:
     MadeUp("done", 1, [(24.0, 0.9)]).write(tmp_path)
     for label, reason in (("failed", "out of memory"), ("stopped", "interrupted: KeyboardInterrupt")):
-        folder = RunFolder.of(tmp_path, run_spec(label, 1))
+        folder = RunFolder.for_run(tmp_path, run_spec(label, 1))
         folder.begin(run_spec(label, 1), {})
         folder.fail(reason)
     results = load_results(tmp_path, "demo", [(label, 1) for label in ("done", "failed", "stopped", "missing")])
@@ -91,28 +91,28 @@ def test_run_without_evaluations_is_censored(tmp_path: Path) -> None:
 
 
 def test_estimate_of_even_and_censored_samples() -> None:
-    assert spread([4.0, 1.0, 2.0, 10.0]) == Spread(3.0, 1.0, 10.0)
-    assert spread([4.0, math.inf]) == Spread(math.inf, 4.0, math.inf)
-    assert spread([1.0, 2.0, 6.0], "mean") == Spread(3.0, 1.0, 6.0)
+    assert compute_estimate([4.0, 1.0, 2.0, 10.0]) == Estimate(3.0, 1.0, 10.0)
+    assert compute_estimate([4.0, math.inf]) == Estimate(math.inf, 4.0, math.inf)
+    assert compute_estimate([1.0, 2.0, 6.0], "mean") == Estimate(3.0, 1.0, 6.0)
 
 
 def test_compares_censored_times() -> None:
     limits = (120.0, 120.0)
-    assert compare(60.0, math.inf, limits) == Speedup(2.0, ">")
-    assert compare(math.inf, 60.0, limits) == Speedup(0.5, "<")
-    assert compare(math.inf, math.inf, limits) is None
-    assert compare(0.0, 0.0, limits) == Speedup(1.0)
+    assert compare_times(60.0, math.inf, limits) == Speedup(2.0, ">")
+    assert compare_times(math.inf, 60.0, limits) == Speedup(0.5, "<")
+    assert compare_times(math.inf, math.inf, limits) is None
+    assert compare_times(0.0, 0.0, limits) == Speedup(1.0)
 
 
 def test_speedup_is_undetermined_after_early_stop() -> None:
     """A run that is censored at 30 s cannot be compared with one that takes 60 s."""
-    assert compare(60.0, math.inf, (120.0, 30.0)) is None
-    assert compare(math.inf, 60.0, (30.0, 120.0)) is None
-    assert compare(20.0, math.inf, (120.0, 30.0)) == Speedup(1.5, ">")
+    assert compare_times(60.0, math.inf, (120.0, 30.0)) is None
+    assert compare_times(math.inf, 60.0, (30.0, 120.0)) is None
+    assert compare_times(20.0, math.inf, (120.0, 30.0)) == Speedup(1.5, ">")
     times, limits = {"early": math.inf, "a": 40.0, "b": 60.0}, {"early": 30.0, "a": 40.0, "b": 60.0}
-    assert slowest(times, limits) == "b"
-    assert slowest(times | {"c": math.inf}, limits | {"c": 90.0}) == "c"
-    assert slowest({}, {}) == ""
+    assert find_slowest(times, limits) == "b"
+    assert find_slowest(times | {"c": math.inf}, limits | {"c": 90.0}) == "c"
+    assert find_slowest({}, {}) == ""
 
 
 def test_rejects_unknown_baseline_and_mixed_horizons(tmp_path: Path) -> None:
@@ -130,7 +130,7 @@ def test_table_fits_in_80_columns(tmp_path: Path) -> None:
     (tmp_path / "demo/ssgd/seed=2/fidelity.json").write_text('{"degraded": "link a-b 12 % slow"}')
     (tmp_path / "demo/ssgd/seed=3/DONE").unlink()
     RunFolder(tmp_path / "demo/ssgd/seed=3").fail("out of memory")
-    text = as_text(table(summarise(load_results(tmp_path, "demo"))), width=80)
+    text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
     assert "\x1b" not in text and max(map(len, text.splitlines())) <= 80
     for part in ("time to 80 %", "Speedup over ssgd", "20.0 to 24.0", "2.39x", "of 12.0", "25/1/74%", "91.0 to 93.0"):
         assert part in text
@@ -143,7 +143,7 @@ def test_table_wraps_ranges_before_names(tmp_path: Path) -> None:
         for seed, time in enumerate((96.5, 102.1, 106.3), 1):
             sent = [(1.0, 358_900_000), (119.0, 64_200_000)]
             MadeUp(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
-        text = as_text(table(summarise(load_results(tmp_path, "demo"))), width=80)
+        text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
         assert f" {label} " in text and max(map(len, text.splitlines())) <= 80
         assert ("96.5 to 106.3" in text) == (label == "momentum_avg")  # otherwise wrapped
 
@@ -153,7 +153,7 @@ def test_table_does_not_truncate_long_cells(tmp_path: Path) -> None:
         for seed, time in enumerate(times, 1):
             sent = [(1.0, 358_900_000), (119.0, 64_200_000)]
             MadeUp(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
-    text = as_text(table(summarise(load_results(tmp_path, "demo"))), width=80)
+    text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
     assert max(map(len, text.splitlines())) <= 80
     for part in ("41.2 to 44.4", "96.5 to 106.3", "2.31x", "of 423.1", "83.0 to 85.0"):
         assert part in text

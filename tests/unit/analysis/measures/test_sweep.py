@@ -13,24 +13,24 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
 import testbed
-from testbed.analysis.exports import as_cells, from_cell
-from testbed.analysis.figures.paper_layout import COLUMN, PAGE
-from testbed.analysis.figures.winners import height, winners
-from testbed.analysis.measures.rank_agreement import Agreement, agreement
-from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
-from testbed.analysis.measures.sweep import Swept
-from testbed.analysis.text.sweep import first_in_words, lead_in_words, verdict
+from testbed.analysis.exports import escape_formulas, unescape_formula
+from testbed.analysis.figures.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
+from testbed.analysis.figures.winners import draw_winners, get_grid_height
+from testbed.analysis.measures.rank_agreement import Agreement, compute_agreement
+from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
+from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline
 from testbed.engines import runtime_estimate
 from testbed.engines.runtime_estimate import Forecast, estimate
-from testbed.node.algorithm_loader import catalogue
+from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.progress import Progress
-from testbed.runner.comparison import _told
-from testbed.runner.forecast import Countdown, beyond_limit
+from testbed.runner.comparison import _log_progress
+from testbed.runner.forecast import Countdown, format_timeout_warning
 from testbed.spec.metric import ACCURACY
 from testbed.spec.run import RunSpec
 from testbed.spec.sweep import Sweep, load_sweep
-from testbed.terminal.console import as_text
-from testbed.terminal.sweep_table import sweep_table
+from testbed.terminal.console import render_plain
+from testbed.terminal.sweep_table import build_sweep_table
 from tests.support.cli import command
 from tests.support.cli_cases import EXPERIMENT
 
@@ -40,7 +40,7 @@ MATRIX = "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s], workload.lr: [0.1,
 @pytest.fixture
 def sweep(tmp_path: Path) -> Sweep:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + MATRIX)
-    return load_sweep(tmp_path / "x.yaml", catalogue(), engine="sim")
+    return load_sweep(tmp_path / "x.yaml", build_catalogue(), engine="sim")
 
 
 def test_expands_each_combination(sweep: Sweep) -> None:
@@ -63,44 +63,44 @@ def test_validates_all_combinations_before_running(tmp_path: Path) -> None:
 def test_forecast_adapts_to_finished_runs(sweep: Sweep) -> None:
     ssgd, fedavg = (next(run for run in sweep.runs if run.algorithm.name == name) for name in ("ssgd", "fedavg"))
     forecast = Forecast()
-    assert forecast.seconds(ssgd) == estimate(ssgd)
-    forecast.learn(ssgd, 3 * estimate(ssgd))
-    assert forecast.seconds(ssgd) == pytest.approx(3 * estimate(ssgd))
-    assert forecast.seconds(fedavg) == pytest.approx(3 * estimate(fedavg))  # falls back to the SSGD correction
-    forecast.learn(fedavg, 5 * estimate(fedavg))
-    assert forecast.seconds(fedavg) == pytest.approx(5 * estimate(fedavg))
+    assert forecast.predict(ssgd) == estimate(ssgd)
+    forecast.update(ssgd, 3 * estimate(ssgd))
+    assert forecast.predict(ssgd) == pytest.approx(3 * estimate(ssgd))
+    assert forecast.predict(fedavg) == pytest.approx(3 * estimate(fedavg))  # falls back to the SSGD correction
+    forecast.update(fedavg, 5 * estimate(fedavg))
+    assert forecast.predict(fedavg) == pytest.approx(5 * estimate(fedavg))
     longer = replace(ssgd, horizon=replace(ssgd.horizon, time=100 * ssgd.horizon.time))
-    assert forecast.seconds(longer) > forecast.seconds(ssgd)
+    assert forecast.predict(longer) > forecast.predict(ssgd)
 
 
 def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
     runs = sweep.runs[:3]
     forecast = Forecast()
-    countdown = Countdown(runs, forecast, at_once=1)
-    report = countdown.before(lambda progress: None)
-    assert countdown.seconds() is None
+    countdown = Countdown(runs, forecast, jobs=1)
+    report = countdown.wrap(lambda progress: None)
+    assert countdown.estimate_remaining() is None
     report(Progress(runs[0].title, runs[0].seed, "done", machine_seconds=10.0))
-    estimates = [forecast.seconds(run) for run in runs[1:]]
-    assert countdown.seconds() == pytest.approx(sum(estimates))
+    estimates = [forecast.predict(run) for run in runs[1:]]
+    assert countdown.estimate_remaining() == pytest.approx(sum(estimates))
     report(Progress(runs[1].title, runs[1].seed, "training", machine_seconds=4.0))
-    assert countdown.seconds() == pytest.approx(sum(estimates) - 4.0)
+    assert countdown.estimate_remaining() == pytest.approx(sum(estimates) - 4.0)
 
 
 def test_remaining_time_needs_two_estimates_per_run(sweep: Sweep, monkeypatch: pytest.MonkeyPatch) -> None:
     estimated: list[RunSpec] = []
     monkeypatch.setattr(runtime_estimate, "estimate", lambda run: estimated.append(run) or 1.0)
-    countdown = Countdown(sweep.runs, Forecast(), at_once=1)
-    report = countdown.before(lambda progress: None)
+    countdown = Countdown(sweep.runs, Forecast(), jobs=1)
+    report = countdown.wrap(lambda progress: None)
     for run in sweep.runs:
         report(Progress(run.title, run.seed, "done", machine_seconds=10.0))
-        countdown.seconds()
+        countdown.estimate_remaining()
     assert len(estimated) == 2 * len(sweep.runs)  # once at the start and once on completion
 
 
 def make_summary(**times: float) -> Summary:
     """Build a summary with one run per algorithm and the given times to target."""
     results = [
-        AlgorithmSummary(label, 1, 1, Spread(t, t, t), {1: t}, None, None, None, None, None, None, None, None)
+        AlgorithmSummary(label, 1, 1, Estimate(t, t, t), {1: t}, None, None, None, None, None, None, None, None)
         for label, t in sorted(times.items(), key=lambda item: item[1])
     ]
     return Summary("x", ACCURACY, 0.8, 100.0, 1.0, "", tuple(results), (), (), len(results))
@@ -114,12 +114,12 @@ def test_reports_winner_counts() -> None:
         ({"rate": "4"}, make_summary(a=math.inf, b=math.inf)),
         ({"rate": "5"}, make_summary(a=10.0, b=10.9)),  # within the 1 s evaluation interval
     ]
-    matrix = Swept("x", tuple(parts))
+    matrix = SweepSummary("x", tuple(parts))
     wins = "a reaches 80 % first in 2 of 5 combinations, b in 1; 2 are undecided."
-    assert verdict(matrix) == f"{wins} With one seed, the spread is unknown."
+    assert format_sweep_headline(matrix) == f"{wins} With one seed, the spread is unknown."
     single = "a reaches 80 % first: 10.0 s, 4.00x faster than b; one seed, so the spread is unknown."
-    assert verdict(Swept("x", tuple(parts[:1]))) == single
-    frame = matrix.frame().set_index(["rate", "algorithm"])
+    assert format_sweep_headline(SweepSummary("x", tuple(parts[:1]))) == single
+    frame = matrix.to_frame().set_index(["rate", "algorithm"])
     assert frame["faster"]["1", "a"] == 4.0
     assert frame["faster"]["2", "a"] == pytest.approx(2 / 3)
     assert math.isnan(frame["faster"]["3", "a"])  # undefined for a censored rival
@@ -133,30 +133,32 @@ def test_describes_winners_and_ties() -> None:
         make_summary(a=10.0, b=10.5, c=10.9, d=10.9, **fillers),
         make_summary(**dict.fromkeys(fillers, math.inf)),
     )
-    assert [first_in_words(item) for item in (single, close, censored)] == ["a", "a", "-"]
-    assert lead_in_words(single) == "4x ahead of b"
-    assert lead_in_words(close) == "or b, c and 1 more"
-    assert lead_in_words(censored) == "80 % not reached"
-    assert [lead_in_words(item, 10) for item in (single, close, censored)] == ["4x ahead", "or 3 more", ""]
-    assert lead_in_words(close, 15) == "or b and 2 more"
-    partial = replace(single.algorithms[1], seeds=3, time=Spread(math.inf, 40.0, math.inf))  # one of three seeds
-    assert lead_in_words(replace(single, algorithms=(single.algorithms[0], partial))) == "others rarely reach it"
-    assert Swept("x", (({"rate": "1"}, single),)).crowded
-    assert not Swept("x", (({"rate": "1"}, make_summary(a=10.0, b=40.0)),)).crowded
+    assert [format_fastest(item) for item in (single, close, censored)] == ["a", "a", "-"]
+    assert describe_lead(single) == "4x ahead of b"
+    assert describe_lead(close) == "or b, c and 1 more"
+    assert describe_lead(censored) == "80 % not reached"
+    assert [describe_lead(item, 10) for item in (single, close, censored)] == ["4x ahead", "or 3 more", ""]
+    assert describe_lead(close, 15) == "or b and 2 more"
+    partial = replace(single.algorithms[1], seeds=3, time=Estimate(math.inf, 40.0, math.inf))  # one of three seeds
+    assert describe_lead(replace(single, algorithms=(single.algorithms[0], partial))) == "others rarely reach it"
+    assert SweepSummary("x", (({"rate": "1"}, single),)).winners_only
+    assert not SweepSummary("x", (({"rate": "1"}, make_summary(a=10.0, b=40.0)),)).winners_only
     others = ({"rate": "1"}, make_summary(a=10.0, b=40.0)), ({"rate": "2"}, make_summary(a=10.0, c=40.0))
-    assert Swept("x", others).crowded  # no combination has all algorithms
-    assert not Swept("x", (*others, ({"rate": "3"}, make_summary(a=10.0, b=40.0, c=40.0)))).crowded  # missing runs
+    assert SweepSummary("x", others).winners_only  # no combination has all algorithms
+    assert not SweepSummary(
+        "x", (*others, ({"rate": "3"}, make_summary(a=10.0, b=40.0, c=40.0)))
+    ).winners_only  # missing runs
 
 
-@pytest.mark.parametrize("width", [COLUMN, PAGE])
+@pytest.mark.parametrize("width", [COLUMN_WIDTH, PAGE_WIDTH])
 def test_winner_grid_labels_do_not_overlap(width: float) -> None:
     times = {f"long_name_of_algorithm_{letter}": 20.0 for letter in "abcdefghijkl"}
     sizes = {"network": ["a slow and distant network", "two"], "batch": ["8", "16", "32"], "rate": ["0.1", "0.2"]}
     cells = [dict(zip(sizes, values, strict=True)) for values in product(*sizes.values())]
-    matrix = Swept("x", tuple((values, make_summary(**times)) for values in cells))
-    figure = Figure(figsize=(width, height(matrix)), layout="constrained")
+    matrix = SweepSummary("x", tuple((values, make_summary(**times)) for values in cells))
+    figure = Figure(figsize=(width, get_grid_height(matrix)), layout="constrained")
     FigureCanvasAgg(figure)
-    winners(figure, matrix)
+    draw_winners(figure, matrix)
     figure.draw_without_rendering()
     (axes,) = figure.axes
     texts = [*axes.texts, *axes.get_xticklabels(), *axes.get_yticklabels()]
@@ -169,7 +171,7 @@ def test_censored_time_shows_actual_limit() -> None:
     """Runs with a sample limit can end long before the horizon."""
     summary = make_summary(a=10.0, b=math.inf)
     summary = replace(summary, algorithms=tuple(replace(item, limit=40.0) for item in summary.algorithms))
-    text = as_text(sweep_table(Swept("x", (({"rate": "1"}, summary),))))
+    text = render_plain(build_sweep_table(SweepSummary("x", (({"rate": "1"}, summary),))))
     assert "> 40 s" in text and "> 100 s" not in text
 
 
@@ -183,8 +185,8 @@ def test_rank_agreement_counts_significant_pairs() -> None:
         ({"rate": "1"}, make_summary(a=30.0, b=20.0, c=50.0)),
         ({"rate": "2"}, make_summary(a=8.0, b=41.0, c=40.0)),
     ]
-    result = agreement(Swept("x", tuple(reference)), Swept("x-sim", tuple(model)))
-    assert result == Agreement(firsts=2, same_first=1, pairs=5, same_order=4)
+    result = compute_agreement(SweepSummary("x", tuple(reference)), SweepSummary("x-sim", tuple(model)))
+    assert result == Agreement(num_winners=2, same_winner=1, num_pairs=5, same_order=4)
 
 
 def test_axis_names_may_collide_with_columns(tmp_path: Path) -> None:
@@ -202,27 +204,30 @@ def test_axis_names_may_collide_with_columns(tmp_path: Path) -> None:
 def test_warns_about_likely_timeout(sweep: Sweep) -> None:
     forecast = Forecast()
     for run in sweep.runs:
-        forecast.learn(run, 7000)
-    assert beyond_limit(sweep.runs[:1], forecast, 7001) == ""
-    assert beyond_limit(sweep.runs[:1], forecast, 3600) == (
+        forecast.update(run, 7000)
+    assert format_timeout_warning(sweep.runs[:1], forecast, 7001) == ""
+    assert format_timeout_warning(sweep.runs[:1], forecast, 3600) == (
         "the run may take up to 1 h 57 min but will time out after 60 min; use --timeout 14400"
     )
 
 
 def test_escapes_spreadsheet_formulas() -> None:
     names = ["=1+1", "@a", "+x", "-5 ms", "-5", "+1e3", "'=a", "a=b", "'a"]
-    cells = list(as_cells(pd.DataFrame({"rate": names, "runs": range(9)}))["rate"])
+    cells = list(escape_formulas(pd.DataFrame({"rate": names, "runs": range(9)}))["rate"])
     assert cells == ["'=1+1", "'@a", "'+x", "'-5 ms", "-5", "+1e3", "''=a", "a=b", "'a"]
-    assert [from_cell(cell) for cell in cells] == names
+    assert [unescape_formula(cell) for cell in cells] == names
 
 
 def test_replaces_newlines_in_axis_labels(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + 'matrix: {workload.lr: {"a\\nb": 0.1, c: 0.2}}\n')
-    assert [part.values for part in load_sweep(tmp_path / "x.yaml", catalogue()).parts] == [{"lr": "a b"}, {"lr": "c"}]
+    assert [part.values for part in load_sweep(tmp_path / "x.yaml", build_catalogue()).parts] == [
+        {"lr": "a b"},
+        {"lr": "c"},
+    ]
 
 
 def test_logs_comparison_progress(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("testbed.runner.comparison.EVERY", -1.0)
+    monkeypatch.setattr("testbed.runner.comparison.LOG_INTERVAL", -1.0)
     with caplog.at_level("INFO"):
-        assert "".join(_told("abc", "read")) == "abc"
+        assert "".join(_log_progress("abc", "read")) == "abc"
     assert caplog.messages == [f"{count} of 3 combinations read" for count in range(3)]

@@ -11,18 +11,18 @@ from matplotlib.text import Text
 
 from testbed.analysis.exports import export
 from testbed.analysis.measures.sweep import summarise_sweep
-from testbed.analysis.text.caption import format_buffers, warnings
+from testbed.analysis.text.caption import format_buffers, list_warnings
 from testbed.analysis.trace.timeline import write_trace
-from testbed.network.sysctl import sysctls
+from testbed.network.sysctl import build_sysctls
 from testbed.record.results import load_results
-from testbed.runner.comparison import WholeSweep
+from testbed.runner.comparison import SweepComparison
 from testbed.runner.loading import read_experiment
 from testbed.runner.scale_check import preview_scale_warning
 from testbed.runner.scale_simulation import compare_messages
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sweep import Sweep
-from testbed.terminal.sweep_table import sweep_table
-from testbed.trackers.tracked_run import tracked_runs
+from testbed.terminal.sweep_table import build_sweep_table
+from testbed.trackers.tracked_run import build_tracked_runs
 from tests.support.cli import command
 from tests.support.result_factory import MadeUp
 
@@ -47,7 +47,9 @@ def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     assert expected in " ".join(process.stdout.split())
     assert expected in (tmp_path / "results/x-sim/report.html").read_text()
     (tmp_path / "results/x-sim/scale_error.json").write_text('{"ssgd": 1}')
-    assert any("scaling error is unknown" in line for line in warnings(load_results(tmp_path / "results", "x-sim")))
+    assert any(
+        "scaling error is unknown" in line for line in list_warnings(load_results(tmp_path / "results", "x-sim"))
+    )
 
 
 def test_no_warning_if_serialisation_dominates(tmp_path: Path) -> None:
@@ -78,7 +80,7 @@ def test_control_messages_and_surplus_messages_are_not_compared() -> None:
 
 def test_default_buffers_are_those_of_linux(tmp_path: Path) -> None:
     run = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", "1", "{buffer: default}").runs[0]
-    settings = {setting.key: setting.value for setting in sysctls(run.tcp, 1e9)}
+    settings = {setting.key: setting.value for setting in build_sysctls(run.tcp, 1e9)}
     assert settings["net/ipv4/tcp_rmem"] == "4096 131072 6291456"  # tcp_init() in net/ipv4/tcp.c
     assert settings["net/ipv4/tcp_wmem"] == "4096 16384 4194304"
     with pytest.raises(SpecError, match='use "default"'):
@@ -98,13 +100,13 @@ def test_degraded_run_is_marked_in_exports_and_sweeps(tmp_path: Path) -> None:
     table, *formatted = export(parts[1][1], tmp_path)
     assert set(pd.read_csv(table)["degraded"]) == {1}
     assert all("Degraded: fedavg seed 1: TCP memory pressure" in path.read_text() for path in formatted)
-    (tracked,) = tracked_runs("demo", *parts[1], tmp_path / "figure.png")
+    (tracked,) = build_tracked_runs("demo", *parts[1], tmp_path / "figure.png")
     assert tracked.parameters["degraded"] == "TCP memory pressure"
     write_trace(folders[1], tmp_path / "trace.json")
     assert json.loads((tmp_path / "trace.json").read_text())["otherData"]["degraded"] == ["TCP memory pressure"]
 
     summary = summarise_sweep("demo", parts)
     expected = "Degraded: case=b, fedavg seed 1: TCP memory pressure"
-    assert summary.frame()["degraded"].tolist() == [0, 1]
-    assert expected in str(sweep_table(summary).caption)
-    assert any(expected in text.get_text() for text in WholeSweep(tmp_path, summary, parts).figure().findobj(Text))
+    assert summary.to_frame()["degraded"].tolist() == [0, 1]
+    assert expected in str(build_sweep_table(summary).caption)
+    assert any(expected in text.get_text() for text in SweepComparison(tmp_path, summary, parts).figure().findobj(Text))

@@ -12,13 +12,13 @@ import numpy as np
 import pytest
 
 from testbed.analysis.measures.summary import summarise
-from testbed.analysis.report.build import write_page
-from testbed.analysis.report.curves import score_charts
-from testbed.analysis.report.plotly_helpers import thinned
-from testbed.analysis.text.headline import answer
+from testbed.analysis.report.build import write_report as write_page
+from testbed.analysis.report.curves import plot_scores
+from testbed.analysis.report.plotly_helpers import downsample
+from testbed.analysis.text.headline import format_headline
 from testbed.record import Results, load_results
 from testbed.record.run_dir import RunFolder
-from testbed.runner.comparison import compare_one, write_report
+from testbed.runner.comparison import compare_experiment, write_report
 from tests.support.result_factory import MadeUp, run_spec, three_against_three
 
 HTML_INJECTION = "</script><img src=x onerror=alert(1)>"
@@ -70,7 +70,7 @@ def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     results = load_results(tmp_path, "demo")
     page = parse_report(results, tmp_path)
-    assert page.texts["h1"] == [answer(summarise(results))]
+    assert page.texts["h1"] == [format_headline(summarise(results))]
     # fedavg: 20, 22, 24 s; ssgd: 50, 55, 66 s; 55 / 22 = 2.5
     rows = [" ".join(row.split()) for row in page.texts["tr"]]
     assert rows[0].startswith("algorithm time to 80 % (s) speedup over ssgd")
@@ -82,7 +82,7 @@ def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
 def test_curves_show_mean_in_figure_colours(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     results = load_results(tmp_path, "demo")
-    chart = score_charts(results, summarise(results))[0].figure
+    chart = plot_scores(results, summarise(results))[0].figure
     line = next(trace for trace in chart.data if trace.legendgroup == "fedavg" and trace.line.width == 2)
     assert line.line.color == "#0072B2"  # first Okabe-Ito colour
     scores = dict(zip(line.x.tolist(), line.y.tolist(), strict=True))
@@ -93,15 +93,15 @@ def test_curves_show_mean_in_figure_colours(tmp_path: Path) -> None:
 
 def test_downsampling_keeps_original_points() -> None:
     points = np.arange(10_000.0) ** 2
-    sampled = thinned(points, 100)
+    sampled = downsample(points, 100)
     assert len(sampled) == 100 and sampled[0] == points[0] and sampled[-1] == points[-1]
     assert set(sampled) <= set(points)
-    assert thinned(points[:100], 100).tolist() == points[:100].tolist()
+    assert downsample(points[:100], 100).tolist() == points[:100].tolist()
 
 
 def test_escapes_recorded_text(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], [(HTML_INJECTION, "compute", 0.0, 5.0)]).write(tmp_path)
-    RunFolder.of(tmp_path, run_spec("fedavg", 2)).fail(HTML_INJECTION)
+    RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).fail(HTML_INJECTION)
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     assert "img" not in page.tags
     assert any(HTML_INJECTION in reason for reason in page.texts["li"])
@@ -111,7 +111,7 @@ def test_escapes_recorded_text(tmp_path: Path) -> None:
 
 def test_warns_about_unfinished_run(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(10.0, 0.5)], engine="sim").write(tmp_path)
-    RunFolder.of(tmp_path, run_spec("fedavg", 2)).begin(run_spec("fedavg", 2), {})
+    RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).begin(run_spec("fedavg", 2), {})
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     assert page.texts["h1"][0].startswith("fedavg does not reach 80 % within 120 s")
     text = " ".join(page.texts["div"])
@@ -131,7 +131,7 @@ def test_censored_algorithm_has_bound(tmp_path: Path) -> None:
 
 
 def test_report_without_finished_runs(tmp_path: Path) -> None:
-    RunFolder.of(tmp_path, run_spec("fedavg", 1)).fail("no memory")
+    RunFolder.for_run(tmp_path, run_spec("fedavg", 1)).fail("no memory")
     failed = load_results(tmp_path, "demo")
     for results in (failed, replace(failed, specs={})):
         page = parse_report(results, tmp_path)
@@ -141,7 +141,7 @@ def test_report_without_finished_runs(tmp_path: Path) -> None:
 
 def test_describes_builtin_algorithms(tmp_path: Path) -> None:
     three_against_three(tmp_path)
-    comparison = compare_one(tmp_path / "demo")
+    comparison = compare_experiment(tmp_path / "demo")
     assert comparison is not None
     list(write_report(comparison))
     page = (tmp_path / "demo" / "report.html").read_text("utf-8")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.analysis.report.timelines import alike, timelines
+from testbed.analysis.report.timelines import align_windows, build_timelines
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import run_spec
 
@@ -18,7 +18,7 @@ def test_bar_and_message_positions() -> None:
         spans += [("ps", "recv", "w0", t, t + 3), ("ps", "recv", "w1", t + 3, t + 6)]
         messages += [("w0", "ps", "m", index, 1000, t + 2, t + 3), ("w1", "ps", "m", index, 1000, t + 4, t + 6)]
         messages += [("ps", worker, "new", index, 1000, t + 6, t + 10) for worker in ("w0", "w1")]
-    timeline = timelines({"a": recorded(run_spec("a", 1), spans=spans, messages=messages)})["a"]
+    timeline = build_timelines({"a": recorded(run_spec("a", 1), spans=spans, messages=messages)})["a"]
     assert timeline.names == ["ps", "w0", "w1"]
     assert timeline.ticks == [(0.0, "40"), (33.33, "50"), (66.67, "60"), (100.0, "70")]  # three rounds in the middle
     # 1000 units span 30 s. Rows are 16 units high, including a gap of 3.
@@ -37,4 +37,4 @@ def test_bar_and_message_positions() -> None:
     ],
 )
 def test_aligns_window_lengths(window: tuple[float, float], expected: dict[str, tuple[float, float]]) -> None:
-    assert alike({"quick": window, "slow": (50.0, 110.0)}, {"quick": 120.0, "slow": 120.0}) == expected
+    assert align_windows({"quick": window, "slow": (50.0, 110.0)}, {"quick": 120.0, "slow": 120.0}) == expected

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.analysis.text.events import events_in_words
+from testbed.analysis.text.events import describe_events
 from testbed.network.dynamics import Event
 from testbed.network.traffic import Traffic
 
@@ -25,20 +25,20 @@ LINKS = (("hub", "a"), ("hub", "b"))
     ],
 )  # fmt: skip
 def test_describes_event(event: Event, expected: str) -> None:
-    assert events_in_words([event]) == expected
+    assert describe_events([event]) == expected
 
 
 def test_omits_packet_loss_that_was_not_simulated() -> None:
     bursts = Event("bursts", LINKS, {"every": 60, "last": 2, "loss": 0.2})
     slower = Event("moment", LINKS, {"at": 90, "slow": 2, "loss": 0.01})
     only_lossy, outage = (Event("moment", LINKS, {"at": 5, "lasts": 9, "loss": loss}) for loss in (0.01, 1.0))
-    text = events_in_words([bursts, slower, only_lossy, outage], left_out=["loss"])
+    text = describe_events([bursts, slower, only_lossy, outage], ignored=["loss"])
     assert text == "from 90 s 2 links 2x slower; from 5 s 2 links cut for 9 s"
 
 
 def test_truncates_events_and_lists_cross_traffic() -> None:
     outage = Event("moment", LINKS, {"at": 1, "loss": 1.0})
-    text = events_in_words([outage] * 5, [Traffic("a", "b", 1e6)])
+    text = describe_events([outage] * 5, [Traffic("a", "b", 1e6)])
     assert text == "; ".join(["from 1 s 2 links cut"] * 3 + ["2 more events", "cross traffic"])
-    assert events_in_words([outage] * 4).endswith("; 1 more event")
-    assert events_in_words([]) == ""
+    assert describe_events([outage] * 4).endswith("; 1 more event")
+    assert describe_events([]) == ""

@@ -6,31 +6,31 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.stragglers import Waits
-from testbed.analysis.text.explanation import lead_in_words, pace_in_words, workers_time
+from testbed.analysis.measures.stragglers import StragglerStats
+from testbed.analysis.text.explanation import compute_worker_breakdown, explain_speedup, explain_utilisation
 from testbed.record import load_results
-from testbed.runner.comparison import compare_one
-from testbed.terminal.listener import Terminal
+from testbed.runner.comparison import compare_experiment
+from testbed.terminal.listener import TerminalListener
 from tests.support.result_factory import three_against_three
 
 
 def test_names_straggler() -> None:
     computing = {"fast": 0.98, "slow": 0.2, "other": 0.95}
-    text = lead_in_words("fast", "slow", computing, Waits({"w3": 0.5, "w2": 0.1}))
+    text = explain_utilisation("fast", "slow", computing, StragglerStats({"w3": 0.5, "w2": 0.1}))
     assert text == "fast's workers compute 98% of the time, slow's 20%, as its rounds wait for w3."
-    assert lead_in_words("fast", "other", computing, Waits({"w3": 0.5})) == ""
+    assert explain_utilisation("fast", "other", computing, StragglerStats({"w3": 0.5})) == ""
 
 
 def test_ignores_minor_straggler() -> None:
     """Workers are idle 80% of the time: 10% due to w3 and the rest due to transfers."""
-    text = lead_in_words("fast", "slow", {"fast": 0.98, "slow": 0.2}, Waits({"w3": 0.1}))
+    text = explain_utilisation("fast", "slow", {"fast": 0.98, "slow": 0.2}, StragglerStats({"w3": 0.1}))
     assert text == "fast's workers compute 98% of the time, slow's 20%."
 
 
 def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
     # fedavg: 640 samples in 22 s, ssgd: 960 in 55 s. 55/22 = 2.5 = (29.09/17.45) / (640/960).
     three_against_three(tmp_path)
-    text = pace_in_words(load_results(tmp_path, "demo"), "fedavg", "ssgd")
+    text = explain_speedup(load_results(tmp_path, "demo"), "fedavg", "ssgd")
     assert "2.50x as fast as ssgd" in text
     assert "1.67x as many samples per second (29 vs 17)" in text
     assert "0.67x as many to reach the target (640 vs 960)" in text
@@ -38,9 +38,9 @@ def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
 
 def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     three_against_three(tmp_path)
-    comparison = compare_one(tmp_path / "demo")
+    comparison = compare_experiment(tmp_path / "demo")
     assert comparison
-    Terminal().compared(comparison)
+    TerminalListener().compared(comparison)
     answer, reason = capsys.readouterr().out.splitlines()[-2:]
     assert answer.startswith("fedavg reaches 80 % first")
     assert reason.startswith("fedavg is 2.50x as fast as ssgd: its workers process 1.67x as many samples per second")
@@ -49,7 +49,7 @@ def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixtu
 def test_averages_worker_time_over_seeds(tmp_path: Path) -> None:
     # w0 computes until 30 s. Its messages at 10 s and 30 s take 1 s each, and the first overlaps computation.
     three_against_three(tmp_path)
-    (row,) = workers_time(load_results(tmp_path, "demo"), 120.0).to_dict("records")
+    (row,) = compute_worker_breakdown(load_results(tmp_path, "demo"), 120.0).to_dict("records")
     assert (row["algorithm"], row["node"]) == ("fedavg", "w0")
     assert row["compute"] == pytest.approx(30 / 120)
     assert row["transfer"] == pytest.approx(1 / 120)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.summary import Spread, summarise
-from testbed.analysis.text.headline import answer, seconds
+from testbed.analysis.measures.summary import Estimate, summarise
+from testbed.analysis.text.headline import format_headline, format_seconds
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
 from tests.support.result_factory import MadeUp, run_spec, three_against_three
@@ -20,7 +20,7 @@ def make_headline(folder: Path, times: dict[str, list[float | None]], baseline: 
     for label, ends in times.items():
         for seed, time in enumerate(ends, start=1):
             MadeUp(label, seed, [(1.0, 0.5), (time or 100.0, 0.5 if time is None else 0.8)]).write(folder)
-    return answer(summarise(load_results(folder, "demo"), baseline))
+    return format_headline(summarise(load_results(folder, "demo"), baseline))
 
 
 @pytest.mark.parametrize(
@@ -90,9 +90,9 @@ def test_early_stop_is_not_reported_as_slower(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     summary = summarise(load_results(tmp_path, "demo"))
     first, *others = summary.algorithms
-    censored = Spread(math.inf, math.inf, math.inf)
-    rival = replace(others[0], algorithm="sgd", time=censored, limit=first.time.middle / 2)
-    sentence = answer(replace(summary, algorithms=(first, rival), baseline="sgd"))
+    censored = Estimate(math.inf, math.inf, math.inf)
+    rival = replace(others[0], algorithm="sgd", time=censored, limit=first.time.value / 2)
+    sentence = format_headline(replace(summary, algorithms=(first, rival), baseline="sgd"))
     assert f"while sgd stops short of the target after {rival.limit:g} s" in sentence
     assert "faster" not in sentence
 
@@ -100,18 +100,18 @@ def test_early_stop_is_not_reported_as_slower(tmp_path: Path) -> None:
 def test_counts_excluded_runs(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     RunFolder(tmp_path / "demo/ssgd/seed=4").fail("out of memory")
-    headline = answer(summarise(load_results(tmp_path, "demo")))
+    headline = format_headline(summarise(load_results(tmp_path, "demo")))
     assert headline.endswith("2.50x [2.24, 3.05] faster than ssgd; 2 of 8 runs failed or are missing.")
 
 
 def test_no_finished_runs(tmp_path: Path) -> None:
     run = run_spec("a", 1)
-    folder = RunFolder.of(tmp_path, run)
+    folder = RunFolder.for_run(tmp_path, run)
     folder.begin(run, {})
     folder.fail("out of memory")
-    headline = answer(summarise(load_results(tmp_path, "demo")))
+    headline = format_headline(summarise(load_results(tmp_path, "demo")))
     assert headline == "No run of demo has finished; 1 of 1 runs failed or are missing."
 
 
 def test_formats_finite_and_censored_times() -> None:
-    assert [seconds(time, 120) for time in (9.04, 1234.5, float("inf"))] == ["9.0 s", "1234 s", "> 120 s"]
+    assert [format_seconds(time, 120) for time in (9.04, 1234.5, float("inf"))] == ["9.0 s", "1234 s", "> 120 s"]

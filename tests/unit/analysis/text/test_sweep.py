@@ -7,21 +7,21 @@ from dataclasses import astuple, replace
 
 import pytest
 
-from testbed.analysis.measures.minimax import safest
-from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
-from testbed.analysis.measures.sweep import Swept, leaders, winner
-from testbed.analysis.text.sweep import lead_in_words, verdict
+from testbed.analysis.measures.minimax import find_minimax
+from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
+from testbed.analysis.measures.sweep import SweepSummary, find_leaders, find_winner
+from testbed.analysis.text.sweep import describe_lead, format_sweep_headline
 from testbed.spec.metric import ACCURACY
 
-CENSORED = Spread(math.inf, math.inf, math.inf)
+CENSORED = Estimate(math.inf, math.inf, math.inf)
 
 
-def make_summary(**times: float | Spread) -> Summary:
+def make_summary(**times: float | Estimate) -> Summary:
     """Build a summary with three seeds per algorithm and a 1 s evaluation interval."""
-    stats = {label: time if isinstance(time, Spread) else Spread(time, time, time) for label, time in times.items()}
+    stats = {label: time if isinstance(time, Estimate) else Estimate(time, time, time) for label, time in times.items()}
     ranked = [
         AlgorithmSummary(label, 3, 3 * (time.low < math.inf), time, {}, None, None, None, None, None, None, None, None)
-        for label, time in sorted(stats.items(), key=lambda item: item[1].middle)
+        for label, time in sorted(stats.items(), key=lambda item: item[1].value)
     ]
     ranked = [replace(result, times=dict(enumerate(astuple(result.time))), censored_at=60.0) for result in ranked]
     return Summary("x", ACCURACY, 0.8, 60.0, 1.0, "", tuple(ranked), (), (), 3 * len(ranked))
@@ -36,20 +36,20 @@ def make_summary(**times: float | Spread) -> Summary:
     ],
 )
 def test_minimax_choice(summaries, expected) -> None:
-    assert safest(summaries) == expected
+    assert find_minimax(summaries) == expected
 
 
 def test_two_censored_seeds_are_not_significant() -> None:
     """Two of three seeds of `b` miss the target, but the third is the fastest run overall."""
-    mostly_censored = Spread(math.inf, 5.0, math.inf)
+    mostly_censored = Estimate(math.inf, 5.0, math.inf)
     assert [
-        result.algorithm for result in leaders(make_summary(a=Spread(10, 9, 12), b=mostly_censored, c=CENSORED))
+        result.algorithm for result in find_leaders(make_summary(a=Estimate(10, 9, 12), b=mostly_censored, c=CENSORED))
     ] == ["a", "b"]
 
 
 def test_disjoint_ranges_are_not_sufficient_to_win() -> None:
     """Ratios 1.44, 1.4 and 2.5 give t = 2.9, below the 4.3 that three seeds need."""
-    assert winner(make_summary(a=Spread(10, 9, 12), b=Spread(14, 13, 30))) == ""
+    assert find_winner(make_summary(a=Estimate(10, 9, 12), b=Estimate(14, 13, 30))) == ""
 
 
 def test_early_stop_counts_as_possible_tie() -> None:
@@ -57,25 +57,25 @@ def test_early_stop_counts_as_possible_tie() -> None:
     summary = make_summary(a=10, b=CENSORED, c=CENSORED)
     first, *others = summary.algorithms
     others = [replace(result, limit=9.0 if result.algorithm == "b" else 60.0) for result in others]
-    assert [result.algorithm for result in leaders(replace(summary, algorithms=(first, *others)))] == ["a", "b"]
+    assert [result.algorithm for result in find_leaders(replace(summary, algorithms=(first, *others)))] == ["a", "b"]
 
 
 def test_no_winner_while_runs_are_pending() -> None:
-    assert winner(make_summary(a=10, b=20)) == "a"
-    assert winner(replace(make_summary(a=10, b=20), unfinished=("c",))) == ""
+    assert find_winner(make_summary(a=10, b=20)) == "a"
+    assert find_winner(replace(make_summary(a=10, b=20), unfinished=("c",))) == ""
 
 
 def test_omits_ratio_for_zero_time_to_target() -> None:
-    assert lead_in_words(make_summary(a=10, b=15)) == "1.5x ahead of b"
-    assert lead_in_words(make_summary(a=0, b=15)) == "ahead of b"
-    assert lead_in_words(make_summary(a=0, b=0)) == "or b"
+    assert describe_lead(make_summary(a=10, b=15)) == "1.5x ahead of b"
+    assert describe_lead(make_summary(a=0, b=15)) == "ahead of b"
+    assert describe_lead(make_summary(a=0, b=0)) == "or b"
 
 
 def test_large_sweep_summary_lists_frequent_leaders() -> None:
     slow = {f"s{index}": 100.0 for index in range(10)}
     parts = [make_summary(a=10, b=10.5, **slow), make_summary(b=10, a=20, **slow), make_summary(b=10, a=20, **slow)]
-    sweep = Swept("x", tuple(({"rate": str(index)}, result) for index, result in enumerate(parts)))
+    sweep = SweepSummary("x", tuple(({"rate": str(index)}, result) for index, result in enumerate(parts)))
     assert (
-        verdict(sweep)
+        format_sweep_headline(sweep)
         == "b reaches 80 % first or ties for first in 3 of 3 combinations, a in 1. 2 have a clear winner."
     )

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from testbed.analysis.trace.format import Tracks
-from testbed.analysis.trace.nodes import nodes
-from testbed.analysis.trace.threads import Slices, threads
+from testbed.analysis.trace.nodes import emit_node_events
+from testbed.analysis.trace.threads import Slices, assign_threads
 from testbed.analysis.trace.timeline import write_trace
 from testbed.cli import app
 from testbed.errors import UserError
@@ -114,7 +114,7 @@ def test_uses_minimum_number_of_threads() -> None:
     # One long compute slice and three messages, at most two of which overlap.
     starts, ends = np.array([0, 0, 5, 10]), np.array([100, 10, 20, 30])
     computes = np.array([True, False, False, False])
-    assert threads(Slices(starts, ends, computes, ~computes)).tolist() == [0, 1, 2, 1]
+    assert assign_threads(Slices(starts, ends, computes, ~computes)).tolist() == [0, 1, 2, 1]
 
 
 times = st.integers(0, 30)
@@ -134,7 +134,7 @@ def test_random_activity_yields_valid_trace(
         [(*ends, "g", 1, 10, sent, sent + duration) for ends, sent, duration in message_rows],
         columns=["source", "target", "tag", "version", "bytes", "sent", "arrived"],
     ).astype({"sent": "int64", "arrived": "int64"})
-    events = [json.loads(line) for line in nodes(star(), spans, messages, Tracks())]
+    events = [json.loads(line) for line in emit_node_events(star(), spans, messages, Tracks())]
     assert_valid_trace(events)
     assert sum(event["ph"] == "s" for event in events) == len(message_rows)
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from testbed.commands.clean import clean as clean_command
-from testbed.engines.emulated.workdirs import PrivateFolder, abandoned
-from testbed.engines.host.cleanup import COMPUTING, SESSIONS, leftovers
+from testbed.engines.emulated.workdirs import WorkDir, find_orphaned_workdirs
+from testbed.engines.host.cleanup import COMPUTE_MODULE, SESSION_MODULES, find_orphans
 from tests.support.orphans import clean
 
 WAIT = "import sys; print(flush=True); sys.stdin.read()"
@@ -44,7 +44,7 @@ def start() -> Iterator[Callable[..., subprocess.Popen[bytes]]]:
         process.communicate()
 
 
-def abandon(workdir: PrivateFolder) -> Path:
+def abandon(workdir: WorkDir) -> Path:
     """Release a directory's lock, as if its owner had died, and return its path."""
     workdir._owner.close()
     return workdir.path
@@ -52,11 +52,11 @@ def abandon(workdir: PrivateFolder) -> Path:
 
 def list_orphans(folder: Path) -> list[Path]:
     """Return the orphans in `folder`, ignoring those of unrelated runs in other temporary directories."""
-    return [path for path in abandoned() if path.parent == folder]
+    return [path for path in find_orphaned_workdirs() if path.parent == folder]
 
 
 def test_removes_only_unlocked_directories(temp_root: Path) -> None:
-    active, dead = PrivateFolder(), abandon(PrivateFolder())
+    active, dead = WorkDir(), abandon(WorkDir())
     (dead / "spool").mkdir()
     (dead / "spool" / "model").write_text("a model")
     (temp_root / "wan-testbed-run-file").write_text("mine")
@@ -85,7 +85,7 @@ def test_spares_directory_being_created(temp_root: Path) -> None:
 def test_does_not_follow_symlinks(temp_root: Path, tmp_path: Path) -> None:
     (tmp_path / "thesis").mkdir()
     (temp_root / "wan-testbed-run-trap").symlink_to(tmp_path / "thesis")
-    dead = abandon(PrivateFolder())
+    dead = abandon(WorkDir())
     (dead / "inside").symlink_to(tmp_path / "thesis")
     (tmp_path / "thesis" / "chapter").write_text("one")
     assert clean(temp_root) == (0, [f"removed directory {dead}"])
@@ -93,19 +93,19 @@ def test_does_not_follow_symlinks(temp_root: Path, tmp_path: Path) -> None:
 
 
 def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.Popen[bytes]]) -> None:
-    active, dying = PrivateFolder(), PrivateFolder()
+    active, dying = WorkDir(), WorkDir()
     dead = dying.path
     for folder in (active.path, dead):
         (folder / "slots").write_bytes(bytes(4096))
         (folder / "order.json").write_text("{}")
-    session, other_session = (start(WAIT, SESSIONS[1], str(path / "order.json")) for path in (dead, active.path))
-    compute, other_compute = (start(MAP, COMPUTING, str(path / "slots")) for path in (dead, active.path))
+    session, other_session = (start(WAIT, SESSION_MODULES[1], str(path / "order.json")) for path in (dead, active.path))
+    compute, other_compute = (start(MAP, COMPUTE_MODULE, str(path / "slots")) for path in (dead, active.path))
     reader = start(WAIT, str(dead / "order.json"))  # unrelated process, such as a pager
     abandon(dying)
     ids = [str(dead), *(f"process {item.pid} " for item in (session, other_session, compute, other_compute, reader))]
-    orphans = [item for item in leftovers() if any(mark in item.what for mark in ids)]
-    assert {item.what for item in orphans} == {
-        f"process {session.pid} ({SESSIONS[1]})", f"process {compute.pid} ({COMPUTING})", f"directory {dead}",
+    orphans = [item for item in find_orphans() if any(mark in item.description for mark in ids)]
+    assert {item.description for item in orphans} == {
+        f"process {session.pid} ({SESSION_MODULES[1]})", f"process {compute.pid} ({COMPUTE_MODULE})", f"directory {dead}",
     }  # fmt: skip
     for item in orphans:
         item.remove()
@@ -116,7 +116,7 @@ def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.P
 
 def test_does_not_delete_mounted_directories(temp_root: Path, tmp_path: Path) -> None:
     """The mount is made in an unprivileged mount namespace."""
-    dead = abandon(PrivateFolder())
+    dead = abandon(WorkDir())
     (dead / "place").mkdir()
     (tmp_path / "thesis").mkdir()
     (tmp_path / "thesis" / "chapter").write_text("one")

@@ -7,16 +7,16 @@ import time
 import pytest
 
 from testbed.engines.host import suspension
-from testbed.engines.host.suspension import Pauses
+from testbed.engines.host.suspension import SuspensionDetector
 
 
 def test_counts_sleep_but_not_cpu_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(suspension, "LONGEST_SLEEP", 0.05)
-    detector = Pauses()
+    monkeypatch.setattr(suspension, "MAX_SLEEP", 0.05)
+    detector = SuspensionDetector()
     end = time.thread_time() + 0.2
     while time.thread_time() < end:
         pass
-    assert detector.since_last_turn() == 0
+    assert detector.poll() == 0
     time.sleep(0.2)
-    assert detector.since_last_turn() > 0.1
-    assert detector.since_last_turn() == 0
+    assert detector.poll() > 0.1
+    assert detector.poll() == 0

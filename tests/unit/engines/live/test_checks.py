@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.emulated import checks as emulated
-from testbed.engines.host.checks import Need, format_needs, unmet_needs
+from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.live import checks as live
-from testbed.engines.live.kernel_modules import Kernel, remedy
-from testbed.engines.live.kernel_probe import CannotTry, try_parts
-from testbed.engines.preflight import refusal
+from testbed.engines.live.kernel_modules import KernelInfo, suggest_module_fix
+from testbed.engines.live.kernel_probe import ProbeError, probe_features
+from testbed.engines.preflight import format_engine_error
 from testbed.network.model import Channel, Link, Network, Site, Tcp
-from testbed.network.plan import Plan, without_idle_delays
-from testbed.network.planner import plan
+from testbed.network.plan import Plan, remove_unused_netem
+from testbed.network.planner import plan_network
 
 UNSHARE = ["unshare", "--user", "--map-root-user", "--net"]
 TC_ARGUMENTS = {
@@ -31,14 +31,14 @@ TC_ARGUMENTS = {
 def test_probes_agree_with_tc() -> None:
     if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode:
         pytest.skip("network namespaces are unavailable")
-    errors = try_parts(list(TC_ARGUMENTS))
+    errors = probe_features(list(TC_ARGUMENTS))
     for kind, args in TC_ARGUMENTS.items():
         command = [*UNSHARE, "/usr/sbin/tc", "qdisc", "add", "dev", "lo", "root", *args.split()]
         result = subprocess.run(command, capture_output=True, text=True, check=False)
         assert (errors[kind] == "") == (result.returncode == 0), f"{kind}: {errors[kind]!r}, {result.stderr}"
 
 
-def make_kernel(folder: Path, *files: str, **overrides: object) -> Kernel:
+def make_kernel(folder: Path, *files: str, **overrides: object) -> KernelInfo:
     """Return a fake Ubuntu kernel with the given module files."""
     for name in files:
         path = folder / name
@@ -48,33 +48,35 @@ def make_kernel(folder: Path, *files: str, **overrides: object) -> Kernel:
         "release": "6.8.0-9-aws", "supports_modules": True, "locked": False, "in_container": False,
         "distributions": frozenset({"ubuntu", "debian"}), "modules": folder,
     }  # fmt: skip
-    return Kernel(**{**defaults, **overrides})  # type: ignore[arg-type]
+    return KernelInfo(**{**defaults, **overrides})  # type: ignore[arg-type]
 
 
 def test_suggests_fix_for_missing_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     module_dir = "6.8.0-9-aws/kernel/net/sched"
     installed = make_kernel(tmp_path / "a", f"{module_dir}/sch_netem.ko.zst")
-    assert remedy("sch_netem", installed) == "sudo modprobe sch_netem"
+    assert suggest_module_fix("sch_netem", installed) == "sudo modprobe sch_netem"
     bare = make_kernel(tmp_path / "b", f"{module_dir}/sch_htb.ko.zst")
     package = "sudo apt-get install linux-modules-extra-6.8.0-9-aws"
-    assert remedy("sch_netem", bare) == f"{package} && sudo modprobe sch_netem"
+    assert suggest_module_fix("sch_netem", bare) == f"{package} && sudo modprobe sch_netem"
     fedora = make_kernel(tmp_path / "b", distributions=frozenset({"fedora"}))
-    assert remedy("sch_netem", fedora).startswith("sudo dnf install kernel-modules-extra-6.8.0-9-aws")
+    assert suggest_module_fix("sch_netem", fedora).startswith("sudo dnf install kernel-modules-extra-6.8.0-9-aws")
     updated = make_kernel(tmp_path / "c", "6.8.0-10-aws/modules.dep")
-    assert remedy("sch_netem", updated).startswith("restart the machine")
+    assert suggest_module_fix("sch_netem", updated).startswith("restart the machine")
     container = make_kernel(tmp_path / "d", in_container=True)
-    assert remedy("sch_netem", container) == "on the host, outside this container: sudo modprobe sch_netem"
+    assert suggest_module_fix("sch_netem", container) == "on the host, outside this container: sudo modprobe sch_netem"
     locked = make_kernel(tmp_path / "a", locked=True)
-    assert "/etc/modules-load.d/" in remedy("sch_netem", locked) and "restart" in remedy("sch_netem", locked)
+    assert "/etc/modules-load.d/" in suggest_module_fix("sch_netem", locked) and "restart" in suggest_module_fix(
+        "sch_netem", locked
+    )
     for unsupported in (make_kernel(tmp_path / "d"), make_kernel(tmp_path / "a", supports_modules=False)):
-        assert "use --engine virtual" in remedy("sch_netem", unsupported)
+        assert "use --engine virtual" in suggest_module_fix("sch_netem", unsupported)
 
 
 def make_plan(channel: Channel, forwarding: str = "routed") -> Plan:
     sites = (Site("a", ("h1",)), Site("b", ("h2",)))
     network = Network("two", sites, (Link("a", "b", channel, channel),), ("h1", "h2"), forwarding=forwarding)
-    return without_idle_delays(plan(network, Tcp()), ())
+    return remove_unused_netem(plan_network(network, Tcp()), ())
 
 
 @pytest.fixture
@@ -85,7 +87,7 @@ def bare_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     def probe(names: Sequence[str]) -> dict[str, str]:
         return {name: "" if name in supported else "unknown" for name in names}
 
-    monkeypatch.setattr(live, "try_parts", probe)
+    monkeypatch.setattr(live, "probe_features", probe)
     monkeypatch.setattr(emulated, "find_missing_dependency", lambda: None)
 
 
@@ -102,19 +104,19 @@ def bare_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
 )
 def test_requires_only_features_in_use(channel: Channel, unmet: list[str]) -> None:
-    failed = unmet_needs(live.needs([make_plan(channel)]))
+    failed = get_failed_checks(live.check_requirements([make_plan(channel)]))
     assert [check.name for check in failed] == unmet
 
 
 @pytest.mark.usefixtures("bare_kernel")
 def test_requires_sdn_and_congestion_modules() -> None:
-    failed = unmet_needs(live.needs([make_plan(Channel(rate=1e6), "sdn")], congestion=["bbr"]))
+    failed = get_failed_checks(live.check_requirements([make_plan(Channel(rate=1e6), "sdn")], congestion=["bbr"]))
     assert [check.name for check in failed] == ["bbr", "htb", "openvswitch"]
 
 
 @pytest.mark.usefixtures("bare_kernel")
 def test_extra_features_are_optional_without_plans() -> None:
-    missing = [check for check in live.needs() if not check.met]
+    missing = [check for check in live.check_requirements() if not check.met]
     is_optional = {check.name: check.optional for check in missing}
     expected = {"netem": False, "htb": False, "red": True, "fq_codel": True, "openvswitch": True, "bbr": True}
     assert expected.items() <= is_optional.items()
@@ -123,28 +125,28 @@ def test_extra_features_are_optional_without_plans() -> None:
 
 def test_permission_error_skips_feature_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     def deny(names: Sequence[str]) -> dict[str, str]:
-        raise CannotTry("unshare failed: Operation not permitted")
+        raise ProbeError("unshare failed: Operation not permitted")
 
-    monkeypatch.setattr(live, "try_parts", deny)
-    (failed,) = unmet_needs(live.needs([make_plan(Channel(rate=1e6, delay=0.01))]))
+    monkeypatch.setattr(live, "probe_features", deny)
+    (failed,) = get_failed_checks(live.check_requirements([make_plan(Channel(rate=1e6, delay=0.01))]))
     assert failed.what == "permission to create networks"
     assert failed.found == "unshare failed: Operation not permitted"
 
 
 def test_error_lists_causes_fixes_and_alternatives() -> None:
     failures = [
-        Need("netem", False, "unknown", "modprobe sch_netem"),
-        Need("red", False, "unknown", "x", optional=True),
+        Check("netem", False, "unknown", "modprobe sch_netem"),
+        Check("red", False, "unknown", "x", optional=True),
     ]
-    message = refusal("live", failures)
+    message = format_engine_error("live", failures)
     assert message is not None
     heading, cause, hint, alternatives = message.splitlines()
     assert heading == "the live engine cannot run on this machine"
     assert (cause, hint) == ("  netem: unknown", "    -> modprobe sch_netem")
     assert "--engine sim" in alternatives
-    assert refusal("live", failures[1:]) is None
+    assert format_engine_error("live", failures[1:]) is None
 
 
 def test_groups_checks_by_fix() -> None:
-    checks = [Need("a", False, "1", "x"), Need("b", False, "2", "y"), Need("c", False, "3", "x")]
-    assert format_needs(checks) == "  a: 1\n  c: 3\n    -> x\n  b: 2\n    -> y"
+    checks = [Check("a", False, "1", "x"), Check("b", False, "2", "y"), Check("c", False, "3", "x")]
+    assert format_checks(checks) == "  a: 1\n  c: 3\n    -> x\n  b: 2\n    -> y"

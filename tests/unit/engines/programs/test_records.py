@@ -11,7 +11,7 @@ import torch
 
 from testbed.engines.programs import session
 from testbed.engines.programs.records import ProgramRecords
-from testbed.engines.programs.supervisor import Line
+from testbed.engines.programs.supervisor import OutputLine
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
 from tests.support.result_factory import run_spec
@@ -21,14 +21,14 @@ HOOKS_DIR = Path(session.__file__).parent / "hooks"
 
 def test_curve_uses_only_lines_with_target_metric(tmp_path: Path) -> None:
     run: RunSpec = run_spec("ddp", 1)  # the target is 80% accuracy
-    records = ProgramRecords(run, RunFolder.of(tmp_path, run))
+    records = ProgramRecords(run, RunFolder.for_run(tmp_path, run))
     for time, text in ((1.0, '{"loss": 0.7}'), (2.0, '{"accuracy": 0.9, "loss": 0.3}'), (3.0, '{"loss": 0.2}')):
-        records.add(Line("w1", time, f"metric: {text}", error=False))
-    assert (records.fault, records.score, records.scored) == ("", 0.9, 2.0)
+        records.add(OutputLine("w1", time, f"metric: {text}", error=False))
+    assert (records.error, records.score, records.score_time) == ("", 0.9, 2.0)
 
 
 def test_keeps_metrics_after_output_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "MOST_OUTPUT", 10)
+    monkeypatch.setattr(session, "MAX_OUTPUT", 10)
     read_fd, write_fd = os.pipe()
     text = session._OutputStream("w1", read_fd, False)
     output = []
@@ -37,7 +37,7 @@ def test_keeps_metrics_after_output_limit(monkeypatch: pytest.MonkeyPatch) -> No
         output += [report["text"] for report in text.read()]
     os.close(write_fd)
     os.close(read_fd)
-    assert output == [f"more than ten bytes\n{session.TOO_MUCH.decode()}", 'metric: {"loss": 1}']
+    assert output == [f"more than ten bytes\n{session.TRUNCATION_NOTICE.decode()}", 'metric: {"loss": 1}']
 
 
 def test_parameterless_modules_are_not_steps(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,15 +8,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.engines.sim.fluid import Flow, Fluid
+from testbed.engines.sim.fluid import Flow, FluidModel
 
 PORTS = st.lists(st.sampled_from([1.0, 2.0, 5.0, 10.0, 100.0]), min_size=1, max_size=5)
 
 
 def test_single_flow_runs_at_bottleneck_rate() -> None:
-    fluid = Fluid([100.0, 25.0, math.inf])
+    fluid = FluidModel([100.0, 25.0, math.inf])
     flow = fluid.start(3.0, (0, 1, 2), 50.0)
-    assert fluid.rate(flow) == 25.0
+    assert fluid.get_rate(flow) == 25.0
     assert fluid.next_completion() == 5.0
     assert fluid.advance(5.0) == [flow]
     assert fluid.next_completion() == math.inf
@@ -24,13 +24,13 @@ def test_single_flow_runs_at_bottleneck_rate() -> None:
 
 def test_parking_lot() -> None:
     # The bottleneck is split 2:2, and the third flow gets the residual capacity of the other port.
-    fluid = Fluid([4.0, 10.0])
+    fluid = FluidModel([4.0, 10.0])
     both, first, second = fluid.start(0, (0, 1), 80), fluid.start(0, (0,), 80), fluid.start(0, (1,), 80)
-    assert [fluid.rate(flow) for flow in (both, first, second)] == [2.0, 2.0, 8.0]
+    assert [fluid.get_rate(flow) for flow in (both, first, second)] == [2.0, 2.0, 8.0]
 
 
 def test_completion_frees_bandwidth() -> None:
-    fluid = Fluid([10.0])
+    fluid = FluidModel([10.0])
     short, long = fluid.start(0, (0,), 10), fluid.start(0, (0,), 30)
     assert fluid.next_completion() == 2.0
     assert fluid.advance(2.0) == [short]
@@ -39,18 +39,18 @@ def test_completion_frees_bandwidth() -> None:
 
 
 def test_unrelated_flows_are_not_recomputed() -> None:
-    fluid = Fluid([10.0, 10.0])
+    fluid = FluidModel([10.0, 10.0])
     for _ in range(50):
         fluid.start(0, (0,), 100)
     fluid.next_completion()
-    before = fluid.settled
+    before = fluid.num_rate_updates
     fluid.start(0, (1,), 100)
     fluid.next_completion()
-    assert fluid.settled == before + 1
+    assert fluid.num_rate_updates == before + 1
 
 
 def test_flow_stalls_at_zero_capacity_and_resumes() -> None:
-    fluid = Fluid([10.0])
+    fluid = FluidModel([10.0])
     flow = fluid.start(0, (0,), 100)
     fluid.next_completion()
     fluid.set_capacity(4.0, 0, 0.0)
@@ -62,14 +62,14 @@ def test_flow_stalls_at_zero_capacity_and_resumes() -> None:
 
 @given(PORTS, st.data())
 def test_rates_are_max_min_fair_and_work_is_conserved(capacities: list[float], data: st.DataObject) -> None:
-    fluid = Fluid(capacities)
+    fluid = FluidModel(capacities)
     active: dict[Flow, list[int]] = {}
     sizes: dict[Flow, float] = {}
     delivered, now = 0.0, 0.0
     for _ in range(data.draw(st.integers(1, 12))):
         if active and data.draw(st.booleans()):
             due = fluid.next_completion()
-            rates = {flow: fluid.rate(flow) for flow in active}
+            rates = {flow: fluid.get_rate(flow) for flow in active}
             delivered += sum(rate * (due - now) for rate in rates.values())
             now = due
             for flow in fluid.advance(now):
@@ -83,16 +83,16 @@ def test_rates_are_max_min_fair_and_work_is_conserved(capacities: list[float], d
     while active:
         due = fluid.next_completion()
         assert due < math.inf
-        delivered += sum(fluid.rate(flow) * (due - now) for flow in active)
+        delivered += sum(fluid.get_rate(flow) * (due - now) for flow in active)
         now = due
         for flow in fluid.advance(now):
             del active[flow]
     assert delivered == pytest.approx(sum(sizes.values()), rel=1e-6)
 
 
-def check_max_min(fluid: Fluid, capacities: list[float], active: dict[Flow, list[int]]) -> None:
+def check_max_min(fluid: FluidModel, capacities: list[float], active: dict[Flow, list[int]]) -> None:
     """Assert that no port is overloaded and that each flow has the highest rate on some saturated port."""
-    rates = {flow: fluid.rate(flow) for flow in active}
+    rates = {flow: fluid.get_rate(flow) for flow in active}
     used = [sum(rates[f] for f, path in active.items() if port in path) for port in range(len(capacities))]
     assert all(u <= c * (1 + 1e-9) for u, c in zip(used, capacities, strict=True))
     for flow, path in active.items():

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.workdirs import NoPlaceForGuests, refuse_spaces
+from testbed.engines.emulated.workdirs import GuestPathError, validate_guest_paths
 from testbed.engines.virtual.guest import Guest
 
 
@@ -19,14 +19,14 @@ def temp_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_reads_only_complete_status_lines() -> None:
     guest = Guest("test", Path("kernel"))
     guest.console.write_bytes(b'{"loss": 1.0}\nKernel noise {"a": 1}\nstage: {"state": "booted"}\nstage: {"sta')
-    assert guest.lines() == [{"state": "booted"}]
+    assert guest.read_status() == [{"state": "booted"}]
     with guest.console.open("ab") as console:
         console.write(b'te": "built"}\n')
-    assert guest.lines() == [{"state": "built"}]
+    assert guest.read_status() == [{"state": "built"}]
     guest.close()
     assert not guest.folder.exists()
 
 
 def test_rejects_path_with_space(tmp_path: Path) -> None:
-    with pytest.raises(NoPlaceForGuests, match="my kernel"):
-        refuse_spaces(tmp_path / "my kernel")
+    with pytest.raises(GuestPathError, match="my kernel"):
+        validate_guest_paths(tmp_path / "my kernel")

@@ -7,33 +7,35 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.virtual.capacity import max_parallel_runs, memory_for_guests, require_memory
-from testbed.engines.virtual.sizing import expected_memory, guest_size
+from testbed.engines.virtual.capacity import get_max_jobs, get_memory_budget, require_memory
+from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
 from testbed.errors import UserError
 from testbed.network.model import Channel, Tcp
 from testbed.spec.run import Fidelity, Workload
 from tests.support.cli import command
-from tests.virtual.small import small, star
+from tests.virtual.small import make_small_run, star
 
 
 def test_small_run_gets_the_minimum() -> None:
-    assert guest_size(small()) == 1024
+    assert compute_guest_size(make_small_run()) == 1024
 
 
 @pytest.mark.parametrize(
     ("tcp", "queued"), [(Tcp(), 50e6), (Tcp(buffer=10**7), 10e6), (Tcp(buffer=10**7, streams=4), 40e6)]
 )
 def test_sockets_hold_a_message_or_a_full_buffer(tcp: Tcp, queued: float) -> None:
-    run = small(network=star(*[Channel(1e9, 0.1)] * 10), tcp=tcp, workload=Workload("digits", "softmax", 8, 0.1))
+    run = make_small_run(
+        network=star(*[Channel(1e9, 0.1)] * 10), tcp=tcp, workload=Workload("digits", "softmax", 8, 0.1)
+    )
     padded = replace(run, workload=replace(run.workload, payload=50_000_000))
-    assert 10 * queued < expected_memory(padded) - expected_memory(run) < 15 * queued
-    assert 0.75 * guest_size(padded) * 2**20 > 10 * 9 * queued  # all-to-all traffic causes no memory pressure
+    assert 10 * queued < estimate_memory(padded) - estimate_memory(run) < 15 * queued
+    assert 0.75 * compute_guest_size(padded) * 2**20 > 10 * 9 * queued  # all-to-all traffic causes no memory pressure
 
 
 def test_parallel_runs_must_fit_together() -> None:
-    runs = [small(fidelity=Fidelity(memory=memory_for_guests() * 2 // 3))] * 4
+    runs = [make_small_run(fidelity=Fidelity(memory=get_memory_budget() * 2 // 3))] * 4
     require_memory(runs)
-    assert max_parallel_runs(runs) == 1
+    assert get_max_jobs(runs) == 1
     with pytest.raises(UserError, match=r"4 parallel runs need about .* lower --jobs"):
         require_memory(runs, 4)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.provenance.ast_digest import code_digest, combined_digest
+from testbed.record.provenance.ast_digest import hash_code, hash_code_files
 
 CODE = '''"""Averages."""
 RATE = 0.1
@@ -37,7 +37,7 @@ class Empty:
 )
 def test_ignores_comments_docstrings_and_formatting(old: str, new: str) -> None:
     assert old in CODE
-    assert code_digest(CODE.replace(old, new).encode()) == code_digest(CODE.encode())
+    assert hash_code(CODE.replace(old, new).encode()) == hash_code(CODE.encode())
 
 
 @pytest.mark.parametrize(
@@ -48,17 +48,17 @@ def test_ignores_comments_docstrings_and_formatting(old: str, new: str) -> None:
     ],
 )  # fmt: skip
 def test_detects_semantic_changes(old: str, new: str) -> None:
-    assert code_digest(CODE.replace(old, new).encode()) != code_digest(CODE.encode())
+    assert hash_code(CODE.replace(old, new).encode()) != hash_code(CODE.encode())
 
 
 def test_detects_block_structure() -> None:
-    assert code_digest(b"if a:\n    b()\n    c()\n") != code_digest(b"if a:\n    b()\nc()\n")
-    assert code_digest(b"if a:\n    b()\nelse:\n    c()\n") != code_digest(b"if a:\n    b()\n    c()\n")
+    assert hash_code(b"if a:\n    b()\n    c()\n") != hash_code(b"if a:\n    b()\nc()\n")
+    assert hash_code(b"if a:\n    b()\nelse:\n    c()\n") != hash_code(b"if a:\n    b()\n    c()\n")
 
 
 def test_hashes_invalid_python_as_bytes() -> None:
-    assert code_digest(b"an idea") != code_digest(b"an  idea")
-    assert code_digest(b"x = '\\d'  # an odd escape") == code_digest(b"x = '\\d'")
+    assert hash_code(b"an idea") != hash_code(b"an  idea")
+    assert hash_code(b"x = '\\d'  # an odd escape") == hash_code(b"x = '\\d'")
 
 
 def test_combined_digest_includes_file_names(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_combined_digest_includes_file_names(tmp_path: Path) -> None:
         for name, text in texts.items():
             (tmp_path / subdir).mkdir(exist_ok=True)
             (tmp_path / subdir / f"{name}.py").write_text(text)
-        return combined_digest((tmp_path / subdir).glob("*.py"))
+        return hash_code_files((tmp_path / subdir).glob("*.py"))
 
     first = write_and_hash("first", a="x = 1", b="y = 2")
     assert write_and_hash("second", a="x = 1  # one", b="y = 2") == first

@@ -11,8 +11,14 @@ import numpy
 import pytest
 
 import testbed
-from testbed.record.provenance.collect import KERNEL, find_changed_keys, own_part, provenance, provenance_differences
-from testbed.record.provenance.environment import environment
+from testbed.record.provenance.collect import (
+    KERNEL,
+    compute_provenance,
+    diff_provenance,
+    find_changed_keys,
+    hash_user_files,
+)
+from testbed.record.provenance.environment import collect_environment
 from testbed.record.revisions import CORE
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import AlgorithmChoice, RunSpec
@@ -37,33 +43,37 @@ def project(tmp_path: Path) -> Path:
 
 
 def test_tracks_imported_user_code(project: Path) -> None:
-    entries = provenance(make_custom_run(project), environment(None, make_custom_run(project).algorithm))
+    entries = compute_provenance(
+        make_custom_run(project), collect_environment(None, make_custom_run(project).algorithm)
+    )
     files = [name for name in entries if name.endswith(".py")]
     assert files == ["idea.py", "steps.py", "net.py"] and "algorithm.fedavg" in entries
     assert entries["numpy"] == numpy.__version__ and KERNEL not in entries
-    assert own_part(make_custom_run(project)) == {name: entries[name] for name in ("idea.py", "steps.py", "net.py")}
+    assert hash_user_files(make_custom_run(project)) == {
+        name: entries[name] for name in ("idea.py", "steps.py", "net.py")
+    }
     for name, text in {"steps.py": "SCALE = 1.0\n", "idea.py": "import steps\n", "net.py": "net = None\n"}.items():
-        before = provenance(make_custom_run(project), {})
+        before = compute_provenance(make_custom_run(project), {})
         (project / name).write_text(text)
-        assert provenance_differences(before, provenance(make_custom_run(project), {})) == [name]
-    before = provenance(make_custom_run(project), {})
+        assert diff_provenance(before, compute_provenance(make_custom_run(project), {})) == [name]
+    before = compute_provenance(make_custom_run(project), {})
     (project / "other.py").write_text("still not imported")
     (project / "steps.py").write_text("# as in the paper\nSCALE = 1.0\n")
-    assert provenance_differences(before, provenance(make_custom_run(project), {})) == []
+    assert diff_provenance(before, compute_provenance(make_custom_run(project), {})) == []
 
 
 def test_legacy_import_adds_no_entries(project: Path) -> None:
-    before = provenance(make_custom_run(project), {})
+    before = compute_provenance(make_custom_run(project), {})
     file = project / "idea.py"
     file.write_text("from testbed.runtime.finder import find_algorithm\n" + file.read_text())
-    after = provenance(make_custom_run(project), {})
+    after = compute_provenance(make_custom_run(project), {})
     assert after.keys() == before.keys() and find_changed_keys(before, after) == ["idea.py"]
 
 
 def test_shows_versions_but_not_digests() -> None:
     old = {"torch": "2.12.0", KERNEL: "a", CORE: "b", "algorithms/ssgd.py": "c", "Python": "3.11"}
     new = {"torch": "2.13.0", KERNEL: "x", CORE: "y", "algorithms/ssgd.py": "z", "Python": "3.11", "scipy": "1"}
-    assert provenance_differences(old, new) == [
+    assert diff_provenance(old, new) == [
         "torch 2.12.0 -> 2.13.0",
         "the guest kernel",
         "testbed core",
@@ -75,19 +85,19 @@ def test_records_guest_kernel_digest(tmp_path: Path) -> None:
     digests = []
     for text in (b"one build", b"another"):
         (tmp_path / text.decode()).write_bytes(text)
-        metadata = environment(tmp_path / text.decode(), AlgorithmChoice("ssgd", "ssgd"))
-        digests.append(provenance(run_spec("ssgd", 1), metadata)[KERNEL])
+        metadata = collect_environment(tmp_path / text.decode(), AlgorithmChoice("ssgd", "ssgd"))
+        digests.append(compute_provenance(run_spec("ssgd", 1), metadata)[KERNEL])
     assert digests == [hashlib.sha256(text).hexdigest()[:12] for text in (b"one build", b"another")]
 
 
 def test_compares_only_shared_components() -> None:
     run = run_spec("ssgd", 1)
-    entries = provenance(run, {})
+    entries = compute_provenance(run, {})
     others = [replace(run, engine="sim"), replace(run, workload=replace(run.workload, model="lenet", data="digits"))]
     for other in others:
-        assert provenance(other, {}) != entries
-        assert provenance_differences(provenance(other, {}), entries) == []
-    assert find_changed_keys(dict.fromkeys(entries, "0"), provenance(others[1], {})) == [
+        assert compute_provenance(other, {}) != entries
+        assert diff_provenance(compute_provenance(other, {}), entries) == []
+    assert find_changed_keys(dict.fromkeys(entries, "0"), compute_provenance(others[1], {})) == [
         "core", "engine.virtual", "algorithm.ssgd", "optimiser.sgd", "partition.iid",
     ]  # fmt: skip
 
@@ -102,16 +112,16 @@ def write_legacy_env(folder: RunFolder, algorithm: bytes) -> None:
 
 def test_legacy_results_record_only_the_algorithm(tmp_path: Path) -> None:
     run = run_spec("ssgd", 1)
-    current = provenance(run, environment(None, run.algorithm))
+    current = compute_provenance(run, collect_environment(None, run.algorithm))
     file = PACKAGE.parent / "algorithms" / "ssgd.py"
     expected = "testbed core (revision not recorded)"
-    folder = RunFolder.of(tmp_path, run)
-    folder.begin(run, environment(None, run.algorithm))
-    assert folder.provenance(run) == current
+    folder = RunFolder.for_run(tmp_path, run)
+    folder.begin(run, collect_environment(None, run.algorithm))
+    assert folder.read_provenance(run) == current
     write_legacy_env(folder, file.read_bytes())
-    legacy = folder.provenance(run)
-    assert provenance_differences(legacy, current) == [expected]
+    legacy = folder.read_provenance(run)
+    assert diff_provenance(legacy, current) == [expected]
     write_legacy_env(folder, b"another")
-    assert set(provenance_differences(folder.provenance(run), current)) == {expected, "algorithm.ssgd"}
+    assert set(diff_provenance(folder.read_provenance(run), current)) == {expected, "algorithm.ssgd"}
     # legacy runs are still distinguishable
-    assert provenance_differences(legacy, folder.provenance(run)) == ["algorithm.ssgd"]
+    assert diff_provenance(legacy, folder.read_provenance(run)) == ["algorithm.ssgd"]

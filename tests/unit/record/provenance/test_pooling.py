@@ -9,7 +9,7 @@ import pytest
 
 from testbed.analysis.measures.summary import summarise
 from testbed.record import load, load_results
-from testbed.record.provenance.pooling import may_keep
+from testbed.record.provenance.pooling import can_keep
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from tests.support.result_factory import MadeUp
@@ -38,7 +38,7 @@ def test_runs_of_earlier_code_are_relabelled(tmp_path: Path) -> None:
     ]  # fmt: skip
     assert results.unlike == ("mine (earlier): produced by different code: mine.py",)
     assert results.specs["mine (earlier)", 1].algorithm.label == "mine (earlier)"
-    final = {row.algorithm: row.final.middle for row in summarise(results).algorithms if row.final}
+    final = {row.algorithm: row.final.value for row in summarise(results).algorithms if row.final}
     assert final == {"mine": 0.864, "mine (earlier)": 0.596}
 
 
@@ -93,4 +93,4 @@ def test_latest_target_applies_to_all_runs(tmp_path: Path) -> None:
     ],
 )
 def test_keeps_complete_and_consistent_runs(codes: str, incomplete: bool, expected: bool) -> None:
-    assert may_keep([{"algorithms/mine.py": code} for code in codes], incomplete) == expected
+    assert can_keep([{"algorithms/mine.py": code} for code in codes], incomplete) == expected

@@ -11,7 +11,7 @@ from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.runner.experiment import Options
 from testbed.runner.studies import advice
-from testbed.runner.studies.advice import _list_variants, advise, experiment_in, name_of
+from testbed.runner.studies.advice import _list_variants, advise, derive_results_name, read_sections
 from testbed.spec.sweep import Sweep
 from tests.support.cli_cases import EXPERIMENT
 
@@ -41,7 +41,7 @@ def test_first_stage_keeps_custom_algorithms_and_failures(tmp_path: Path, monkey
         raise UserError("stopped by test")
 
     monkeypatch.setattr(advice, "run_experiment", capture)
-    sections = experiment_in(tmp_path / "mine.yaml")
+    sections = read_sections(tmp_path / "mine.yaml")
     assert sections is not None
     with pytest.raises(UserError, match="stopped by test"):
         advise(sections, "advice-mine", tmp_path, tmp_path / "results", Options(), None)  # type: ignore[arg-type]
@@ -53,7 +53,7 @@ def test_first_stage_keeps_custom_algorithms_and_failures(tmp_path: Path, monkey
 def test_results_name_depends_on_inputs(tmp_path: Path) -> None:
     (tmp_path / "my plan (1).yaml").write_text(EXPERIMENT)
     (tmp_path / "named.yaml").write_text(f"name: second\n{EXPERIMENT}")
-    assert name_of("homes") == "advice-homes"
-    assert name_of("homes", "2 MB", "100ms") == "advice-homes-2MB-100ms"
-    assert name_of(str(tmp_path / "my plan (1).yaml")) == "advice-my-plan-1"
-    assert name_of(str(tmp_path / "named.yaml")) == "advice-second"
+    assert derive_results_name("homes") == "advice-homes"
+    assert derive_results_name("homes", "2 MB", "100ms") == "advice-homes-2MB-100ms"
+    assert derive_results_name(str(tmp_path / "my plan (1).yaml")) == "advice-my-plan-1"
+    assert derive_results_name(str(tmp_path / "named.yaml")) == "advice-second"

@@ -11,13 +11,13 @@ import pytest
 from matplotlib.text import Text
 
 import testbed
-from testbed.analysis.measures.leaderboard import NEVER, standings
-from testbed.analysis.measures.summary import AlgorithmSummary, Spread, Summary
-from testbed.analysis.measures.sweep import Swept
-from testbed.analysis.text.sweep import standing_in_words
-from testbed.runner.experiment import Options, plan
+from testbed.analysis.measures.leaderboard import NOT_REACHED, compute_standings
+from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
+from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.text.sweep import describe_standing
+from testbed.runner.experiment import Options, plan_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import tuned
+from testbed.runner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
 from tests.support.cli import command
 
@@ -53,7 +53,7 @@ def suite(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_only_finalists_advance(suite: Path) -> None:
-    sweep = tuned(read_experiment(suite / "small.yaml"), suite / "results")
+    sweep = apply_tuning(read_experiment(suite / "small.yaml"), suite / "results")
     thin, thick = ({choice.label for choice in part.experiment.algorithms} for part in sweep.parts)
     # A 1 MB model takes 4 s on the slow links. In SSGD, three transfers share the server's link at each step, whereas
     # ring all-reduce uses separate links.
@@ -62,7 +62,7 @@ def test_only_finalists_advance(suite: Path) -> None:
     table = pd.read_csv(suite / "small.csv")
     assert list(table.groupby("network").size()) == [2, 2]
     assert "all runs of small are already done" in command(suite, "run", "small.yaml").stdout
-    assert not plan(read_experiment(suite / "small.yaml"), suite / "results", Options()).specs
+    assert not plan_experiment(read_experiment(suite / "small.yaml"), suite / "results", Options()).specs
     output = " ".join(command(suite, "check", "small.yaml").stdout.split())
     assert "16 runs of ssgd, fedavg, allreduce over 4 seeds" in output and "12 learning rate trials, which" in output
 
@@ -119,36 +119,39 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     assert "ssgd" not in result.stdout.splitlines()[-1]  # not compared with itself
 
 
-SSGD = Spread(20.0, 19.0, 21.0)
+SSGD = Estimate(20.0, 19.0, 21.0)
 
 
 @pytest.mark.parametrize(
     ("time", "expected"),
     [
-        (Spread(10.0, 9.0, 11.0), "1st, 2x ahead of ssgd (10 s vs 20 s)"),
-        (Spread(18.5, 18.0, 18.8), "no significant difference from ssgd (18.5 s vs 20 s)"),  # evaluations are 2 s apart
-        (Spread(30.0, 29.0, 31.0), "2nd, 1.5x behind ssgd (30 s vs 20 s)"),
-        (Spread(50.0, 49.0, 51.0), "behind all ranked algorithms, 2.5x behind ssgd (50 s vs 20 s)"),
+        (Estimate(10.0, 9.0, 11.0), "1st, 2x ahead of ssgd (10 s vs 20 s)"),
+        (
+            Estimate(18.5, 18.0, 18.8),
+            "no significant difference from ssgd (18.5 s vs 20 s)",
+        ),  # evaluations are 2 s apart
+        (Estimate(30.0, 29.0, 31.0), "2nd, 1.5x behind ssgd (30 s vs 20 s)"),
+        (Estimate(50.0, 49.0, 51.0), "behind all ranked algorithms, 2.5x behind ssgd (50 s vs 20 s)"),
         (None, "misses the target; ssgd takes 20 s"),  # its runs have failed
     ],
 )
-def test_rank_follows_time_to_target(time: Spread | None, expected: str) -> None:
-    times = {"ssgd": SSGD, "fedavg": Spread(40.0, 39.0, 41.0), "mine": Spread(1.0, 1.0, 1.0)}  # "mine" is outdated
+def test_rank_follows_time_to_target(time: Estimate | None, expected: str) -> None:
+    times = {"ssgd": SSGD, "fedavg": Estimate(40.0, 39.0, 41.0), "mine": Estimate(1.0, 1.0, 1.0)}  # "mine" is outdated
     slow, fast = {"rate": "5 Mbit/s"}, {"rate": "50 Mbit/s"}
     finished = make_summary("mine", SSGD), make_summary("mine", time) if time else None
     parts = tuple((values, summary) for values, summary in zip((fast, slow), finished, strict=True) if summary)
     baseline = {tuple(fast.items()): {"ssgd": SSGD}, tuple(slow.items()): times}
-    assert standing_in_words(standings(Swept("x", parts), baseline)[1]) == expected
+    assert describe_standing(compute_standings(SweepSummary("x", parts), baseline)[1]) == expected
 
 
 def test_short_horizon_is_not_reported_as_slower() -> None:
     """The run ends at 15 s, 5 s before SSGD reaches the target."""
-    swept = Swept("x", (({"rate": "5 Mbit/s"}, make_summary("mine", NEVER, limit=15.0)),))
-    (rank,) = standings(swept, {(("rate", "5 Mbit/s"),): {"ssgd": SSGD}})
-    assert standing_in_words(rank) == "ends after 15 s; ssgd takes 20 s"
+    swept = SweepSummary("x", (({"rate": "5 Mbit/s"}, make_summary("mine", NOT_REACHED, limit=15.0)),))
+    (rank,) = compute_standings(swept, {(("rate", "5 Mbit/s"),): {"ssgd": SSGD}})
+    assert describe_standing(rank) == "ends after 15 s; ssgd takes 20 s"
 
 
-def make_summary(label: str, time: Spread, limit: float = 60.0) -> Summary:
+def make_summary(label: str, time: Estimate, limit: float = 60.0) -> Summary:
     """Return a summary of a single algorithm that is evaluated every 2 s."""
     row = AlgorithmSummary(label, 3, 3, time, {}, None, None, None, None, None, None, None, None, limit=limit)
     return Summary("x", ACCURACY, 0.8, 60.0, 2.0, label, (row,), (), (), 3)

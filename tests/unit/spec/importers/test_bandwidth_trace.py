@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.importers.bandwidth_trace import Steps, read_trace
-from testbed.spec.importers.mahimahi import rates
+from testbed.spec.importers.mahimahi import fit_rates
 from testbed.spec.parsing.diagnostics import SpecError
 
 PACKET_BITS = 12_000
@@ -75,7 +75,7 @@ def test_intervals_preserve_packet_counts(gaps: list[int]) -> None:
     times = list(accumulate(gaps))
     if not times[-1]:
         return
-    steps = rates(times)
+    steps = fit_rates(times)
     assert steps[-1] == (times[-1] / 1000, 0) and count_packets(steps)[-1] == pytest.approx(len(times))
     if times[0]:  # packets at 0 ms move to the end of the period
         ends = [end for end, _ in steps[1:]]
@@ -86,7 +86,7 @@ def test_timing_error_is_within_tolerance() -> None:
     """The packet spacing alternates between 2 ms and 20 ms every 0.7 s."""
     times = [700 * phase + ms for phase in range(20) for ms in range(2, 701, 20 if phase % 2 else 2)]
     times.append(14_000)
-    steps = rates(times)
+    steps = fit_rates(times)
     assert len(steps) < 14 * 5
     delivered = 0.0
     for (start, rate), (end, _) in pairwise(steps):

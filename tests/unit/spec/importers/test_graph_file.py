@@ -44,7 +44,7 @@ def test_counts_link_with_one_missing_rate(tmp_path: Path) -> None:
         tmp_path, NODES + edge(0, 1, FAST) + edge(1, 0) + edge(0, 2, SLOW) + edge(2, 0, SLOW), "  directed 1\n"
     )
     assert get_rates(result)["Wien", "Graz"] == (1e9, None)
-    assert result.without_rate == 1
+    assert result.num_missing_rates == 1
 
 
 def test_derives_delays_from_coordinates(tmp_path: Path) -> None:
@@ -53,14 +53,14 @@ def test_derives_delays_from_coordinates(tmp_path: Path) -> None:
     assert (wien_graz.a, wien_graz.b) == ("Wien", "Graz")
     assert wien_graz.forward == Channel(1e9, pytest.approx(compute_delay("Wien", "Graz"), rel=0.005))
     assert wien_linz.backward == Channel(155e6, pytest.approx(compute_delay("Wien", "Linz"), rel=0.005))
-    assert (result.network.name, result.places) == ("Austria", COORDINATES)
+    assert (result.network.name, result.coordinates) == ("Austria", COORDINATES)
 
 
 def test_graphml_matches_gml(tmp_path: Path) -> None:
     text = f"graph [\n  multigraph 1\n{NODES}{edge(0, 1, FAST)}{edge(0, 1, FAST)}{edge(0, 2, SLOW)}]"
     nx.write_graphml(nx.parse_gml(text, label="id"), tmp_path / "Austria.graphml")
     result = load_topology(tmp_path / "Austria.graphml")
-    assert (result.network, result.places) == ((other := read(tmp_path, text[8:-1])).network, other.places)
+    assert (result.network, result.coordinates) == ((other := read(tmp_path, text[8:-1])).network, other.coordinates)
     assert get_rates(result) == {("Wien", "Graz"): (2e9, 2e9), ("Wien", "Linz"): (155e6, 155e6)}
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.sim.paths import Paths
-from testbed.network.backbone import by_rank
+from testbed.network.backbone import sort_by_rank
 from testbed.network.model import Network, Tcp
-from testbed.network.planner import plan
-from testbed.network.routes import round_trip
+from testbed.network.planner import plan_network
+from testbed.network.routes import compute_rtt
 from testbed.record.run_dir import RunFolder
-from testbed.spec.importers.site_names import former_names, numbered, other_names
+from testbed.spec.importers.site_names import build_aliases, make_legacy_names, make_unique
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.result_factory import run_spec
@@ -39,7 +39,7 @@ def test_places_hosts_at_named_sites(tmp_path: Path) -> None:
     extra = "workers: {ap-southeast-1: 1, ap-southeast-2: 1, ap-south-2: 1}\nserver: ap-south-2"
     network = load_network(tmp_path, REGIONS, extra).network
     assert {get_site(network, host) for host in ("server", "w3")} == {"ap-south-2"}
-    assert [round_trip(network, "server", host) for host in ("w1", "w2")] == pytest.approx([0.035, 0.150])
+    assert [compute_rtt(network, "server", host) for host in ("w1", "w2")] == pytest.approx([0.035, 0.150])
 
 
 def test_preserves_unicode_names(tmp_path: Path) -> None:
@@ -65,10 +65,10 @@ LEGACY = ["new-york", "n-virginia", "sao-paulo", "washington", "washingt-2", "se
 
 
 def test_resolves_legacy_names() -> None:
-    assert former_names(LABELS) == tuple(LEGACY)
-    aliases = other_names(LABELS, LABELS)
+    assert make_legacy_names(LABELS) == tuple(LEGACY)
+    aliases = build_aliases(LABELS, LABELS)
     assert [aliases[name] for name in LEGACY] == LABELS
-    assert "washington" not in other_names([*LABELS, "Washington"], [*LABELS, "Washington"])  # ambiguous
+    assert "washington" not in build_aliases([*LABELS, "Washington"], [*LABELS, "Washington"])  # ambiguous
 
 
 def test_rejects_legacy_name_resembling_region(tmp_path: Path) -> None:
@@ -85,12 +85,12 @@ def test_topohub_accepts_current_and_legacy_names(tmp_path: Path) -> None:
     result = load_topology(tmp_path / "net.yaml")
     assert [get_site(result.network, host) for host in ("w1", "w2", "server")] == ["New York", "Chicago", "Los Angeles"]
     assert result.events[0].links == (("New York", "Washington DC"),)
-    assert result.places["Seattle"] == (1, 2)
-    assert list(result.former) == ["new-york", "washington", "los-angele", "kansas-cit", "indianapol"]
+    assert result.coordinates["Seattle"] == (1, 2)
+    assert list(result.legacy_names) == ["new-york", "washington", "los-angele", "kansas-cit", "indianapol"]
 
 
 def test_numbers_duplicate_names() -> None:
-    assert numbered(["Palma", "Valencia", "Valencia", "Valencia 1"]) == (
+    assert make_unique(["Palma", "Valencia", "Valencia", "Valencia 1"]) == (
         "Palma", "Valencia 2", "Valencia 3", "Valencia 1"
     )  # fmt: skip
 
@@ -99,7 +99,7 @@ def test_places_hosts_at_same_named_sites(tmp_path: Path) -> None:
     table = "rtt_ms,server,w2,w1\nserver,0,20,10\nw2,20,0,30\nw1,10,30,0\n"
     network = load_network(tmp_path, table, "workers: 2").network
     assert [get_site(network, host) for host in ("w1", "w2", "server")] == ["w1", "w2", "server"]
-    assert by_rank(("w2", "paris")) == ("w2", "paris")
+    assert sort_by_rank(("w2", "paris")) == ("w2", "paris")
 
 
 @pytest.mark.parametrize(("name", "message"), [("a>b", 'invalid site name "a>b"'), ("x" * 101, "has 101 characters")])
@@ -109,8 +109,8 @@ def test_rejects_invalid_site_name(tmp_path: Path, name: str, message: str) -> N
 
 
 def test_shortens_kernel_names_but_not_port_names(tmp_path: Path) -> None:
-    network_plan = plan(load_network(tmp_path, CITIES, "lan: {rate: 1 Gbit/s, delay: 50 us}").network, Tcp())
-    interfaces = [end.interface for wire in network_plan.wires for end in (wire.a, wire.b)]
+    network_plan = plan_network(load_network(tmp_path, CITIES, "lan: {rate: 1 Gbit/s, delay: 50 us}").network, Tcp())
+    interfaces = [end.interface for wire in network_plan.veth_pairs for end in (wire.a, wire.b)]
     assert len(set(interfaces)) == len(interfaces) == 2 * (4 + 3)
     assert all(re.fullmatch(r"[\w.-]{1,15}", name, re.ASCII) for name in interfaces)
     assert [router.name for router in network_plan.routers] == ["r_New_York", "r_Sao_Paulo", "r_site3"]
@@ -122,9 +122,9 @@ def test_shortens_kernel_names_but_not_port_names(tmp_path: Path) -> None:
 def test_legacy_names_do_not_make_runs_stale(tmp_path: Path) -> None:
     tables = CITIES.replace("New York", "new-york"), CITIES
     old, new = (run_spec("ssgd", 1, network=load_network(tmp_path, table, "").network) for table in tables)
-    folder = RunFolder.of(tmp_path, old)
+    folder = RunFolder.for_run(tmp_path, old)
     folder.begin(old, {})
-    assert folder.same_spec(new)
+    assert folder.matches_spec(new)
 
 
 def test_sim_ports_are_unique_when_site_and_host_names_match(tmp_path: Path) -> None:

@@ -49,7 +49,7 @@ def test_workers_loop_from_random_offsets(tmp_path: Path) -> None:
     starts = set()
     for rank in range(20):
         times = StepTimes(compute, 32, rank, seed=1)
-        steps = [times.following(1, 32, 0.0) for _ in range(9)]
+        steps = [times.sample_duration(1, 32, 0.0) for _ in range(9)]
         first = [1, 2, 3, 6].index(round(steps[0]))
         assert steps == pytest.approx([[1, 2, 3, 6][(first + index) % 4] for index in range(9)])
         starts.add(first)

@@ -10,12 +10,12 @@ import topohub
 from pydantic import ValidationError
 
 from testbed.network.model import Channel, Network, Tcp
-from testbed.network.planner import plan
-from testbed.network.routes import bottleneck, round_trip, site_paths
-from testbed.spec.importers.topohub import hub_names
-from testbed.spec.network.topology import Topology, load_topology, topology
-from testbed.spec.parsing.diagnostics import SpecError, faults_of
-from testbed.spec.parsing.yaml_loader import parse
+from testbed.network.planner import plan_network
+from testbed.network.routes import compute_rtt, find_site_paths, get_bottleneck_rate
+from testbed.spec.importers.topohub import list_topohub_names
+from testbed.spec.network.topology import Topology, load_topology, parse_topology
+from testbed.spec.parsing.diagnostics import SpecError, to_diagnostics
+from testbed.spec.parsing.yaml_loader import parse_yaml
 from tests.support.result_factory import changes
 
 FOLDER = Path(__file__).parents[4] / "topologies"
@@ -24,14 +24,14 @@ LAN_RTT = 4 * 50e-6
 
 
 def parse_network(text: str, base_dir: Path = Path()) -> Topology:
-    return topology(parse(text, "net.yaml").value, [FOLDER], base_dir)
+    return parse_topology(parse_yaml(text, "net.yaml").value, [FOLDER], base_dir)
 
 
 def collect_errors(text: str, base_dir: Path = Path()) -> list[str]:
-    document = parse(text, "net.yaml")
+    document = parse_yaml(text, "net.yaml")
     with pytest.raises(ValidationError) as excinfo:
-        topology(document.value, [FOLDER], base_dir)
-    return [str(message) for message in faults_of(excinfo.value, "net.yaml", document.line)]
+        parse_topology(document.value, [FOLDER], base_dir)
+    return [str(message) for message in to_diagnostics(excinfo.value, "net.yaml", document.line)]
 
 
 def read_rows(name: str) -> list[dict[str, str]]:
@@ -49,9 +49,9 @@ def test_aws10_matches_measurements(name: str, divisor: float) -> None:
     assert len(measured) == len(network.links) == math.comb(10, 2)
     for row in measured:
         a, b = get_host(network, row["a"]), get_host(network, row["b"])
-        assert round_trip(network, a, b) == pytest.approx(float(row["rtt_ms"]) / 1e3 + LAN_RTT)
+        assert compute_rtt(network, a, b) == pytest.approx(float(row["rtt_ms"]) / 1e3 + LAN_RTT)
         rate = min(float(row["gbit_per_s"]) * 1e9 / divisor, network.site_of(a).lan.rate or math.inf)
-        assert bottleneck(network, a, b) == bottleneck(network, b, a) == pytest.approx(rate)
+        assert get_bottleneck_rate(network, a, b) == get_bottleneck_rate(network, b, a) == pytest.approx(rate)
 
 
 def test_aws13_has_asymmetric_delays() -> None:
@@ -70,7 +70,7 @@ def test_colocated_workers_share_links() -> None:
     assert [network.site_of(host).name for host in ("w1", "w2", "w3", "server")] == [
         "london", "london", "seoul", "tokyo"
     ]  # fmt: skip
-    ports = {e.source: e.bottleneck for e in plan(network, Tcp()).expectations if e.target == "server"}
+    ports = {e.source: e.bottleneck for e in plan_network(network, Tcp()).expectations if e.target == "server"}
     assert ports == {"w1": "london>tokyo", "w2": "london>tokyo", "w3": "seoul>tokyo"}
 
 
@@ -100,7 +100,7 @@ def test_topohub_delays_match_fibre_propagation() -> None:
     result = parse_network("{topohub: topozoo/Abilene, rate: 1 Gbit/s}")
     assert len(result.network.links) == 14
     for link in result.network.links:
-        distance = great_circle(result.places[link.a], result.places[link.b])
+        distance = great_circle(result.coordinates[link.a], result.coordinates[link.b])
         assert link.forward.delay == pytest.approx(distance / (299_792.458 / 1.47), rel=0.005)
         assert link.forward == link.backward
 
@@ -114,14 +114,14 @@ def great_circle(a: tuple[float, float], b: tuple[float, float]) -> float:
 
 
 def test_loads_all_topozoo_and_sndlib_networks() -> None:
-    names = [name for name in hub_names() if name.startswith(("topozoo/", "sndlib/"))]
+    names = [name for name in list_topohub_names() if name.startswith(("topozoo/", "sndlib/"))]
     assert len(names) > 200
     for name in names:
-        network, published = topology({"use": name, "rate": "1 Gbit/s"}, []).network, topohub.get(name)
+        network, published = parse_topology({"use": name, "rate": "1 Gbit/s"}, []).network, topohub.get(name)
         assert (len(network.sites), len(network.links)) == (len(published["nodes"]), len(published["edges"]))
         # Like explicit networks, these must be connected and have no duplicate links.
         assert len({frozenset((link.a, link.b)) for link in network.links}) == len(network.links)
-        assert len(site_paths(network)[network.sites[0].name]) == len(network.sites)
+        assert len(find_site_paths(network)[network.sites[0].name]) == len(network.sites)
 
 
 def test_builtin_networks_can_be_planned() -> None:
@@ -130,8 +130,8 @@ def test_builtin_networks_can_be_planned() -> None:
         assert result.network.name == path.stem
         if result.lacks_rates:
             result = parse_network(f"{{use: {path.stem}, rate: 100 Mbit/s}}")
-        assert plan(result.network, result.tcp).expectations
-        assert not result.places or set(result.places) == {site.name for site in result.network.sites}
+        assert plan_network(result.network, result.tcp).expectations
+        assert not result.coordinates or set(result.coordinates) == {site.name for site in result.network.sites}
 
 
 def test_netmax_racks_has_one_slow_link() -> None:
@@ -298,7 +298,7 @@ def test_rejects_empty_matrix(tmp_path: Path) -> None:
 
 def test_pairs_use_direct_links() -> None:
     network = parse_network("aws10").network
-    paths = site_paths(network)
+    paths = find_site_paths(network)
     assert all(len(paths[a.name][b.name]) == 2 for a, b in combinations(network.sites, 2))
 
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.network.model import SMALLEST_QUEUE, Channel, Placement
-from testbed.network.routes import bottleneck, round_trip
+from testbed.network.model import MIN_QUEUE_SIZE, Channel, Placement
+from testbed.network.routes import compute_rtt, get_bottleneck_rate
 from testbed.spec.network.topology import load_topology
 from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse_network
@@ -36,7 +36,7 @@ def test_queue_accepts_drain_time() -> None:
     """100 ms at 100 Mbit/s is 1.25 MB. Short drain times are clamped to the minimum queue size."""
     link = "{delay: 10 ms, rate: 10 Mbit/s, queue: 100 ms, up: {rate: 100 Mbit/s}, down: {queue: 1 ms}}"
     (result,) = parse_network(f"preset: two-racks\nworkers: 2\nlink: {link}").network.links
-    assert (result.forward.queue, result.backward.queue) == (1_250_000, SMALLEST_QUEUE)
+    assert (result.forward.queue, result.backward.queue) == (1_250_000, MIN_QUEUE_SIZE)
 
 
 def test_explicit_sites() -> None:
@@ -54,9 +54,9 @@ def test_explicit_sites() -> None:
     ).network
     assert network.workers == ("w1", "w2")
     assert network.site_of("w1").lan == Channel(rate=1e9)
-    assert bottleneck(network, "s", "w2") == 10e6
-    assert bottleneck(network, "w2", "s") == 5e6
-    assert round_trip(network, "s", "w2") == pytest.approx(0.11)
+    assert get_bottleneck_rate(network, "s", "w2") == 10e6
+    assert get_bottleneck_rate(network, "w2", "s") == 5e6
+    assert compute_rtt(network, "s", "w2") == pytest.approx(0.11)
 
 
 def test_builtin_networks() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.parsing.csv_header import Heading, heading
+from testbed.spec.parsing.csv_header import Heading, parse_heading
 from testbed.spec.parsing.csv_table import Table, read_table
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.units import DURATION, RATE
@@ -55,7 +55,7 @@ def get_error(folder: Path, content: str | bytes) -> str:
 def test_equivalent_dialects(tmp_path: Path, content: str | bytes) -> None:
     result = load_table(tmp_path, content)
     assert [row.cells for row in result.rows] == CELLS
-    assert result.number("3.25") == Decimal("3.25")
+    assert result.parse_number("3.25") == Decimal("3.25")
 
 
 def test_rows_have_physical_line_numbers(tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ def test_rows_have_physical_line_numbers(tmp_path: Path) -> None:
     ],
 )
 def test_infers_decimal_separator(tmp_path: Path, content: str, cell: str, number: str) -> None:
-    assert load_table(tmp_path, content).number(cell) == Decimal(number)
+    assert load_table(tmp_path, content).parse_number(cell) == Decimal(number)
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_infers_decimal_separator(tmp_path: Path, content: str, cell: str, numbe
 )
 def test_rejects_ambiguous_or_invalid_number(tmp_path: Path, content: str, cell: str, message: str) -> None:
     with pytest.raises(ValueError) as excinfo:
-        load_table(tmp_path, content).number(cell)
+        load_table(tmp_path, content).parse_number(cell)
     assert str(excinfo.value) == message
 
 
@@ -170,13 +170,13 @@ def test_reports_malformed_line(tmp_path: Path) -> None:
     ],
 )
 def test_parses_heading(cell: str, name: str, unit: str) -> None:
-    assert heading(cell) == Heading(name, unit)
+    assert parse_heading(cell) == Heading(name, unit)
 
 
 def test_cell_unit_overrides_column_unit(tmp_path: Path) -> None:
     result = load_table(tmp_path, "a;b\n1,5;2")
-    assert result.quantity("1,5", "ms", DURATION) == 0.0015
-    assert result.quantity("1,5 s", "", DURATION) == 1.5
-    assert result.quantity("12Mbit/s", "kbit/s", RATE) == 12e6
+    assert result.parse_cell("1,5", "ms", DURATION) == 0.0015
+    assert result.parse_cell("1,5 s", "", DURATION) == 1.5
+    assert result.parse_cell("12Mbit/s", "kbit/s", RATE) == 12e6
     with pytest.raises(ValueError, match=r"1\.5 has no unit; .* e\.g\. \"\(ms\)\""):
-        result.quantity("1,5", "", DURATION)
+        result.parse_cell("1,5", "", DURATION)

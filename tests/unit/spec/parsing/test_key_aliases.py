@@ -9,12 +9,12 @@ import pytest
 
 import testbed as tb
 from testbed.spec.claim import Claim
-from testbed.spec.matrix import cells
+from testbed.spec.matrix import expand_matrix
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.parsing.yaml_loader import parse
+from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.algorithms import given_hyper
-from testbed.spec.sweep import sweep_of
+from testbed.spec.sections.algorithms import validate_hyper
+from testbed.spec.sweep import parse_sweep
 from tests.support.small_experiment import CATALOGUE
 
 BASE = """\
@@ -43,7 +43,7 @@ def respell(text: str) -> str:
 
 
 def load_runs(text: str, folder: Path = Path()) -> list[RunSpec]:
-    return sweep_of(parse(text, "x.yaml"), folder / "x.yaml", CATALOGUE).runs
+    return parse_sweep(parse_yaml(text, "x.yaml"), folder / "x.yaml", CATALOGUE).runs
 
 
 def test_aliases_give_identical_run_spec() -> None:
@@ -51,8 +51,8 @@ def test_aliases_give_identical_run_spec() -> None:
     assert [run] == load_runs(STAR)
     assert (run.workload.batch, run.workload.optimiser) == (16, "adam")
     assert (run.events[0].numbers["rate"], run.traffic[0].rate) == (3e6, 4e6)
-    document = tb.Experiment("x", **parse(respell(STAR), "x").value).document()
-    assert sweep_of(document, Path("x"), CATALOGUE).runs == [run]
+    document = tb.Experiment("x", **parse_yaml(respell(STAR), "x").value).document()
+    assert parse_sweep(document, Path("x"), CATALOGUE).runs == [run]
 
 
 @pytest.mark.parametrize(
@@ -98,9 +98,9 @@ def test_errors_use_original_spelling_and_line(size: str, extra: str, expected: 
 
 
 def test_hyperparameters_are_not_aliased() -> None:
-    (cell,) = cells(parse("algorithms: [{rate: 1}]\nmatrix: {'algorithms[0].bandwidth': [2]}", "x"))
+    (cell,) = expand_matrix(parse_yaml("algorithms: [{rate: 1}]\nmatrix: {'algorithms[0].bandwidth': [2]}", "x"))
     hyper = make_dataclass("Hyper", [("rate", int), ("bandwidth", int)])
-    assert given_hyper(hyper, cell.document.value["algorithms"][0]) == {"rate": 1, "bandwidth": 2}
+    assert validate_hyper(hyper, cell.document.value["algorithms"][0]) == {"rate": 1, "bandwidth": 2}
     assert cell.name == "bandwidth=2"
 
 

@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 from testbed.spec.parsing.units import (
     DURATION,
     ENERGY_PER_DATA,
+    PERCENTAGE,
     POWER,
     RATE,
-    SHARE,
     SIZE,
     Quantity,
     format_quantity,
-    parse,
+    parse_quantity,
 )
 
 
@@ -52,9 +52,9 @@ from testbed.spec.parsing.units import (
         ("64 KiB", SIZE, 64 * 1024),
         ("44.7 MB", SIZE, 44_700_000),
         ("16 kbit", SIZE, 16_000 // 8),
-        ("80 %", SHARE, 0.8),
-        ("0.1%", SHARE, 0.001),
-        ("100 %", SHARE, 1),
+        ("80 %", PERCENTAGE, 0.8),
+        ("0.1%", PERCENTAGE, 0.001),
+        ("100 %", PERCENTAGE, 1),
         ("250 mW", POWER, 0.25),
         ("1.5 kW", POWER, 1500),
         ("2 MW", POWER, 2_000_000),
@@ -65,7 +65,7 @@ from testbed.spec.parsing.units import (
     ],
 )
 def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
-    assert parse(text, kind) == value
+    assert parse_quantity(text, kind) == value
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
         (100, RATE, '100 has no unit; expected a data rate such as "100 Mbit/s".'),
         ("100", DURATION, '100 has no unit; expected a duration such as "20 ms".'),
         (math.nan, DURATION, 'nan has no unit; expected a duration such as "20 ms".'),
-        (0.8, SHARE, '0.8 has no unit; did you mean "80%" or "0.8%"?'),
+        (0.8, PERCENTAGE, '0.8 has no unit; did you mean "80%" or "0.8%"?'),
         ("20 ms", RATE, '"20 ms" is a duration; expected a data rate such as "100 Mbit/s".'),
         ("100 MB", RATE, '"100 MB" is a size; expected a data rate such as "100 Mbit/s".'),
         ("10 Mbit/s", DURATION, '"10 Mbit/s" is a data rate; expected a duration such as "20 ms".'),
@@ -98,7 +98,7 @@ def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
         ("5 J/Mb", ENERGY_PER_DATA, 'ambiguous unit in "5 J/Mb"; use 5 J/Mbit or 5 J/MB.'),
         ("-5 ms", DURATION, 'must not be negative, got "-5 ms".'),
         ("0 bit/s", RATE, 'must be greater than 0, got "0 bit/s".'),
-        ("101 %", SHARE, 'must be at most 100%, got "101 %".'),
+        ("101 %", PERCENTAGE, 'must be at most 100%, got "101 %".'),
         ("3 bit", SIZE, 'expected an integer number of bytes, got "3 bit".'),
         ("1e999 s", DURATION, "too large"),
         ("nan ms", DURATION, 'expected a duration such as "20 ms", got "nan ms".'),
@@ -112,7 +112,7 @@ def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
 )
 def test_rejects_invalid_quantity(text: object, kind: Quantity, message: str) -> None:
     with pytest.raises(ValueError) as excinfo:
-        parse(text, kind)
+        parse_quantity(text, kind)
     assert message in str(excinfo.value)
 
 
@@ -121,37 +121,37 @@ POSITIVE = st.floats(min_value=0, exclude_min=True, allow_infinity=False, allow_
 
 @given(POSITIVE)
 def test_rate_round_trip(value: float) -> None:
-    assert parse(format_quantity(value, RATE), RATE) == value
+    assert parse_quantity(format_quantity(value, RATE), RATE) == value
 
 
 @given(st.floats(min_value=0, allow_infinity=False, allow_nan=False))
 def test_duration_round_trip(value: float) -> None:
-    assert parse(format_quantity(value, DURATION), DURATION) == value
+    assert parse_quantity(format_quantity(value, DURATION), DURATION) == value
 
 
 @given(st.integers(min_value=0, max_value=10**15))
 def test_size_round_trip(value: int) -> None:
-    assert parse(format_quantity(value, SIZE), SIZE) == value
+    assert parse_quantity(format_quantity(value, SIZE), SIZE) == value
 
 
 @given(st.floats(min_value=0, max_value=1))
 def test_percentage_round_trip(value: float) -> None:
-    assert parse(format_quantity(value, SHARE), SHARE) == value
+    assert parse_quantity(format_quantity(value, PERCENTAGE), PERCENTAGE) == value
 
 
 @given(st.integers(min_value=1, max_value=10**6))
 def test_unit_conversions_are_exact(number: int) -> None:
-    assert parse(f"{number * 1000} kbit/s", RATE) == parse(f"{number} Mbit/s", RATE)
-    assert parse(f"{number * 1000} us", DURATION) == parse(f"{number} ms", DURATION)
-    assert parse(f"{number} kB/s", RATE) == parse(f"{8 * number} kbit/s", RATE)
-    assert parse(f"{number} KiB", SIZE) == 1024 * number
+    assert parse_quantity(f"{number * 1000} kbit/s", RATE) == parse_quantity(f"{number} Mbit/s", RATE)
+    assert parse_quantity(f"{number * 1000} us", DURATION) == parse_quantity(f"{number} ms", DURATION)
+    assert parse_quantity(f"{number} kB/s", RATE) == parse_quantity(f"{8 * number} kbit/s", RATE)
+    assert parse_quantity(f"{number} KiB", SIZE) == 1024 * number
 
 
 @given(st.text(max_size=30))
 def test_fuzzed_text_raises_only_value_error(text: str) -> None:
-    for kind in (RATE, DURATION, SIZE, SHARE, POWER, ENERGY_PER_DATA):
+    for kind in (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_DATA):
         try:
-            value = parse(text, kind)
+            value = parse_quantity(text, kind)
         except ValueError:
             continue
         assert value >= 0 and math.isfinite(value)
@@ -164,13 +164,13 @@ def generate_typos(word: str) -> set[str]:
     return typos | {a + b[1] + b[0] + b[2:] for a, b in splits if len(b) > 1}
 
 
-@pytest.mark.parametrize("kind", [RATE, DURATION, SIZE, SHARE, POWER, ENERGY_PER_DATA])
+@pytest.mark.parametrize("kind", [RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_DATA])
 def test_typo_suggestions_preserve_magnitude(kind: Quantity) -> None:
     """A suggestion for a misspelt unit must have the same magnitude as the intended unit."""
     for word, factor in kind.units.items():
         for typo in generate_typos(word) - {"m"}:  # "m" is treated as minutes
             try:
-                parse(f"1000 {typo}", kind)
+                parse_quantity(f"1000 {typo}", kind)
             except ValueError as error:
                 if "did you mean" in str(error):
                     suggested = kind.units[str(error).split('"')[3]]
@@ -184,7 +184,7 @@ def test_typo_suggestions_preserve_magnitude(kind: Quantity) -> None:
         (0.02, DURATION, "20 ms"),
         (120, DURATION, "120 s"),
         (64000, SIZE, "64 kB"),
-        (0.8, SHARE, "80 %"),
+        (0.8, PERCENTAGE, "80 %"),
         (0, DURATION, "0 ns"),
     ],
 )

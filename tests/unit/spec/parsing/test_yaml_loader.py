@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.parsing.yaml_loader import parse, read
+from testbed.spec.parsing.yaml_loader import parse_yaml, read_yaml
 
 
 def test_resolves_scalars_as_yaml_1_2() -> None:
-    document = parse("a: no\nb: on\nc: 010\nd: 0x1f\ne: 1e3\nf: true\ng:\nh: 2024-01-01\ni: 1..3\n7: ~\n", "x")
+    document = parse_yaml("a: no\nb: on\nc: 010\nd: 0x1f\ne: 1e3\nf: true\ng:\nh: 2024-01-01\ni: 1..3\n7: ~\n", "x")
     assert document.value == {
         "a": "no", "b": "on", "c": 10, "d": 31, "e": 1000.0, "f": True, "g": None,
         "h": "2024-01-01", "i": "1..3", "7": None,
@@ -23,7 +23,7 @@ def test_resolves_scalars_as_yaml_1_2() -> None:
 
 
 def test_records_line_numbers() -> None:
-    document = parse("a:\n  - x: 1\n\n  - y:\n      2\nb: {c: 3}\n", "x")
+    document = parse_yaml("a:\n  - x: 1\n\n  - y:\n      2\nb: {c: 3}\n", "x")
     assert document.keys == {("a",): 1, ("a", 0, "x"): 2, ("a", 1, "y"): 4, ("b",): 6, ("b", "c"): 6}
     assert document.values[("a", 1, "y")] == 5
     assert document.line(("a",)) == 1
@@ -50,13 +50,13 @@ def test_records_line_numbers() -> None:
 )
 def test_rejects_invalid_yaml(text: str, line: int, expected: str) -> None:
     with pytest.raises(SpecError) as excinfo:
-        parse(text, "dir/x.yaml")
+        parse_yaml(text, "dir/x.yaml")
     assert str(excinfo.value).startswith(f"dir/x.yaml:{line}: ")
     assert expected in str(excinfo.value)
 
 
 def test_reports_decimal_comma_once() -> None:
-    document = parse("a: {lr: 0,1, step: 0,05 s}\nb: {x: 0, 1}\nc: {y: -0,5}\n", "x")
+    document = parse_yaml("a: {lr: 0,1, step: 0,05 s}\nb: {x: 0, 1}\nc: {y: -0,5}\n", "x")
     assert document.value == {"a": {"lr": 0.1, "step": "0.05 s"}, "b": {"x": 0, "1": None}, "c": {"y": -0.5}}
     assert list(map(str, document.diagnostics)) == [
         "x:1: a.lr: commas separate entries inside braces; use 0.1.",
@@ -66,7 +66,7 @@ def test_reports_decimal_comma_once() -> None:
 
 
 def test_suggests_thousands_and_decimal_forms() -> None:
-    document = parse("a: {time: 3,600 s, rate: 1,000 Mbit/s, step: 0,050 s}\n", "x")
+    document = parse_yaml("a: {time: 3,600 s, rate: 1,000 Mbit/s, step: 0,050 s}\n", "x")
     assert [str(message).rpartition("; ")[2] for message in document.diagnostics] == [
         "use 3600 s or 3.6 s.", "use 1000 Mbit/s or 1 Mbit/s.", "use 0.050 s.",
     ]  # fmt: skip
@@ -75,15 +75,15 @@ def test_suggests_thousands_and_decimal_forms() -> None:
 def test_limits_nesting_and_alias_expansion() -> None:
     for text in ("[" * 10_000, "[" * 900 + "]" * 900, "{a: " * 10_000, "- " * 10_000):
         with pytest.raises(SpecError, match=r"^x: maximum nesting depth exceeded\.$"):
-            parse(text, "x")
+            parse_yaml(text, "x")
     rows = ["a0: &a0 [1, 1, 1, 1, 1, 1, 1, 1, 1, 1]"]
     rows += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]" for n in range(1, 9)]
     with pytest.raises(SpecError, match="more than 500,000 values"):
-        parse("\n".join(rows), "x")
+        parse_yaml("\n".join(rows), "x")
 
 
 def test_collects_recoverable_errors() -> None:
-    document = parse("a: 1\nb: !thing 2\na: 3\n? [1]\n: 2\n<<: {c: 1}\nd: 4\n", "x")
+    document = parse_yaml("a: 1\nb: !thing 2\na: 3\n? [1]\n: 2\n<<: {c: 1}\nd: 4\n", "x")
     assert [str(message) for message in document.diagnostics] == [
         "x:2: b: tag !thing is not supported; remove it.",
         "x:3: a: duplicate key, first defined on line 1; remove one.",
@@ -106,18 +106,18 @@ def test_rejects_unreadable_files(tmp_path: Path) -> None:
         (latin, f"{latin}:2: byte 0xe9 is not UTF-8"),
     ]:
         with pytest.raises(SpecError) as excinfo:
-            read(path)
+            read_yaml(path)
         assert expected in str(excinfo.value)
 
 
 def test_strips_byte_order_mark(tmp_path: Path) -> None:
     path = tmp_path / "x.yaml"
     path.write_bytes("\ufeffa: 1\n".encode())
-    assert read(path).value == {"a": 1}
+    assert read_yaml(path).value == {"a": 1}
 
 
 def test_treats_inline_tabs_as_spaces() -> None:
-    document = parse("a:\t{b:\t1}\t# one\nrate:\t10\tMbit/s\nc:\t\n  -\td\n", "x")
+    document = parse_yaml("a:\t{b:\t1}\t# one\nrate:\t10\tMbit/s\nc:\t\n  -\td\n", "x")
     assert document.value == {"a": {"b": 1}, "rate": "10 Mbit/s", "c": ["d"]}
 
 
@@ -137,21 +137,21 @@ TEXT = "# Köln, größer\ncity: Köln\nrate: 10 Mbit/s\n"
 )
 def test_accepts_common_encodings(content: bytes, tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes(content)
-    assert read(tmp_path / "x.yaml").value == {"city": "Köln", "rate": "10 Mbit/s"}
+    assert read_yaml(tmp_path / "x.yaml").value == {"city": "Köln", "rate": "10 Mbit/s"}
 
 
 def test_ignores_invalid_bytes_only_in_comments(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes("# größer\nrate: 10 Mbit/s\n".encode("cp1252"))
-    assert read(tmp_path / "x.yaml").value == {"rate": "10 Mbit/s"}
+    assert read_yaml(tmp_path / "x.yaml").value == {"rate": "10 Mbit/s"}
     (tmp_path / "x.yaml").write_bytes(TEXT.encode("cp1252"))
     with pytest.raises(SpecError, match=r"x\.yaml:2: byte 0xf6 is not UTF-8; save the file as UTF-8"):
-        read(tmp_path / "x.yaml")
+        read_yaml(tmp_path / "x.yaml")
 
 
 @given(st.text(alphabet=st.characters(codec="utf-8"), max_size=60))
 def test_fuzzed_text_raises_only_spec_error(text: str) -> None:
     try:
-        parse(text, "x")
+        parse_yaml(text, "x")
     except SpecError as error:
         assert str(error).startswith("x")
 
@@ -177,4 +177,4 @@ print(len(document.value["sites"]), document.line(("sites", "s39999", "hosts", 0
 def test_rejects_oversized_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes(b"a: 1\n" * 1_000_000)
     with pytest.raises(SpecError, match=r"x\.yaml: file exceeds 4 MB; move large tables to CSV"):
-        read(tmp_path / "x.yaml")
+        read_yaml(tmp_path / "x.yaml")

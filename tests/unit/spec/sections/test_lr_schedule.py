@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 
 from testbed.api import Algorithm, Node, Vector
-from testbed.compute.client import SlotComputer
-from testbed.compute.realtime import ImmediateBell
-from testbed.compute.shared_memory import Job, Slots
+from testbed.compute.client import SlotBackend
+from testbed.compute.realtime import InlineChannel
+from testbed.compute.shared_memory import Job, SlotLayout
 from testbed.engines.sim.trial import trial
-from testbed.node.algorithm_loader import catalogue
+from testbed.node.algorithm_loader import build_catalogue
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
@@ -26,7 +26,7 @@ from tests.support.small_experiment import FILE
 
 def load_workload(folder: Path, drops: str) -> Workload:
     (folder / "x.yaml").write_text(FILE.replace("lr: 0.1", f"lr: 0.1, lr_drops: {drops}"))
-    return expand(load_experiment(folder / "x.yaml", catalogue()))[0].workload
+    return expand(load_experiment(folder / "x.yaml", build_catalogue()))[0].workload
 
 
 def test_drops_apply_at_milestones(tmp_path: Path) -> None:
@@ -38,7 +38,7 @@ def test_drops_apply_at_milestones(tmp_path: Path) -> None:
 
 def test_drops_round_trip(tmp_path: Path) -> None:
     load_workload(tmp_path, "{10000: 0.1}")
-    run = expand(load_experiment(tmp_path / "x.yaml", catalogue()))[0]
+    run = expand(load_experiment(tmp_path / "x.yaml", build_catalogue()))[0]
     assert read_spec_yaml(write_spec_yaml(run)) == run
 
 
@@ -103,16 +103,16 @@ def test_local_steps_follow_schedule() -> None:
 def test_shared_memory_backend_follows_schedule(tmp_path: Path) -> None:
     """The warm-up resumes at 32 samples, after one step of both workers."""
     objective = Objective(Workload("digits", "softmax", batch=16, lr=0.1, lr_warm_up=64), 2, seed=1)
-    layout = Slots(2, objective.dimension, remembers=False)
+    layout = SlotLayout(2, objective.dimension, stateful=False)
     with (tmp_path / "slots").open("w+b") as file:
         file.truncate(layout.size)
         slots = layout.map(file.fileno())
 
     async def two_steps() -> Vector:
-        jobs, snapshots = (ImmediateBell(slots, index, objective, lambda _: None) for index in (0, 1))
-        computer = SlotComputer(slots, 0, objective.tensors, jobs, snapshots)
-        computer.count(32)
-        computer.begin(Job.TRAIN, objective.initial, 0, 16, 2, reset=True, lr=objective.workload.lr_at(32))
+        jobs, snapshots = (InlineChannel(slots, index, objective, lambda _: None) for index in (0, 1))
+        computer = SlotBackend(slots, 0, objective.tensors, jobs, snapshots)
+        computer.add_samples(32)
+        computer.submit(Job.TRAIN, objective.initial, 0, 16, 2, reset=True, lr=objective.workload.lr_at(32))
         return computer.collect()[0]
 
     expected, _ = objective.train(objective.initial, 0, 0, 2, lr=(0.055, 0.1))

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.figures.class_distribution import draw_holdings, holdings_figure
-from testbed.analysis.text.caption import subtitle
-from testbed.analysis.text.workload import partition_in_words
+from testbed.analysis.figures.class_distribution import plot_class_distribution, save_class_distribution
+from testbed.analysis.text.caption import format_subtitle
+from testbed.analysis.text.workload import describe_partition
 from testbed.cli import main
 from testbed.record import load_results
 from testbed.record.run_dir import RunFolder
@@ -18,7 +18,7 @@ from testbed.record.tables import write_rows
 from testbed.spec.expand import expand
 from testbed.spec.run import Partition, Workload
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from testbed.workload.partition.class_counts import holdings
+from testbed.workload.partition.class_counts import count_classes
 from tests.support.result_factory import MadeUp, run_spec
 from tests.support.small_experiment import FILE, left_by, load
 
@@ -43,7 +43,7 @@ def test_partition_round_trip_and_description(tmp_path: Path, source: str, parse
     (run,) = expand(load(tmp_path, make_file(source)))
     assert run.workload.partition == parsed
     assert read_spec_yaml(write_spec_yaml(run)) == run
-    assert partition_in_words(parsed) == expected
+    assert describe_partition(parsed) == expected
 
 
 @pytest.mark.parametrize(
@@ -97,22 +97,25 @@ def write_run(results: Path, partition: Partition) -> None:
     """Write the results of a finished two-worker run."""
     MadeUp("fedavg", 1, [(10.0, 0.5)]).write(results)
     run = replace(run_spec("fedavg", 1), workload=Workload("digits", "mlp", 32, 0.1, partition=partition))
-    folder = RunFolder.of(results, run)
+    folder = RunFolder.for_run(results, run)
     (folder.path / "spec.yaml").write_text(write_spec_yaml(run))
-    write_rows(folder.table("classes"), "classes", holdings(run))
+    write_rows(folder.table("classes"), "classes", count_classes(run))
 
 
 def test_figure_shows_classes_per_worker(tmp_path: Path) -> None:
     write_run(tmp_path, {"classes": 5})
     results = load_results(tmp_path, "demo")
-    figure = holdings_figure(results)
+    figure = plot_class_distribution(results)
     assert figure is not None
     bubbles, totals = figure.axes
     assert len(bubbles.collections[0].get_offsets()) == 10
     assert sum(bar.get_height() for bar in totals.patches) == 1438
     assert re.search(r"digits, 5 classes per worker", figure.texts[0].get_text())
-    assert "digits (5 classes per worker)" in subtitle(results)[0]
-    first, second = draw_holdings(results, tmp_path / "one"), draw_holdings(results, tmp_path / "two")
+    assert "digits (5 classes per worker)" in format_subtitle(results)[0]
+    first, second = (
+        save_class_distribution(results, tmp_path / "one"),
+        save_class_distribution(results, tmp_path / "two"),
+    )
     assert [path.name for path in first] == ["partition.png", "partition.pdf"]
     assert [path.read_bytes() for path in first] == [path.read_bytes() for path in second]
 
@@ -121,5 +124,5 @@ def test_skips_figure_without_class_table(tmp_path: Path) -> None:
     write_run(tmp_path, "iid")
     (tmp_path / "demo/fedavg/seed=1/classes.parquet").unlink()
     assert load_results(tmp_path, "demo").classes.empty
-    assert draw_holdings(load_results(tmp_path, "demo"), tmp_path / "figures") == []
+    assert save_class_distribution(load_results(tmp_path, "demo"), tmp_path / "figures") == []
     assert not (tmp_path / "figures").exists()

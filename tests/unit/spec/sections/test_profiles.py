@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from testbed.analysis.text.caption import compute_in_words
+from testbed.analysis.text.caption import describe_compute
 from testbed.cli import app
 from testbed.spec.expand import expand
-from testbed.spec.sections.profiles import fitted, published
+from testbed.spec.sections.profiles import fit_step_model, load_builtin_profiles
 from tests.support.small_experiment import FILE, faults, load
 
 
 def test_fit_recovers_exact_line() -> None:
-    line = fitted({size: 0.003 + 0.0005 * size for size in (8, 32, 128)})
+    line = fit_step_model({size: 0.003 + 0.0005 * size for size in (8, 32, 128)})
     assert (line.base, line.sample) == pytest.approx((0.003, 0.0005))
 
 
@@ -24,13 +24,13 @@ def test_fitted_base_is_non_negative() -> None:
 
     With base 0, (8a - 1)^2 + (4a - 1)^2 is minimised at a = (8 + 4) / (64 + 16).
     """
-    line = fitted({8: 1.0, 32: 8.0})
+    line = fit_step_model({8: 1.0, 32: 8.0})
     assert (line.base, line.sample) == pytest.approx((0, 0.15))
 
 
 def test_single_measurement_scales_proportionally() -> None:
-    assert fitted({1: 0.5}).of(4) == 2
-    assert published()["v100/resnet-50"].per_sample.of(32) == pytest.approx(32 / 384)
+    assert fit_step_model({1: 0.5}).predict(4) == 2
+    assert load_builtin_profiles()["v100/resnet-50"].step_model.predict(32) == pytest.approx(32 / 384)
 
 
 def test_builtin_profile_matches_published_throughput(tmp_path: Path) -> None:
@@ -45,7 +45,7 @@ def test_builtin_profile_matches_published_throughput(tmp_path: Path) -> None:
 
 def test_builtin_profiles_are_listed_and_attributed() -> None:
     output = CliRunner().invoke(app, ["profiles"]).stdout
-    assert all(name in output and "https://" in profile.source for name, profile in published().items())
+    assert all(name in output and "https://" in profile.source for name, profile in load_builtin_profiles().items())
     assert max(map(len, output.splitlines())) <= 80
 
 
@@ -60,7 +60,7 @@ def test_caption_includes_step_time_source(tmp_path: Path) -> None:
     output = []
     for step in ("p100/resnet-50", "measured"):
         (run,) = expand(load(tmp_path, FILE.replace("40 ms", step)))
-        output.append(compute_in_words(run.compute))
+        output.append(describe_compute(run.compute))
     assert output == [
         "modelled compute 164 ms/step (ResNet-50 on Tesla P100; 36 ms for any batch size)",
         "compute time MEASURED during the run, so not reproducible",

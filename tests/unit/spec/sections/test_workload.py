@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from testbed.node.algorithm_loader import catalogue
+from testbed.node.algorithm_loader import build_catalogue
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.run import RunSpec
@@ -20,7 +20,7 @@ TARGET = "target: 80 %"
 def load_run(folder: Path, text: str) -> RunSpec:
     path = folder / "small.yaml"
     path.write_text(text)
-    run = expand(load_experiment(path, catalogue()))[0]
+    run = expand(load_experiment(path, build_catalogue()))[0]
     assert read_spec_yaml(write_spec_yaml(run)) == run
     return run
 

@@ -5,30 +5,30 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from testbed.workload.backends.numpy_lenet import LeNet, has_formula
+from testbed.workload.backends.numpy_lenet import LeNet, supports_dataset
 from testbed.workload.backends.pytorch import TorchNet
-from testbed.workload.datasets.registry import source
+from testbed.workload.datasets.registry import get_dataset_info
 
 
 @pytest.mark.parametrize("name", ["fashion-mnist", "cifar10"])
 def test_matches_torch(name):
-    data = source(name)
+    data = get_dataset_info(name)
     net, reference = LeNet(data, 7), TorchNet("lenet", data, 7)
     assert net.initial.tobytes() == reference.initial.tobytes()
     rng = np.random.default_rng(3)
     inputs = rng.normal(size=(20, *data.shape)).astype(np.float32)
     inputs[:, :, :10] = 0.3  # a uniform background causes ties in max pooling
     labels = rng.integers(0, data.classes, 20)
-    gradient, loss = net.gradient(net.initial, inputs, labels)
-    expected, expected_loss = reference.gradient(net.initial, inputs, labels)
+    gradient, loss = net.compute_gradient(net.initial, inputs, labels)
+    expected, expected_loss = reference.compute_gradient(net.initial, inputs, labels)
     assert loss == pytest.approx(expected_loss, rel=1e-6)
     assert np.abs(gradient - expected).max() < 1e-5 * np.abs(expected).max()
-    losses, correct = net.scores(net.initial, inputs, labels)
-    expected_losses, expected_correct = reference.scores(net.initial, inputs, labels)
+    losses, correct = net.evaluate(net.initial, inputs, labels)
+    expected_losses, expected_correct = reference.evaluate(net.initial, inputs, labels)
     assert losses == pytest.approx(expected_losses, rel=1e-5)
     assert (correct == expected_correct).all()
 
 
 def test_small_images_are_unsupported():
-    assert has_formula(source("mnist"))
-    assert not has_formula(source("digits"))  # 8 x 8
+    assert supports_dataset(get_dataset_info("mnist"))
+    assert not supports_dataset(get_dataset_info("digits"))  # 8 x 8

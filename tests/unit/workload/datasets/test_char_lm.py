@@ -8,17 +8,23 @@ import numpy as np
 import pytest
 
 from testbed.spec.run import Workload
-from testbed.workload.datasets.base import Data, DataMissing, Kind
-from testbed.workload.datasets.char_lm import characters
-from testbed.workload.datasets.registry import DATASETS, data_fault, get, load, source
-from testbed.workload.partition.shards import worker_parts
-from testbed.workload.validation import held_out, with_fewer_texts, with_test_samples
+from testbed.workload.datasets.base import Dataset, DatasetError, Modality
+from testbed.workload.datasets.char_lm import encode_text
+from testbed.workload.datasets.registry import (
+    DATASETS,
+    check_custom_dataset,
+    get_dataset_info,
+    install_dataset,
+    load_dataset,
+)
+from testbed.workload.partition.shards import partition_dataset
+from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set
 
 TEXT = "".join(chr(ord("a") + (index * index) % 23) for index in range(1000))
 
 
 def test_window_stride_and_test_split() -> None:
-    arrays = characters(TEXT)
+    arrays = encode_text(TEXT)
     # 900 training characters fit windows of 65 at 0, 4, ..., 832; 100 test characters fit one.
     assert arrays["train_inputs"].shape == arrays["train_labels"].shape == (209, 64)
     assert arrays["test_inputs"].shape == arrays["test_labels"].shape == (1, 64)
@@ -30,30 +36,30 @@ def test_window_stride_and_test_split() -> None:
 
 
 def test_rejects_short_text() -> None:
-    assert len(characters("ab" * 320 + "a")["test_inputs"]) == 1  # the last 65 of 641 characters
+    assert len(encode_text("ab" * 320 + "a")["test_inputs"]) == 1  # the last 65 of 641 characters
     with pytest.raises(ValueError, match="expected at least 641 characters, got 640"):
-        characters("ab" * 320)
+        encode_text("ab" * 320)
 
 
 def test_install_rejects_wrong_text(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     (tmp_path / "corpus.txt").write_text(TEXT)
-    with pytest.raises(DataMissing, match="expected 250,948 training samples, got 209; get input"):
-        get("tiny-shakespeare", tmp_path / "corpus.txt")
+    with pytest.raises(DatasetError, match="expected 250,948 training samples, got 209; get input"):
+        install_dataset("tiny-shakespeare", tmp_path / "corpus.txt")
     (tmp_path / "corpus.txt").write_bytes(b"\xff" * 1000)
-    with pytest.raises(DataMissing, match="not valid UTF-8"):
-        get("tiny-shakespeare", tmp_path / "corpus.txt")
+    with pytest.raises(DatasetError, match="not valid UTF-8"):
+        install_dataset("tiny-shakespeare", tmp_path / "corpus.txt")
 
 
 def test_tiny_shakespeare_size_and_contiguous_partition() -> None:
     if missing := DATASETS["tiny-shakespeare"].missing():
         pytest.skip(missing)
-    data = load("tiny-shakespeare")
+    data = load_dataset("tiny-shakespeare")
     # 1,115,394 characters and a vocabulary of 65 give (1,003,854 - 65) // 4 + 1 training samples.
     assert (*data.train_inputs.shape, int(data.train_inputs.max()) + 1) == (250_948, 64, 65)
     assert data.test_inputs.shape == (111_539 // 64, 64)
     workload = Workload("tiny-shakespeare", "transformer", 32, 0.1, partition="contiguous")
-    parts = worker_parts(workload, data, range(4), seed=1)
+    parts = partition_dataset(workload, data, range(4), seed=1)
     assert [(split[0], split[-1], len(split)) for split in parts] == [
         (quarter * 62_737, quarter * 62_737 + 62_736, 62_737) for quarter in range(4)
     ]
@@ -65,9 +71,9 @@ def test_custom_text_is_reloaded_on_change(tmp_path: Path, monkeypatch: pytest.M
     name = f"{tmp_path}/corpus.txt:characters"
     for text, samples, classes in ((TEXT, 209, 12), ("é" + "ab" * 350, 142, 3)):
         (tmp_path / "corpus.txt").write_text(text, encoding="utf-8")
-        info = source(name)
-        assert (info.kind, info.shape, info.samples, info.classes) == (Kind.TEXT, (64,), samples, classes)
-        assert load(name).train_inputs.shape == (samples, 64)
+        info = get_dataset_info(name)
+        assert (info.kind, info.shape, info.samples, info.classes) == (Modality.TEXT, (64,), samples, classes)
+        assert load_dataset(name).train_inputs.shape == (samples, 64)
 
 
 @pytest.mark.parametrize(
@@ -86,30 +92,30 @@ def test_rejects_invalid_custom_text(
     (tmp_path / "corpus.txt").write_text(TEXT)
     (tmp_path / "short.txt").write_text("short")
     (tmp_path / "bytes.txt").write_bytes(b"\xff" * 1000)
-    error = data_fault(f"{tmp_path}/{file}:{tokeniser}")
+    error = check_custom_dataset(f"{tmp_path}/{file}:{tokeniser}")
     assert error.startswith(f"{tmp_path}/{file}") and message in error and "\n" not in error
 
 
 def test_stride_grows_for_long_text() -> None:
-    arrays = characters("ab" * 5_000_000)  # 9,000,000 training characters give a stride of 18
+    arrays = encode_text("ab" * 5_000_000)  # 9,000,000 training characters give a stride of 18
     assert len(arrays["train_inputs"]) == (9_000_000 - 65) // 18 + 1
 
 
 def test_validation_split_is_contiguous_and_subsampled() -> None:
     """Adjacent windows overlap, so a scattered split would leak training data."""
-    data = Data(**characters("ab" * 100_000))
+    data = Dataset(**encode_text("ab" * 100_000))
     trial = Workload("x", "transformer", 32, 0.1, validation=0.1)
-    indices = held_out(trial, data, 1001)
+    indices = select_validation(trial, data, 1001)
     assert len(indices) == round(0.1 * len(data.train_inputs)) and np.all(np.diff(indices) == 1)
-    subset = with_fewer_texts(with_test_samples(data, indices))
+    subset = subsample_test_set(replace_test_set(data, indices))
     assert len(indices) > 1000 == len(subset.test_inputs) == len(subset.test_labels)
 
 
 def test_download(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    monkeypatch.setattr("testbed.workload.datasets.char_lm.TINY", (tmp_path / "remote.txt").as_uri())
-    with pytest.raises(DataMissing, match=r"download failed .* check the network, or download input"):
-        get("tiny-shakespeare")
+    monkeypatch.setattr("testbed.workload.datasets.char_lm.TINY_SHAKESPEARE_URL", (tmp_path / "remote.txt").as_uri())
+    with pytest.raises(DatasetError, match=r"download failed .* check the network, or download input"):
+        install_dataset("tiny-shakespeare")
     (tmp_path / "remote.txt").write_text("ab" * 557_697)  # same length as the original
-    get("tiny-shakespeare")
-    assert load("tiny-shakespeare").train_inputs.shape == (250_948, 64)
+    install_dataset("tiny-shakespeare")
+    assert load_dataset("tiny-shakespeare").train_inputs.shape == (250_948, 64)

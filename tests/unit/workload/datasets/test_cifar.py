@@ -16,8 +16,8 @@ from typing import Any, ClassVar
 import numpy as np
 import pytest
 
-from testbed.workload.datasets.base import DataMissing
-from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, cifar10, cifar100
+from testbed.workload.datasets.base import DatasetError
+from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, load_cifar10, load_cifar100
 
 BATCH_NAMES = [*(f"data_batch_{index}" for index in range(1, 6)), "test_batch"]
 
@@ -74,8 +74,8 @@ def test_reads_binary_format(tmp_path: Path) -> None:
     path = write_archive(
         tmp_path / "x.tar.gz", encode_binary({name: [(index,), (9,)] for index, name in enumerate(BATCH_NAMES)})
     )
-    CIFAR10.get(10, path)
-    data = cifar10()
+    CIFAR10.install(10, path)
+    data = load_cifar10()
     assert data.train_labels.tolist() == [0, 9, 1, 9, 2, 9, 3, 9, 4, 9]
     assert data.test_labels.tolist() == [5, 9]
     assert data.train_inputs.shape == (10, 3, 32, 32)
@@ -93,12 +93,12 @@ def test_python_format_matches_binary(tmp_path: Path) -> None:
             "coarse_labels": [1],
         }
         (folder / name).write_bytes(encode_pickle(content))
-    CIFAR100.get(3, tmp_path)
-    from_python = cifar100()
-    CIFAR100.get(
+    CIFAR100.install(3, tmp_path)
+    from_python = load_cifar100()
+    CIFAR100.install(
         3, write_archive(tmp_path / "x.tgz", encode_binary({"train": [(1, 3), (1, 99), (1, 0)], "test": [(1, 42)]}))
     )
-    for actual, expected in zip(vars(from_python).values(), vars(cifar100()).values(), strict=True):
+    for actual, expected in zip(vars(from_python).values(), vars(load_cifar100()).values(), strict=True):
         assert np.array_equal(actual, expected)
 
 
@@ -111,8 +111,8 @@ def test_rejects_malicious_pickle(tmp_path: Path) -> None:
 
     (tmp_path / "train").write_bytes(pickle.dumps({"data": Exploit()}, 2))
     (tmp_path / "test").write_bytes(b"")
-    with pytest.raises(DataMissing, match=r"train is corrupt.*forbidden global posix\.mkdir"):
-        CIFAR100.get(1, tmp_path)
+    with pytest.raises(DatasetError, match=r"train is corrupt.*forbidden global posix\.mkdir"):
+        CIFAR100.install(1, tmp_path)
     assert not marker.exists()
 
 
@@ -134,10 +134,10 @@ def test_rejects_malicious_pickle(tmp_path: Path) -> None:
 )
 def test_rejects_invalid_archive(tmp_path: Path, files: dict[str, bytes], message: str) -> None:
     path = write_archive(tmp_path / "x.tar.gz", files)
-    with pytest.raises(DataMissing) as excinfo:
-        CIFAR10.get(6, path)
-    assert str(excinfo.value) == f"{path}: {message}; get {CIFAR10.archive} again ({CIFAR10.offered})"
-    assert CIFAR10.missing().startswith("cifar10 is not installed; get")
+    with pytest.raises(DatasetError) as excinfo:
+        CIFAR10.install(6, path)
+    assert str(excinfo.value) == f"{path}: {message}; get {CIFAR10.archive} again ({CIFAR10.upstream})"
+    assert CIFAR10.check().startswith("cifar10 is not installed; get")
 
 
 def test_downloads_with_torchvision(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -150,5 +150,5 @@ def test_downloads_with_torchvision(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     vars(stub)["CIFAR10"] = download
     monkeypatch.setitem(sys.modules, "torchvision.datasets", stub)
     monkeypatch.setattr("testbed.workload.datasets.cifar._has_torchvision", lambda: True)
-    CIFAR10.get(5)
-    assert cifar10().train_labels.tolist() == [1] * 5
+    CIFAR10.install(5)
+    assert load_cifar10().train_labels.tolist() == [1] * 5

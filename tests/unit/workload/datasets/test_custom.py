@@ -13,11 +13,11 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.spec.user_code import CannotUse
-from testbed.workload.datasets.base import DataMissing, Kind
-from testbed.workload.datasets.registry import get, load, source
+from testbed.spec.user_code import UserCodeError
+from testbed.workload.datasets.base import DatasetError, Modality
+from testbed.workload.datasets.registry import get_dataset_info, install_dataset, load_dataset
 from testbed.workload.datasets.validation import check_arrays
-from testbed.workload.partition.class_counts import metric_fault
+from testbed.workload.partition.class_counts import check_metric
 
 LOADER_SOURCE = """
 import numpy as np
@@ -52,44 +52,44 @@ def run_python(code: str, name: str) -> subprocess.CompletedProcess[str]:
 
 def test_loader_is_cached_until_rebuild(loader_file: Path) -> None:
     name = f"{loader_file}:load"
-    info, data = source(name), load(name)
-    assert (info.kind, info.shape, info.classes, info.samples) == (Kind.IMAGE, (1, 2, 2), 2, 6)
+    info, data = get_dataset_info(name), load_dataset(name)
+    assert (info.kind, info.shape, info.classes, info.samples) == (Modality.IMAGE, (1, 2, 2), 2, 6)
     assert (info.rarest, info.groups, info.missing()) == (2, 2, "")
     assert data.train_groups is not None and data.train_groups.tolist() == [1, 0, 1, 1, 0, 1]
     assert (data.scale, data.mean, data.deviation) == (255, (0.5,), (0.5,))  # half black, half white
-    run_python(f"{load.__name__}(sys.argv[1])", name)
+    run_python(f"{load_dataset.__name__}(sys.argv[1])", name)
     assert (loader_file.parent / "calls").read_text() == "x"
-    get(name)
+    install_dataset(name)
     assert (loader_file.parent / "calls").read_text() == "xx"
 
 
 def test_concurrent_lookups_call_loader_once(loader_file: Path) -> None:
     with ThreadPoolExecutor(8) as pool:
-        assert {info.samples for info in pool.map(source, [f"{loader_file}:load"] * 8)} == {6}
+        assert {info.samples for info in pool.map(get_dataset_info, [f"{loader_file}:load"] * 8)} == {6}
     assert (loader_file.parent / "calls").read_text() == "x"
 
 
 def test_source_change_invalidates_cache(loader_file: Path) -> None:
-    source(f"{loader_file}:load")
+    get_dataset_info(f"{loader_file}:load")
     loader_file.write_text(LOADER_SOURCE.replace("(6, 2, 2)", "(6, 3, 2)"))
-    result = run_python(f"print({source.__name__}(sys.argv[1]).shape)", f"{loader_file}:load")
+    result = run_python(f"print({get_dataset_info.__name__}(sys.argv[1]).shape)", f"{loader_file}:load")
     assert result.stdout == "(1, 3, 2)\n"
 
 
 def test_reports_corrupt_array(loader_file: Path) -> None:
-    load(f"{loader_file}:load")
+    load_dataset(f"{loader_file}:load")
     (path,) = (loader_file.parent / "cache").rglob("train_inputs.npy")
     path.write_bytes(path.read_bytes()[:-1])
     message = f"{path} is corrupt; get it with: testbed data get {loader_file}:load"
-    assert source(f"{loader_file}:load").missing() == message
-    with pytest.raises(DataMissing, match=re.escape(message)):
-        load(f"{loader_file}:load")
+    assert get_dataset_info(f"{loader_file}:load").missing() == message
+    with pytest.raises(DatasetError, match=re.escape(message)):
+        load_dataset(f"{loader_file}:load")
 
 
 def test_loader_error_includes_line_number(loader_file: Path) -> None:
     message = f"{loader_file}:14: calling fails failed with ZeroDivisionError: division by zero"
-    with pytest.raises(CannotUse, match=re.escape(message)):
-        source(f"{loader_file}:fails")
+    with pytest.raises(UserCodeError, match=re.escape(message)):
+        get_dataset_info(f"{loader_file}:fails")
 
 
 def make_images(**overrides: Any) -> dict[str, Any]:
@@ -132,9 +132,9 @@ def test_float_labels_imply_regression(tmp_path: Path) -> None:
         "    return dict(train_inputs=x, train_labels=y, test_inputs=x, test_labels=y)\n\n\n"
         "def classes():\n    return load(int)\n"
     )
-    assert "labels.astype(int) for classification" in metric_fault(f"{tmp_path}/table.py:load", "accuracy")
-    assert metric_fault(f"{tmp_path}/table.py:load", "loss") == ""
-    assert metric_fault(f"{tmp_path}/table.py:classes", "accuracy") == ""
+    assert "labels.astype(int) for classification" in check_metric(f"{tmp_path}/table.py:load", "accuracy")
+    assert check_metric(f"{tmp_path}/table.py:load", "loss") == ""
+    assert check_metric(f"{tmp_path}/table.py:classes", "accuracy") == ""
 
 
 FEATURES = np.ones((8, 4))
@@ -189,18 +189,18 @@ def test_rejects_invalid_arrays(result: object, message: str) -> None:
 @pytest.mark.parametrize(
     ("inputs", "labels", "kind", "shape", "classes"),
     [
-        (np.zeros((8, 3, 5, 5), np.uint8), np.arange(8), Kind.IMAGE, (3, 5, 5), 8),
-        (FEATURES, np.arange(8), Kind.TABLE, (4,), 8),
-        (FEATURES, np.arange(8.0), Kind.TABLE, (4,), 0),
-        (np.arange(32).reshape(8, 4), np.arange(1, 33).reshape(8, 4), Kind.TEXT, (4,), 33),
+        (np.zeros((8, 3, 5, 5), np.uint8), np.arange(8), Modality.IMAGE, (3, 5, 5), 8),
+        (FEATURES, np.arange(8), Modality.TABLE, (4,), 8),
+        (FEATURES, np.arange(8.0), Modality.TABLE, (4,), 0),
+        (np.arange(32).reshape(8, 4), np.arange(1, 33).reshape(8, 4), Modality.TEXT, (4,), 33),
     ],
 )
 def test_infers_metadata(
-    inputs: np.ndarray, labels: np.ndarray, kind: Kind, shape: tuple[int, ...], classes: int
+    inputs: np.ndarray, labels: np.ndarray, kind: Modality, shape: tuple[int, ...], classes: int
 ) -> None:
     arrays, metadata = check_arrays(make_splits(inputs, labels))
     assert (metadata.kind, metadata.shape, metadata.classes, metadata.samples) == (kind, shape, classes, 8)
-    assert arrays["train_inputs"].dtype == (np.float32 if kind is Kind.TABLE else np.uint8)
+    assert arrays["train_inputs"].dtype == (np.float32 if kind is Modality.TABLE else np.uint8)
 
 
 def test_per_channel_statistics() -> None:

@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 
 from testbed.workload.datasets.base import Array
-from testbed.workload.datasets.registry import DATASETS, load
+from testbed.workload.datasets.registry import DATASETS, load_dataset
 
-DATA = load("linear")
+DATA = load_dataset("linear")
 
 
 def solve(inputs: Array, labels: Array) -> np.ndarray:

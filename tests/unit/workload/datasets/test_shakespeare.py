@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 
 from testbed.workload.datasets.base import Array
-from testbed.workload.datasets.registry import DATASETS, load
-from testbed.workload.datasets.shakespeare import ALPHABET, lines_by_speaker, read_plays, windows
+from testbed.workload.datasets.registry import DATASETS, load_dataset
+from testbed.workload.datasets.shakespeare import ALPHABET, encode_windows, group_by_speaker, read_plays
 
 PLAY = """# A Play
 
@@ -39,7 +39,7 @@ def decode(ids: Array) -> str:
 
 
 def test_joins_speeches_and_strips_stage_directions() -> None:
-    assert lines_by_speaker(PLAY) == {"ANN": "Who's there?\nNobody,--I think--so.\nWell then!\n", "BOB": "I.\n"}
+    assert group_by_speaker(PLAY) == {"ANN": "Who's there?\nNobody,--I think--so.\nWell then!\n", "BOB": "I.\n"}
 
 
 def test_holds_out_last_fifth_and_drops_minor_speakers(tmp_path: Path) -> None:
@@ -59,14 +59,14 @@ def test_holds_out_last_fifth_and_drops_minor_speakers(tmp_path: Path) -> None:
 
 
 def test_window_length() -> None:
-    assert windows("a" * 161).shape == (1, 81)
+    assert encode_windows("a" * 161).shape == (1, 81)
 
 
 def test_installed_dataset_matches_metadata() -> None:
     info = DATASETS["shakespeare"]
     if missing := info.missing():
         pytest.skip(missing)
-    data = load("shakespeare")
+    data = load_dataset("shakespeare")
     assert (*data.train_inputs.shape, len(ALPHABET)) == (info.samples, *info.shape, info.classes)
     assert data.train_groups is not None and data.test_groups is not None
     for groups in (data.train_groups, data.test_groups):

@@ -10,11 +10,11 @@ import pytest
 import torch  # so that models are built in this process
 from torch import nn
 
-from testbed.spec.user_code import CannotUse, module_of_file
-from testbed.workload.datasets.base import Source
-from testbed.workload.datasets.registry import source
-from testbed.workload.layout import dimension, model_fault, tensors
-from testbed.workload.models.registry import build
+from testbed.spec.user_code import UserCodeError, import_file
+from testbed.workload.datasets.base import DatasetInfo
+from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.layout import check_model, count_parameters, get_layout
+from testbed.workload.models.registry import build_model
 
 MODEL_SOURCE = """\
 import torch
@@ -67,17 +67,17 @@ def model_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_builds_custom_model(model_file: Path) -> None:
     name = f"{model_file}:net"
-    assert model_fault(name, "digits") == ""
-    assert dimension(name, "digits") == 65 * 5 + 6 * 10
-    assert [tensor.shape for tensor in tensors(name, "digits")] == [(5, 64), (5,), (10, 5), (10,)]
-    assert isinstance(build(name, source("digits")), nn.Sequential)
+    assert check_model(name, "digits") == ""
+    assert count_parameters(name, "digits") == 65 * 5 + 6 * 10
+    assert [tensor.shape for tensor in get_layout(name, "digits")] == [(5, 64), (5,), (10, 5), (10,)]
+    assert isinstance(build_model(name, get_dataset_info("digits")), nn.Sequential)
 
 
 def test_source_change_invalidates_layout(model_file: Path) -> None:
-    assert dimension(f"{model_file}:net", "digits") == 65 * 5 + 6 * 10
+    assert count_parameters(f"{model_file}:net", "digits") == 65 * 5 + 6 * 10
     model_file.write_text(MODEL_SOURCE.replace("5", "3"))
-    module_of_file.cache_clear()  # simulate a new process
-    assert dimension(f"{model_file}:net", "digits") == 65 * 3 + 4 * 10
+    import_file.cache_clear()  # simulate a new process
+    assert count_parameters(f"{model_file}:net", "digits") == 65 * 3 + 4 * 10
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_source_change_invalidates_layout(model_file: Path) -> None:
         ("nothing", ":nothing: returns None; expected a torch.nn.Module"),
         (
             "fails",
-            f":26: building the model failed with AttributeError: '{Source.__name__}' object has no attribute 'width'",
+            f":26: building the model failed with AttributeError: '{DatasetInfo.__name__}' object has no attribute 'width'",
         ),
         (
             "Forward",
@@ -117,13 +117,13 @@ def test_source_change_invalidates_layout(model_file: Path) -> None:
 )
 def test_rejects_invalid_model(model_file: Path, function: str, message: str) -> None:
     state = torch.get_rng_state()
-    assert model_fault(f"{model_file}:{function}", "digits") == f"{model_file}{message}"
+    assert check_model(f"{model_file}:{function}", "digits") == f"{model_file}{message}"
     assert torch.equal(state, torch.get_rng_state())
     assert not list(model_file.parent.glob("wan-testbed/layouts/*"))
 
 
 def test_subprocess_reports_same_error(model_file: Path) -> None:
-    code = f"import sys; from testbed.workload.layout import {model_fault.__name__} as check;"
+    code = f"import sys; from testbed.workload.layout import {check_model.__name__} as check;"
     code += "print(check(*sys.argv[1:]), 'torch' in sys.modules)"
     command = [sys.executable, "-c", code, f"{model_file}:nothing", "digits"]
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
@@ -140,15 +140,15 @@ def test_subprocess_reports_same_error(model_file: Path) -> None:
     ],
 )
 def test_builtin_model_checks_modality(model: str, data: str, message: str) -> None:
-    assert model_fault(model, data) == message
+    assert check_model(model, data) == message
 
 
 def test_rejects_small_images() -> None:
-    assert model_fault("mobilenet", "digits").startswith(
+    assert check_model("mobilenet", "digits").startswith(
         "mobilenet needs images of at least 16 x 16, but digits has 8 x 8;"
     )
 
 
 def test_rejects_missing_package(model_file: Path) -> None:
-    with pytest.raises(CannotUse, match="no module named nowhere"):
-        tensors("nowhere.models:net", "digits")
+    with pytest.raises(UserCodeError, match="no module named nowhere"):
+        get_layout("nowhere.models:net", "digits")

@@ -10,33 +10,33 @@ import torch
 from torch import nn
 from torch.utils.flop_counter import FlopCounterMode
 
-from testbed.workload.datasets.base import Data, Kind, Source
+from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality
 from testbed.workload.models.cnn import cnn
 from testbed.workload.models.lstm import lstm
 from testbed.workload.models.mobilenet import mobilenet
-from testbed.workload.models.registry import MODELS, build
+from testbed.workload.models.registry import MODELS, build_model
 from testbed.workload.models.resnet import Block, resnet18, resnet18_bn, resnet20, resnet20_bn
 from testbed.workload.models.transformer import transformer
 
 
-def _fail_on_load() -> Data:
+def _fail_on_load() -> Dataset:
     raise AssertionError("building a model must not load the dataset")
 
 
-def make_image_info(channels: int, size: int, classes: int = 10) -> Source:
-    return Source(Kind.IMAGE, (channels, size, size), classes, 100, _fail_on_load)
+def make_image_info(channels: int, size: int, classes: int = 10) -> DatasetInfo:
+    return DatasetInfo(Modality.IMAGE, (channels, size, size), classes, 100, _fail_on_load)
 
 
-TEXT = Source(Kind.TEXT, (12,), 90, 100, _fail_on_load)
+TEXT = DatasetInfo(Modality.TEXT, (12,), 90, 100, _fail_on_load)
 
 
-def make_small_info(name: str) -> Source:
-    return TEXT if Kind.TEXT in MODELS[name].takes else make_image_info(3, max(8, MODELS[name].min_side))
+def make_small_info(name: str) -> DatasetInfo:
+    return TEXT if Modality.TEXT in MODELS[name].modalities else make_image_info(3, max(8, MODELS[name].min_side))
 
 
-def make_inputs(info: Source, samples: int = 4) -> torch.Tensor:
+def make_inputs(info: DatasetInfo, samples: int = 4) -> torch.Tensor:
     generator = torch.Generator().manual_seed(5)
-    if info.kind is Kind.TEXT:
+    if info.kind is Modality.TEXT:
         return torch.randint(info.classes, (samples, *info.shape), generator=generator)
     return torch.randn(samples, *info.shape, generator=generator)
 
@@ -74,10 +74,10 @@ def flatten_parameters(net: nn.Module) -> tuple[torch.Tensor, torch.Tensor]:
         (lstm, TEXT, 820_522 + 2 * 4 * 256),
         # GPT-2: 12 w^2 + 13 w per block, token and position embeddings, and the final LayerNorm.
         (transformer, TEXT, 4 * (12 * 128**2 + 13 * 128) + (90 + 12) * 128 + 2 * 128),
-        (transformer, Source(Kind.TEXT, (64,), 65, 100, _fail_on_load), 809_856),  # on Tiny Shakespeare
+        (transformer, DatasetInfo(Modality.TEXT, (64,), 65, 100, _fail_on_load), 809_856),  # on Tiny Shakespeare
     ],
 )
-def test_parameter_count(factory: Callable[[Source], nn.Module], info: Source, published: int) -> None:
+def test_parameter_count(factory: Callable[[DatasetInfo], nn.Module], info: DatasetInfo, published: int) -> None:
     assert sum(p.numel() for p in factory(info).parameters()) == published
 
 
@@ -112,7 +112,7 @@ def test_forward_and_backward_are_deterministic(name: str) -> None:
     info, results = make_small_info(name), []
     for _ in range(2):
         torch.manual_seed(3)
-        net = build(name, info)
+        net = build_model(name, info)
         values, gradient = flatten_parameters(net)
         state = torch.get_rng_state()
         logits = net(make_inputs(info))
@@ -129,7 +129,7 @@ def test_forward_and_backward_are_deterministic(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["lstm", "transformer"])
 def test_language_models_are_causal(name: str) -> None:
-    net, text = build(name, TEXT), make_inputs(TEXT)
+    net, text = build_model(name, TEXT), make_inputs(TEXT)
     perturbed = text.clone()
     perturbed[:, 7] = (text[:, 7] + 1) % 90
     changed = (net(text) - net(perturbed)).abs().amax((0, 2)) > 1e-6
@@ -140,7 +140,7 @@ def test_language_models_are_causal(name: str) -> None:
 def test_gradients_match_finite_differences(name: str) -> None:
     torch.manual_seed(4)
     info = make_small_info(name)
-    net, x = build(name, info).double(), make_inputs(info)
+    net, x = build_model(name, info).double(), make_inputs(info)
     values, gradient = flatten_parameters(net)
     x = x if info is TEXT else x.double()
     initial = values.clone()

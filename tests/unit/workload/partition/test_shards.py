@@ -8,18 +8,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.run import Workload
-from testbed.workload.datasets.base import Data
-from testbed.workload.datasets.registry import load
-from testbed.workload.partition.class_counts import partition_fault
-from testbed.workload.partition.shards import natural, worker_parts
+from testbed.workload.datasets.base import Dataset
+from testbed.workload.datasets.registry import load_dataset
+from testbed.workload.partition.class_counts import check_partition
+from testbed.workload.partition.shards import partition_dataset, split_by_group
 
-DIGITS = load("digits")
+DIGITS = load_dataset("digits")
 
 
 @given(st.integers(1, 30), st.integers(0, 100), st.integers(0, 1000))
 def test_natural_partition_keeps_groups_intact(num_parts: int, extra: int, seed: int) -> None:
     groups = np.random.default_rng(seed).permutation(np.repeat(np.arange(num_parts + extra, dtype=np.int32), 3))
-    parts = natural(groups, num_parts, seed)
+    parts = split_by_group(groups, num_parts, seed)
     group_sets = [set(groups[part]) for part in parts]
     assert sum(map(len, group_sets)) == num_parts + extra == len(set().union(*group_sets))
     assert max(map(len, group_sets)) - min(map(len, group_sets)) <= 1
@@ -30,10 +30,10 @@ def test_site_part_is_divided_among_workers() -> None:
     """Sites of 1, 2 and 4 workers get four classes each, and workers at a site have the same classes."""
     sites = [0, 1, 2, 2, 1, 2, 2]
     by_site = Workload("digits", "mlp", 16, 0.1, partition={"classes": 4}, partition_by="site")
-    parts = worker_parts(by_site, DIGITS, sites, seed=1)
+    parts = partition_dataset(by_site, DIGITS, sites, seed=1)
     assert np.array_equal(np.sort(np.concatenate(parts)), np.arange(1438))
     site_parts = {site: np.concatenate([parts[rank] for rank in range(7) if sites[rank] == site]) for site in range(3)}
-    expected = worker_parts(Workload("digits", "mlp", 16, 0.1, partition={"classes": 4}), DIGITS, range(3), seed=1)
+    expected = partition_dataset(Workload("digits", "mlp", 16, 0.1, partition={"classes": 4}), DIGITS, range(3), seed=1)
     for site, part in enumerate(expected):
         assert np.array_equal(np.sort(site_parts[site]), part)
     assert len(set(DIGITS.train_labels[parts[1]])) == len(set(DIGITS.train_labels[parts[4]])) == 4
@@ -41,9 +41,9 @@ def test_site_part_is_divided_among_workers() -> None:
 
 
 def test_rejects_site_with_too_few_samples() -> None:
-    dataset = Data(np.zeros((3, 1)), np.arange(3, dtype=np.uint8), np.zeros((3, 1)), np.arange(3, dtype=np.uint8))
+    dataset = Dataset(np.zeros((3, 1)), np.arange(3, dtype=np.uint8), np.zeros((3, 1)), np.arange(3, dtype=np.uint8))
     with pytest.raises(ValueError, match="fewer samples than workers; use fewer workers"):
-        worker_parts(Workload("x", "mlp", 16, 0.1, partition_by="site"), dataset, [0, 0, 0, 1, 1], seed=1)
+        partition_dataset(Workload("x", "mlp", 16, 0.1, partition_by="site"), dataset, [0, 0, 0, 1, 1], seed=1)
 
 
 @pytest.mark.parametrize(
@@ -58,5 +58,5 @@ def test_rejects_site_with_too_few_samples() -> None:
     ],
 )
 def test_partition_feasibility(data: str, partition: object, num_parts: int, message: str) -> None:
-    error = partition_fault(data, partition, num_parts)  # type: ignore[arg-type]
+    error = check_partition(data, partition, num_parts)  # type: ignore[arg-type]
     assert error == message if not message else message in error

@@ -6,8 +6,8 @@ import math
 
 import pytest
 
-from testbed.engines.sim.tcp.cwnd import Window
-from testbed.network.model import SEGMENT
+from testbed.engines.sim.tcp.cwnd import CongestionWindow
+from testbed.network.model import MSS
 
 RTT = 0.1
 """RTT in seconds, which gives a HyStart delay threshold of 12.5 ms and an RTO of 0.3 s."""
@@ -19,29 +19,29 @@ UNLIMITED = 1e6
 def make_window(
     bdp: float = UNLIMITED, queue: float = UNLIMITED, congestion: str = "cubic", restart: bool = True,
     rtt: float = RTT,
-) -> Window:  # fmt: skip
+) -> CongestionWindow:  # fmt: skip
     """Create a window for a path with the given bandwidth-delay product and bottleneck queue size."""
-    return Window(rtt, bdp * SEGMENT / rtt, queue * SEGMENT, congestion, restart)
+    return CongestionWindow(rtt, bdp * MSS / rtt, queue * MSS, congestion, restart)
 
 
-def run_rounds(window: Window, count: int, delay: float = 0.0, used: float | None = None) -> list[float]:
+def run_rounds(window: CongestionWindow, count: int, delay: float = 0.0, used: float | None = None) -> list[float]:
     """Run `count` rounds of `used` segments (default: a full window) and return the window after each."""
     sizes = []
     for i in range(count):
-        window.begin(i * RTT, delay, full=False)
-        window.use(window.size if used is None else used * SEGMENT)
-        window.acknowledged()
-        sizes.append(window.size / SEGMENT)
+        window.start_round(i * RTT, delay, saturated=False)
+        window.consume(window.size if used is None else used * MSS)
+        window.on_ack()
+        sizes.append(window.size / MSS)
     return sizes
 
 
-def grow_window(segments: float, **settings: object) -> Window:
+def grow_window(segments: float, **settings: object) -> CongestionWindow:
     """Return a window of 10 x 2^n segments in slow start, fully used at 10 s."""
     window = make_window(**settings)  # type: ignore[arg-type]
     run_rounds(window, round(math.log2(segments / 10)))
-    assert window.size == segments * SEGMENT
-    window.begin(10.0, 0.0, full=False)
-    window.use(window.size)
+    assert window.size == segments * MSS
+    window.start_round(10.0, 0.0, saturated=False)
+    window.consume(window.size)
     return window
 
 
@@ -67,16 +67,16 @@ def test_bbr_window_is_capped_at_bdp_plus_queue() -> None:
 
 def test_available_window_excludes_sent_bytes() -> None:
     window = make_window()
-    assert window.room == 0  # there is no round yet
-    window.begin(0.0, 0.0, full=False)
-    assert window.room == 10 * SEGMENT
-    window.use(4 * SEGMENT)
-    assert window.room == 6 * SEGMENT
+    assert window.available == 0  # there is no round yet
+    window.start_round(0.0, 0.0, saturated=False)
+    assert window.available == 10 * MSS
+    window.consume(4 * MSS)
+    assert window.available == 6 * MSS
 
 
 def test_ack_time_includes_queueing_in_both_directions() -> None:
     window = make_window()
-    window.begin(2.0, 0.030, full=False)
+    window.start_round(2.0, 0.030, saturated=False)
     assert window.ack_due == pytest.approx(2.0 + 0.030 + 0.1)
     window.ack_delay = 0.007
     assert window.ack_due == pytest.approx(2.0 + 0.030 + 0.1 + 0.007)
@@ -90,36 +90,36 @@ def test_ack_time_includes_queueing_in_both_directions() -> None:
 def test_idle_period_halves_window_per_rto(idle: float, expected: float) -> None:
     window = grow_window(80)
     window.resume(10.0 + idle, last_used=10.0)
-    assert window.size == expected * SEGMENT  # the pending ACKs first grow it to 160
-    assert window.room == 0
+    assert window.size == expected * MSS  # the pending ACKs first grow it to 160
+    assert window.available == 0
 
 
 def test_idle_restart_can_be_disabled() -> None:
     window = grow_window(80, restart=False)
     window.resume(100.0, last_used=10.0)
-    assert window.size == 160 * SEGMENT
+    assert window.size == 160 * MSS
 
 
 def test_message_before_ack_continues_round() -> None:
     window = make_window()
-    window.begin(1.0, 0.0, full=False)
-    window.use(4 * SEGMENT)
+    window.start_round(1.0, 0.0, saturated=False)
+    window.consume(4 * MSS)
     window.resume(1.05, last_used=1.01)
-    assert (window.room, window.begun) == (6 * SEGMENT, 1.0)
+    assert (window.available, window.round_start) == (6 * MSS, 1.0)
 
 
 def test_bbr_retains_window_while_idle() -> None:
     window = grow_window(80, congestion="bbr")
     window.resume(100.0, last_used=10.0)
-    assert window.size == 160 * SEGMENT
+    assert window.size == 160 * MSS
 
 
 def test_back_to_back_messages_share_round() -> None:
     window = make_window()
-    window.begin(1.0, 0.0, full=False)
-    window.use(4 * SEGMENT)
+    window.start_round(1.0, 0.0, saturated=False)
+    window.consume(4 * MSS)
     window.resume(9.0, last_used=9.0)
-    assert (window.room, window.begun) == (6 * SEGMENT, 1.0)
+    assert (window.available, window.round_start) == (6 * MSS, 1.0)
 
 
 def test_slow_start_resumes_after_idle() -> None:
@@ -153,10 +153,10 @@ def test_hystart_threshold_is_clamped_eighth_of_rtt(rtt: float, bound: float) ->
 def test_hystart_includes_ack_delay() -> None:
     window = make_window()
     run_rounds(window, 1)
-    window.begin(1.0, 0.007, full=False)
+    window.start_round(1.0, 0.007, saturated=False)
     window.ack_delay = 0.007
-    window.use(window.size)
-    window.acknowledged()
+    window.consume(window.size)
+    window.on_ack()
     assert run_rounds(window, 3)[-1] < 80
 
 
@@ -166,7 +166,7 @@ def test_hystart_requires_cubic_and_16_segments() -> None:
         assert run_rounds(make_window(congestion=congestion), 5, delay=1.0) == [20, 40, 80, 160, 320]
 
 
-def exit_slow_start(rtt: float) -> Window:
+def exit_slow_start(rtt: float) -> CongestionWindow:
     """Return a window that has just reached a slow start threshold of 60 segments."""
     window = make_window(rtt=rtt)
     run_rounds(window, 1)
@@ -199,10 +199,10 @@ def test_application_limited_round_does_not_grow_window() -> None:
 def test_idle_restart_sets_ssthresh_to_three_quarters() -> None:
     window = exit_slow_start(0.1)
     assert run_rounds(window, 50)[-1] == pytest.approx(60 + 0.4 * 5**3)  # 110
-    window.begin(100.0, 0.0, full=False)
-    window.use(SEGMENT)
+    window.start_round(100.0, 0.0, saturated=False)
+    window.consume(MSS)
     window.resume(200.0, last_used=100.0)
-    assert window.size == 10 * SEGMENT
+    assert window.size == 10 * MSS
     assert run_rounds(window, 4) == pytest.approx([20, 40, 80, 0.75 * 110])
     assert run_rounds(window, 1)[0] == pytest.approx(60 + 0.4 * 5.1**3)  # cubic time excludes the idle period
 
@@ -219,47 +219,47 @@ def test_ack_train_ends_slow_start() -> None:
     assert run_rounds(make_window(bdp=400, rtt=0.2), 6)[3:] == [160, 320, 640]
 
 
-def slow_start_to(segments: float, **settings: object) -> Window:
+def slow_start_to(segments: float, **settings: object) -> CongestionWindow:
     """Grow a window to `segments` and start a round at 20 s. The path and the queue each hold 82 segments."""
     window = make_window(82, 82, **settings)  # type: ignore[arg-type]
-    while window.size < segments * SEGMENT:
+    while window.size < segments * MSS:
         run_rounds(window, 1)
-    assert window.size == segments * SEGMENT
-    window.begin(20.0, 0.0, full=True)
+    assert window.size == segments * MSS
+    window.start_round(20.0, 0.0, saturated=True)
     return window
 
 
 def test_no_loss_within_bdp_plus_queue() -> None:
     window = slow_start_to(160)
-    window.use(160 * SEGMENT)
-    assert window.repaired == -math.inf
+    window.consume(160 * MSS)
+    assert window.recovered_at == -math.inf
 
 
 def test_tail_drop_recovery_time() -> None:
     """With 160 segments in flight and two sent per ACK, the limit of 164 is reached after eight segments."""
     window = slow_start_to(200)
-    window.use(8 * SEGMENT)
-    assert window.repaired == -math.inf
-    window.use(SEGMENT)
-    drop_time = 20.0 + 8 * SEGMENT / (82 * SEGMENT / RTT)
+    window.consume(8 * MSS)
+    assert window.recovered_at == -math.inf
+    window.consume(MSS)
+    drop_time = 20.0 + 8 * MSS / (82 * MSS / RTT)
     # One RTT for detection, 0.1 s in the full queue, and the one-way delay.
-    assert window.repaired == pytest.approx(drop_time + 0.1 + 0.1 + 0.05)
+    assert window.recovered_at == pytest.approx(drop_time + 0.1 + 0.1 + 0.05)
 
 
 @pytest.mark.parametrize(("congestion", "beta"), [("cubic", 0.7), ("reno", 0.5)])
 def test_multiplicative_decrease_after_two_recovery_rounds(congestion: str, beta: float) -> None:
     window = slow_start_to(200 if congestion == "cubic" else 320, congestion=congestion)
-    window.use(window.size)
-    assert window.size == 164 * SEGMENT
-    window.acknowledged()
-    assert window.size == 164 * SEGMENT
+    window.consume(window.size)
+    assert window.size == 164 * MSS
+    window.on_ack()
+    assert window.size == 164 * MSS
     assert run_rounds(window, 1) == [pytest.approx(beta * 164)]
 
 
 def test_cubic_regrows_towards_w_max() -> None:
     window = slow_start_to(200)
-    window.use(window.size)
-    window.acknowledged()
+    window.consume(window.size)
+    window.on_ack()
     run_rounds(window, 1)
     plateau_time = (164 * 0.3 / 0.4) ** (1 / 3)  # K of RFC 9438; 5 s
     for i, size in enumerate(run_rounds(window, 25), 1):  # closer to the plateau, Reno-friendly growth dominates
@@ -268,47 +268,47 @@ def test_cubic_regrows_towards_w_max() -> None:
 
 def test_reno_adds_one_segment_per_round() -> None:
     window = slow_start_to(320, congestion="reno")
-    window.use(window.size)
-    window.acknowledged()
+    window.consume(window.size)
+    window.on_ack()
     assert run_rounds(window, 4) == pytest.approx([82, 83, 84, 85])
 
 
 def test_burst_after_idle_overflows_queue() -> None:
     window = make_window(200, 50)
     run_rounds(window, 3)
-    assert window.size == 80 * SEGMENT
+    assert window.size == 80 * MSS
     window.resume(0.6, last_used=0.21)  # nothing in flight, but less than one RTO idle
-    window.begin(0.6, 0.0, full=False)
-    window.use(50 * SEGMENT)
-    assert window.repaired == -math.inf
-    window.use(SEGMENT)
+    window.start_round(0.6, 0.0, saturated=False)
+    window.consume(50 * MSS)
+    assert window.recovered_at == -math.inf
+    window.consume(MSS)
     # The queue has drained by the time of the retransmission.
-    assert window.repaired == pytest.approx(0.6 + 50 / 2000 + 0.15)
+    assert window.recovered_at == pytest.approx(0.6 + 50 / 2000 + 0.15)
 
 
 def test_cross_traffic_reduces_queue_space() -> None:
     window = make_window(200, 50)
-    window.begin(3.0, 0.0, full=False, others=45 * SEGMENT)
-    window.use(5 * SEGMENT)
-    assert window.repaired == -math.inf
-    window.use(SEGMENT)
-    assert window.repaired == pytest.approx(3.0 + 5 / 2000 + 0.15)
+    window.start_round(3.0, 0.0, saturated=False, cross_traffic=45 * MSS)
+    window.consume(5 * MSS)
+    assert window.recovered_at == -math.inf
+    window.consume(MSS)
+    assert window.recovered_at == pytest.approx(3.0 + 5 / 2000 + 0.15)
 
 
 def test_bbr_never_overflows_queue() -> None:
     window = make_window(20, 5, congestion="bbr")
     run_rounds(window, 10)
-    assert window.repaired == -math.inf
+    assert window.recovered_at == -math.inf
 
 
 def test_full_queue_drops_first_byte() -> None:
     """Cross traffic causes a drop even if the window is not growing."""
     window = make_window(20, 5)
     run_rounds(window, 1)
-    window.begin(1.0, 0.0, full=True)
-    window.use(15 * SEGMENT)
-    window.acknowledged()
+    window.start_round(1.0, 0.0, saturated=True)
+    window.consume(15 * MSS)
+    window.on_ack()
     window.resume(1.25, last_used=1.1)
-    window.begin(1.25, 0.0, full=False, others=5 * SEGMENT)
-    window.use(1.0)
-    assert window.repaired == pytest.approx(1.25 + 0.15)
+    window.start_round(1.25, 0.0, saturated=False, cross_traffic=5 * MSS)
+    window.consume(1.0)
+    assert window.recovered_at == pytest.approx(1.25 + 0.15)

@@ -8,16 +8,16 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
-from testbed.engines.sim.tcp.congestion_avoidance import Avoidance
-from testbed.engines.sim.tcp.cwnd import Window
-from testbed.engines.sim.tcp.losses import TICK, Losses
-from testbed.network.model import SEGMENT
+from testbed.engines.sim.tcp.congestion_avoidance import CongestionAvoidance
+from testbed.engines.sim.tcp.cwnd import CongestionWindow
+from testbed.engines.sim.tcp.losses import TICK, LossModel
+from testbed.network.model import MSS
 
 RTT = 0.1
 
 
-def make_model(loss_rate: float, seed: int = 1) -> Losses:
-    model = Losses(np.random.default_rng(seed))
+def make_model(loss_rate: float, seed: int = 1) -> LossModel:
+    model = LossModel(np.random.default_rng(seed))
     model.set_probability(loss_rate)
     return model
 
@@ -26,23 +26,23 @@ def test_loss_rate_is_independent_of_message_size() -> None:
     """The expected number of losses in a million segments is 10,000, with a standard deviation of 99.5."""
     for size in (1, 7, 1000):
         model = make_model(0.01)
-        lost = sum(len(list(model.lost_among(size))) for _ in range(1_000_000 // size))
+        lost = sum(len(list(model.sample_losses(size))) for _ in range(1_000_000 // size))
         assert abs(lost - 10_000) < 4 * 99.5
 
 
 def test_loss_indices_are_sorted_and_in_range() -> None:
     model = make_model(0.3)
     for _ in range(100):
-        indices = list(model.lost_among(20))
+        indices = list(model.sample_losses(20))
         assert all(0 <= index < 20 for index in indices) and all(a < b for a, b in pairwise(indices))
 
 
 def test_zero_probability_loses_nothing() -> None:
     model = make_model(0.0)
-    assert list(model.lost_among(10**9)) == []
+    assert list(model.sample_losses(10**9)) == []
     model.set_probability(1e-9)
     model.set_probability(0.0)
-    assert list(model.lost_among(10**9)) == []
+    assert list(model.sample_losses(10**9)) == []
 
 
 @pytest.mark.parametrize(
@@ -52,37 +52,37 @@ def test_zero_probability_loses_nothing() -> None:
     [(0, True, 0.3 + 1.5 * TICK), (0, False, 0.4 + 1.5 * TICK), (1, False, 0.125 + 1.5 * TICK), (2, False, 0.1)],
 )
 def test_recovery_time(num_after: int, single_segment: bool, expected: float) -> None:
-    assert make_model(1e-12).repair_time(RTT, num_after, single_segment) == pytest.approx(expected)
+    assert make_model(1e-12).sample_recovery_time(RTT, num_after, single_segment) == pytest.approx(expected)
 
 
 def test_repeated_loss_adds_rtt_or_doubles_rto() -> None:
     """At 50% loss, there is one extra retransmission on average, and timeouts back off exponentially."""
     model = make_model(0.5)
-    retries = [model.repair_time(RTT, 5, False) / RTT - 1 for _ in range(20_000)]
+    retries = [model.sample_recovery_time(RTT, 5, False) / RTT - 1 for _ in range(20_000)]
     assert np.mean(retries) == pytest.approx(1.0, abs=0.05)
-    timeouts = {round(math.log2(model.repair_time(RTT, 0, True) / (0.3 + 1.5 * TICK)), 6) for _ in range(200)}
+    timeouts = {round(math.log2(model.sample_recovery_time(RTT, 0, True) / (0.3 + 1.5 * TICK)), 6) for _ in range(200)}
     assert timeouts >= {0.0, 1.0, 2.0, 3.0} and all(n == int(n) for n in timeouts)
 
 
 def test_handshake_loss_backs_off_exponentially() -> None:
     """With 50% loss in each direction, 75% of attempts fail. Attempts start at 0, 1, 3, 7, ... s."""
     model = make_model(0.5)
-    delays = [model.handshake_delay(0.5) for _ in range(4000)]
+    delays = [model.sample_handshake_delay(0.5) for _ in range(4000)]
     assert set(delays) >= {0.0, 1.0, 3.0, 7.0}
     assert delays.count(0.0) / 4000 == pytest.approx(0.25, abs=0.03)
-    assert make_model(0.0).handshake_delay(0.0) == 0.0
+    assert make_model(0.0).sample_handshake_delay(0.0) == 0.0
 
 
 def compute_mean_window(congestion: str, loss_rate: float, rtt: float, rounds: int = 200_000) -> float:
     """Return the steady-state mean window in segments under periodic loss, as the analytic models assume."""
-    avoidance = Avoidance(congestion)
-    cwnd, sent = avoidance.after_loss(20.0), 0
+    avoidance = CongestionAvoidance(congestion)
+    cwnd, sent = avoidance.on_loss(20.0), 0
     for _ in range(rounds):
         segments = math.floor(cwnd)
         lost = math.floor((sent + segments) * loss_rate) > math.floor(sent * loss_rate)
         sent += segments
-        avoidance.elapse(rtt)
-        cwnd = avoidance.after_loss(cwnd) if lost else avoidance.grown(cwnd, segments, rtt)
+        avoidance.advance(rtt)
+        cwnd = avoidance.on_loss(cwnd) if lost else avoidance.grow(cwnd, segments, rtt)
     return sent / rounds
 
 
@@ -101,21 +101,21 @@ def test_cubic_window_matches_rfc() -> None:
 
 def test_slow_start_continues_until_loss_is_detected() -> None:
     """Segment 21 of 40 is lost. The window has reached 60 by detection and is multiplied by 0.7."""
-    window = Window(RTT, 1e9, 1e12, "cubic", True)
+    window = CongestionWindow(RTT, 1e9, 1e12, "cubic", True)
     for n in range(3):
-        window.begin(n * RTT, 0.0, full=False)
-        window.use(window.size)
+        window.start_round(n * RTT, 0.0, saturated=False)
+        window.consume(window.size)
         if n == 2:
-            window.lose(1.0, 20 * SEGMENT)
-        window.acknowledged()
-    assert window.repaired == 1.0
-    assert window.size == 42 * SEGMENT
+            window.record_loss(1.0, 20 * MSS)
+        window.on_ack()
+    assert window.recovered_at == 1.0
+    assert window.size == 42 * MSS
 
 
 def test_bbr_ignores_random_loss() -> None:
-    window = Window(RTT, 1e9, 1e12, "bbr", True)
-    window.begin(0.0, 0.0, full=False)
-    window.use(window.size)
-    window.lose(1.0, 5 * SEGMENT)
-    window.acknowledged()
-    assert (window.size, window.repaired) == (20 * SEGMENT, 1.0)
+    window = CongestionWindow(RTT, 1e9, 1e12, "bbr", True)
+    window.start_round(0.0, 0.0, saturated=False)
+    window.consume(window.size)
+    window.record_loss(1.0, 5 * MSS)
+    window.on_ack()
+    assert (window.size, window.recovered_at) == (20 * MSS, 1.0)

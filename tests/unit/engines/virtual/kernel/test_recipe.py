@@ -28,12 +28,12 @@ RECIPE = Recipe(DEBIAN, "CONFIG_NET=y\n", "--- a\n+++ b\n", "gcc 12.2.0\nGNU ld 
     ],
 )
 def test_key_depends_on_every_input(other: Recipe) -> None:
-    assert other.key() != RECIPE.key()
+    assert other.compute_key() != RECIPE.compute_key()
 
 
 def test_key_ignores_source_directory() -> None:
     moved = replace(DEBIAN, tarball=Path("/elsewhere/linux-source-6.1.tar.xz"))
-    assert replace(RECIPE, source=moved).key() == RECIPE.key()
+    assert replace(RECIPE, source=moved).compute_key() == RECIPE.compute_key()
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ def test_environment_overrides_kernel(tmp_path: Path, monkeypatch: pytest.Monkey
     prebuilt.write_text("")
     prebuilt.chmod(0o755)
     monkeypatch.setenv("TESTBED_KERNEL", str(prebuilt))
-    assert build.kernel() == prebuilt
+    assert build.ensure_kernel() == prebuilt
     monkeypatch.setenv("TESTBED_KERNEL", str(tmp_path / "none"))
     with pytest.raises(KernelError, match=r"TESTBED_KERNEL"):
         build.find_kernel()
@@ -96,8 +96,8 @@ def test_finds_kernel_only_after_build(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(build, "read_recipe", lambda: RECIPE)
     assert build.find_kernel() is None
-    built = build.kernel_path(RECIPE)
-    assert built == tmp_path / "wan-testbed" / f"kernel-{RECIPE.key()}" / "linux"
+    built = build.get_kernel_path(RECIPE)
+    assert built == tmp_path / "wan-testbed" / f"kernel-{RECIPE.compute_key()}" / "linux"
     built.parent.mkdir(parents=True)
     built.touch()
     assert build.find_kernel() == built
