@@ -27,8 +27,8 @@ HEADER = """\
 This page defines the public Python API, which remains backward compatible. `testbed.Algorithm` and `testbed.Node` are
 aliases of the classes in `testbed.api`.
 
-Everything else is internal. Renamed internal modules and top-level names can still be imported, with a
-`DeprecationWarning`, but their members and parameter names may change."""
+Everything else is internal. Renamed internal modules, classes, functions, members and keyword arguments remain
+available under their old names, with a `DeprecationWarning`."""
 
 
 def format_docstring(member: Any) -> Iterator[str]:

@@ -1,7 +1,10 @@
-"""Import support for renamed modules, functions, classes and constants.
+"""Backward compatibility for renamed modules, attributes and keyword arguments.
 
-`compat.json` maps each old name to its replacement, as `package.module` or `package.module:attribute`. An old name
-resolves to the same object as the new one and emits a `DeprecationWarning`. The table is loaded lazily.
+An old name resolves to the same object as the new one and emits a `DeprecationWarning`. `compat.json` has three parts:
+
+* `names` maps an old `package.module` or `package.module:attribute` to the new one.
+* `members` maps old to new member names, by module and class.
+* `keywords` maps old to new parameter names, by module and function.
 """
 
 from __future__ import annotations
@@ -9,8 +12,8 @@ from __future__ import annotations
 import json
 import sys
 import warnings
-from collections.abc import Sequence
-from functools import cache, partial
+from collections.abc import Callable, Sequence
+from functools import cache, partial, wraps
 from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -22,14 +25,18 @@ _PREFIXES = ("testbed.", "algorithms.")
 
 
 @cache
-def load_renames() -> dict[str, str]:
-    """Return the mapping from old to new names."""
+def load_renames() -> dict[str, dict[str, Any]]:
+    """Return the contents of `compat.json`."""
     return dict(json.loads(Path(__file__).with_suffix(".json").read_bytes()))
 
 
+def _warn(old_name: str, new_name: str, stacklevel: int = 3) -> None:
+    warnings.warn(f"{old_name} is deprecated; use {new_name}".replace(":", "."), DeprecationWarning, stacklevel)
+
+
 def _resolve(old_name: str) -> Any:
-    new_name = load_renames()[old_name]
-    warnings.warn(f"{old_name} is deprecated; use {new_name}".replace(":", "."), DeprecationWarning, stacklevel=3)
+    new_name = load_renames()["names"][old_name]
+    _warn(old_name, new_name, stacklevel=4)
     module, _, attribute = new_name.partition(":")
     return getattr(import_module(module), attribute) if attribute else import_module(module)
 
@@ -37,7 +44,7 @@ def _resolve(old_name: str) -> Any:
 def _get_renamed_attribute(module: str, name: str) -> Any:
     if not name.startswith("_"):
         for old_name in (f"{module}:{name}", f"{module}.{name}"):
-            if old_name in load_renames():
+            if old_name in load_renames()["names"]:
                 return _resolve(old_name)
     raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
@@ -47,11 +54,44 @@ def _add_fallback(module: ModuleType) -> ModuleType:
     return module
 
 
+class _MemberAlias:
+    """Descriptor that forwards reads of an old member name."""
+
+    def __init__(self, old_name: str, new_name: str) -> None:
+        self._old_name, self._new_name = old_name, new_name
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        value = getattr(owner if instance is None else instance, self._new_name)
+        _warn(f"{owner.__name__}.{self._old_name}", self._new_name)
+        return value
+
+
+def _accept_old_keywords(function: Callable[..., Any], renames: dict[str, str]) -> Callable[..., Any]:
+    @wraps(function)
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        for name in kwargs.keys() & renames:
+            _warn(f"argument {name} of {function.__qualname__}", renames[name])
+            kwargs[renames[name]] = kwargs.pop(name)
+        return function(*args, **kwargs)
+
+    return wrapper
+
+
 class _FallbackLoader(SourceFileLoader):
-    """Source loader that gives each module a `__getattr__` for its renamed attributes (PEP 562)."""
+    """Source loader that adds the old names to a module, using `__getattr__` (PEP 562) for top-level ones."""
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         return _add_fallback(ModuleType(spec.name))
+
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        for class_name, renames in load_renames()["members"].get(self.name, {}).items():
+            for old_name, new_name in renames.items():
+                setattr(getattr(module, class_name), old_name, _MemberAlias(old_name, new_name))
+        for qualname, renames in load_renames()["keywords"].get(self.name, {}).items():
+            class_name, _, name = qualname.rpartition(".")
+            owner = getattr(module, class_name) if class_name else module
+            setattr(owner, name, _accept_old_keywords(getattr(owner, name), renames))
 
 
 class _RenameFinder(MetaPathFinder, Loader):
@@ -72,7 +112,7 @@ class _RenameFinder(MetaPathFinder, Loader):
         ):
             spec.loader = _FallbackLoader(fullname, spec.loader.path)
             return spec
-        return ModuleSpec(fullname, self) if fullname in load_renames() else None
+        return ModuleSpec(fullname, self) if fullname in load_renames()["names"] else None
 
     def exec_module(self, module: ModuleType) -> None:
         sys.modules[module.__name__] = _resolve(module.__name__)

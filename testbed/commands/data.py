@@ -70,18 +70,18 @@ def _install(name: str, path: Path | None) -> str:
         if path is not None:
             raise UserError(f"{name} is not read from files; omit --from")
         load_dataset(name)
-        return f"{name} is there already"
+        return f"{name} is already installed"
     if path is None:
         with suppress(DatasetError):  # missing or corrupt
             load_dataset(name)
-            return f"{name} is there already"
+            return f"{name} is already installed"
     install_dataset(name, path)
     return f"{name}: {describe_dataset(DATASETS[name])}"
 
 
 def describe_dataset(source: DatasetInfo) -> str:
     """Describe the size, input shape and classes of a dataset."""
-    text = f"{source.samples:,} samples for training, {source.kind} of {_format_shape(source)}"
+    text = f"{source.samples:,} training samples, {source.kind} of {_format_shape(source)}"
     text += f" in {source.classes} classes" if source.classes else ""
     return text + (f", from {source.groups:,} groups" if source.groups else "")
 

@@ -35,7 +35,7 @@ class Participants:
         """First node for each (role, site) pair."""
         for node in nodes:
             self._by_role.setdefault(node.role, []).append(node.name)
-            self._by_site.setdefault((node.role, run.network.site_of(node.host).name), node.name)
+            self._by_site.setdefault((node.role, run.network.get_site(node.host).name), node.name)
         ranks = {worker: rank for rank, worker in enumerate(run.network.workers)}
         sites = [
             sorted((host for host in site.hosts if host in ranks), key=ranks.__getitem__) for site in run.network.sites
@@ -50,7 +50,7 @@ class Participants:
     def find_nearest(self, name: str, role: str) -> str:
         """Return a node with the given role at the same site as `name`, or else the one with the lowest RTT."""
         network, host = self._network, self._hosts[name]
-        if neighbour := self._by_site.get((role, network.site_of(host).name)):
+        if neighbour := self._by_site.get((role, network.get_site(host).name)):
             return neighbour
         return min(self.get_members(role), key=lambda peer: compute_rtt(network, host, self._hosts[peer]), default="")
 
@@ -69,7 +69,7 @@ def place_nodes(run: RunSpec, algorithm: type[Algorithm[Any]]) -> list[NodePlace
     nodes: list[NodePlacement] = []
     used_names = set(run.network.workers)
     for role in algorithm.roles:
-        hosts = run.network.hosts_in_sites(role) if role in algorithm.site_roles else run.network.hosts_of(role)
+        hosts = run.network.hosts_in_sites(role) if role in algorithm.site_roles else run.network.get_hosts(role)
         for rank, host in enumerate(hosts):
             name = host if host not in used_names else f"{role}@{host}"
             used_names.add(name)

@@ -10,8 +10,8 @@ quietly .venv/bin/testbed data get mnist shakespeare || true
 state="up to date"
 while read -r line; do
     case $line in
-        *" is there already") ;;
-        *" samples for training"*) [ "$state" = incomplete ] || state=installed ;;
+        *" is already installed") ;;
+        *" training samples"*) [ "$state" = incomplete ] || state=installed ;;
         *) note "skipped $line"; state=incomplete ;;
     esac
 done <"$log"

@@ -27,7 +27,7 @@ from testbed.api import Algorithm, Node, NoHyper
 
 class Stuck(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
-        while GATE.exists() and "tryout" not in sys.argv[0]:
+        while GATE.exists() and "smoke_test" not in sys.argv[0]:
             (GATE.parent / "entered" / str(os.getpid())).touch()
             time.sleep(0.01)
 '''
@@ -81,7 +81,7 @@ def other_code(tmp_path: Path) -> Path:
     copy = tmp_path / "copy"
     for name in ("testbed", "algorithms", "topologies"):
         shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__"))
-    with (copy / "testbed" / "engines" / "sim" / "window.py").open("a") as file:
+    with (copy / "testbed" / "engines" / "sim" / "tcp" / "cwnd.py").open("a") as file:
         file.write("# another line\n")
     return copy
 

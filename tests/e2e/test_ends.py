@@ -41,7 +41,7 @@ GATE = Path(__file__).with_name("gate")
 
 class Stuck(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
-        while GATE.exists() and "tryout" not in sys.argv[0]:
+        while GATE.exists() and "smoke_test" not in sys.argv[0]:
             GATE.with_name("entered").touch()
             time.sleep(0.01)
 '''

@@ -77,12 +77,12 @@ def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) 
     def append(file: str, line: str) -> None:
         (tmp_path / file).write_text(f"{(tmp_path / file).read_text()}{line}\n")
 
-    prelude = "from tests.regression.reference import *; from testbed.runner.planning import missing_runs\n"
+    prelude = "from tests.regression.reference import *; from testbed.runner.planning import find_pending_runs\n"
     assert run_python("-c", prelude + "run_case('algorithm.ssgd', Path('results'))").returncode == 0
     for file in ("testbed/workload/backends/numpy_lenet.py", "testbed/engines/sim/engine.py", "algorithms/ssgd.py"):
         append(file, "UNUSED = 1")
     seeds = "from dataclasses import replace; runs = [replace(build_run('algorithm.ssgd'), seed=n) for n in (1, 2)]\n"
-    count = "print([len(missing_runs(runs, Path('results'), again)) for again in (False, True)])"
+    count = "print([len(find_pending_runs(runs, Path('results'), again)) for again in (False, True)])"
     planned = run_python("-c", prelude + seeds + count)
     assert planned.stdout == "[1, 2]\n" and "algorithms/ssgd.py with the same revision, and will stay" in planned.stderr
     append("testbed/workload/models/registry.py", "MODELS['transformer'] = MODELS['lstm']")

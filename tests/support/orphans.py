@@ -67,9 +67,9 @@ class Command:
     def __init__(self, file: Path, folder: Path, *options: str) -> None:
         self.folder = folder
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "testbed", "run", file.name, "--results", "results", *options], cwd=file.parent,
+            [sys.executable, "-m", "testbed", "run", file.name, "--results", "results", "--log-level=debug", *options],
             env=environment(folder), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
-            start_new_session=True,
+            cwd=file.parent, stderr=subprocess.STDOUT, start_new_session=True,
         )  # fmt: skip
         self.said = ""
 

@@ -32,4 +32,4 @@ def test_module_names_in_strings_exist(graph):
 
 
 def test_old_module_names_are_not_reused(graph):
-    assert load_renames().keys() & graph.modules == set()
+    assert load_renames()["names"].keys() & graph.modules == set()

@@ -97,7 +97,7 @@ def find_altered_ports(run: Results, spec: RunSpec, start: float, end: float) ->
 
 def get_path_ports(network: Network, source: str, target: str) -> list[str]:
     """Return the ports on the path from host `source` to host `target`, in order."""
-    path = find_site_paths(network)[network.site_of(source).name][network.site_of(target).name]
+    path = find_site_paths(network)[network.get_site(source).name][network.get_site(target).name]
     return [f"{a}>{b}" for a, b in itertools.pairwise(path)]
 
 

@@ -101,7 +101,7 @@ def build_network_map(network: Network, utilisation: Sequence[pd.DataFrame]) -> 
 def _find_centre(network: Network, host_sites: Sequence[Site]) -> Site:
     """Return the server's site or, without a server, the site with the lowest total RTT to the others."""
     if network.server is not None:
-        return network.site_of(network.server)
+        return network.get_site(network.server)
     return min(host_sites, key=lambda site: sum(_compute_rtt(network, site, other) or 0.0 for other in host_sites))
 
 

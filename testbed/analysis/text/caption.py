@@ -61,12 +61,12 @@ def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
 
 def _compute_rtts(network: Network) -> list[float]:
     """Return the inter-site RTTs in seconds: server to workers, or between all workers if there is no server."""
-    site_workers = {network.site_of(worker).name: worker for worker in network.workers}
+    site_workers = {network.get_site(worker).name: worker for worker in network.workers}
     if network.server is not None:
         pairs = [(network.server, worker) for worker in site_workers.values()]
     else:
         pairs = list(combinations(site_workers.values(), 2))
-    return [compute_rtt(network, a, b) for a, b in pairs if network.site_of(a) != network.site_of(b)]
+    return [compute_rtt(network, a, b) for a, b in pairs if network.get_site(a) != network.get_site(b)]
 
 
 def _format_bandwidths(channels: Iterable[Channel]) -> list[str]:

@@ -13,7 +13,7 @@ def describe_topology(topology: Topology) -> str:
     counts = [(len(network.sites), "site"), (len(network.links), "link"), (len(network.workers), "worker")]
     parts = [f"{count} {noun}{'s' if count != 1 else ''}" for count, noun in counts]
     if network.server:
-        parts.append(f"server in {network.site_of(network.server).name}")
+        parts.append(f"server in {network.get_site(network.server).name}")
     return f"{network.name}: {', '.join(parts)}"
 
 

@@ -41,4 +41,4 @@ def check_failures(failures: Sequence[Failure], network: Network | None, end: fl
 
 def _list_participants(network: Network) -> list[str]:
     role_hosts = [host for placement in network.roles for host in placement.hosts]
-    return list(dict.fromkeys([*network.workers, *network.hosts_of("server"), *role_hosts]))
+    return list(dict.fromkeys([*network.workers, *network.get_hosts("server"), *role_hosts]))

@@ -138,7 +138,7 @@ class WorkloadSection(Section):
         """Return the number of data partitions and the maximum number of workers that share one."""
         if self.partition_by == "worker":
             return len(network.workers), 1
-        counts = Counter(network.site_of(worker).name for worker in network.workers)
+        counts = Counter(network.get_site(worker).name for worker in network.workers)
         return len(counts), max(counts.values())
 
     def to_workload(self) -> Workload:

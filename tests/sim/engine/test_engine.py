@@ -32,7 +32,7 @@ if __name__ == "__main__":
 
 def build_runs() -> list[RunSpec]:
     """Build a parameter server run and a run with exchanges, pulls and collectives."""
-    return [make_small_run("fedavg", engine="sim"), make_scenario_run("awkward_sharing", 330, engine="sim")]
+    return [make_small_run("fedavg", engine="sim"), make_scenario_run("exchanges", 330, engine="sim")]
 
 
 def execute_runs(results: Path) -> int:

@@ -10,10 +10,10 @@ SITES = 10_000
 READER = """
 import resource, sys
 from pathlib import Path
-from testbed.spec.network.topology import topology
+from testbed.spec.network.topology import parse_topology
 resource.setrlimit(resource.RLIMIT_CPU, (60, 60))
 resource.setrlimit(resource.RLIMIT_AS, (4 << 30, 4 << 30))
-network = topology(sys.argv[1], [], Path(sys.argv[2])).network
+network = parse_topology(sys.argv[1], [], Path(sys.argv[2])).network
 print(len(network.workers), network.get_site(network.workers[-1]).name)
 """
 

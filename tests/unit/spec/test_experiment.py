@@ -111,7 +111,7 @@ def test_only_hosts_with_roles_can_fail(tmp_path: Path) -> None:
 
 def test_allows_unused_role(tmp_path: Path) -> None:
     text = FILE.replace("10 ms}\n", "10 ms}\n  roles: {gg: w2}\n")
-    assert load(tmp_path, text).network.network.hosts_of("gg") == ("w2",)
+    assert load(tmp_path, text).network.network.get_hosts("gg") == ("w2",)
 
 
 def test_algorithm_entry_syntax(tmp_path: Path) -> None:

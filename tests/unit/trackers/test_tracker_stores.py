@@ -29,7 +29,7 @@ def test_tensorboard_schema_covers_all_runs_of_all_exports(tmp_path: Path) -> No
     TRACKERS["tensorboard"].write([make_run("y", "c", final_loss=0.1)], tmp_path)
     events = EventMultiplexer().AddRunsFromDirectory(str(tmp_path)).Reload()
     plugin = HParamsPlugin(TBContext(data_provider=MultiplexerDataProvider(events, str(tmp_path))))
-    schema = Client(plugin.get_plugin_apps()["/experiment"]).post(data="{}").read_json
+    schema = Client(plugin.get_plugin_apps()["/experiment"]).post(data="{}").json
     assert {info["name"] for info in schema["hparamInfos"]} == {"only_a", "only_b", "only_c"}
     assert {info["name"]["tag"] for info in schema["metricInfos"]} >= {"results/time_to_target", "results/final_loss"}
 

@@ -32,7 +32,7 @@ def load_network(folder: Path, table: str, extra: str) -> Topology:
 
 
 def get_site(network: Network, host: str) -> str:
-    return network.site_of(host).name
+    return network.get_site(host).name
 
 
 def test_places_hosts_at_named_sites(tmp_path: Path) -> None:

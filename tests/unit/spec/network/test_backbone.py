@@ -50,7 +50,7 @@ def test_aws10_matches_measurements(name: str, divisor: float) -> None:
     for row in measured:
         a, b = get_host(network, row["a"]), get_host(network, row["b"])
         assert compute_rtt(network, a, b) == pytest.approx(float(row["rtt_ms"]) / 1e3 + LAN_RTT)
-        rate = min(float(row["gbit_per_s"]) * 1e9 / divisor, network.site_of(a).lan.rate or math.inf)
+        rate = min(float(row["gbit_per_s"]) * 1e9 / divisor, network.get_site(a).lan.rate or math.inf)
         assert get_bottleneck_rate(network, a, b) == get_bottleneck_rate(network, b, a) == pytest.approx(rate)
 
 
@@ -67,7 +67,7 @@ def test_aws13_has_asymmetric_delays() -> None:
 def test_colocated_workers_share_links() -> None:
     network = parse_network("{use: aws13, rate: 100 Mbit/s, workers: {london: 2, seoul: 1}, server: tokyo}").network
     assert network.workers == ("w1", "w2", "w3")
-    assert [network.site_of(host).name for host in ("w1", "w2", "w3", "server")] == [
+    assert [network.get_site(host).name for host in ("w1", "w2", "w3", "server")] == [
         "london", "london", "seoul", "tokyo"
     ]  # fmt: skip
     ports = {e.source: e.bottleneck for e in plan_network(network, Tcp()).expectations if e.target == "server"}
@@ -77,7 +77,7 @@ def test_colocated_workers_share_links() -> None:
 def test_assigns_workers_round_robin() -> None:
     network = parse_network("{use: ibm10, rate: 1 Gbit/s, workers: 12}").network
     assert [len([host for host in site.hosts if host != "server"]) for site in network.sites] == [2, 2, *[1] * 8]
-    assert network.site_of("server").name == network.site_of("w1").name == "dallas"
+    assert network.get_site("server").name == network.get_site("w1").name == "dallas"
 
 
 def test_use_overrides_any_key() -> None:

@@ -53,7 +53,7 @@ def test_explicit_sites() -> None:
         """
     ).network
     assert network.workers == ("w1", "w2")
-    assert network.site_of("w1").lan == Channel(rate=1e9)
+    assert network.get_site("w1").lan == Channel(rate=1e9)
     assert get_bottleneck_rate(network, "s", "w2") == 10e6
     assert get_bottleneck_rate(network, "w2", "s") == 5e6
     assert compute_rtt(network, "s", "w2") == pytest.approx(0.11)
@@ -213,15 +213,15 @@ def test_all_network_forms_accept_roles(text: str, tmp_path: Path) -> None:
     roles = f"roles: {{monitor: w1, gg: [{server}, w2]}}"
     for network in (parse_network(text + roles).network, parse_network(f"use: mine\n{roles}", tmp_path).network):
         assert network.roles == (Placement("monitor", ("w1",)), Placement("gg", (server or "", "w2")))
-        assert network.hosts_of("monitor") == ("w1",)
-        assert network.hosts_of("server") == network.hosts_of("elsewhere") == (server,)
+        assert network.get_hosts("monitor") == ("w1",)
+        assert network.get_hosts("server") == network.get_hosts("elsewhere") == (server,)
         assert network.workers == ("w1", "w2")
 
 
 def test_use_merges_roles(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(SITES + "server: s\nroles: {monitor: w1, gg: w2}\n")
     network = parse_network("use: mine\nroles: {gg: w1, server: w2}", tmp_path).network
-    assert [network.hosts_of(role) for role in ("monitor", "gg", "server")] == [("w1",), ("w1",), ("w2",)]
+    assert [network.get_hosts(role) for role in ("monitor", "gg", "server")] == [("w1",), ("w1",), ("w2",)]
     assert network.workers == ("s", "w1")  # non-server hosts, in file order
     (message,) = collect_errors("use: mine\nroles: {gg: w11}", tmp_path)
     assert message.startswith('net.yaml:2: roles.gg: "w11" is not a host of this network; did you mean "w1"')
@@ -236,7 +236,7 @@ def test_server_shorthand_is_equivalent() -> None:
 
 def test_several_servers() -> None:
     network = parse_network(SITES + "roles: {server: [w2, s]}").network
-    assert (network.server, network.hosts_of("server")) == ("w2", ("w2", "s"))
+    assert (network.server, network.get_hosts("server")) == ("w2", ("w2", "s"))
     assert network.workers == ("w1",)
     colocated = parse_network(SITES + "roles: {server: [w2, s]}\nworkers: [w1, w2]").network
     assert (colocated.hosts_of("server"), colocated.workers) == (("w2", "s"), ("w1", "w2"))
