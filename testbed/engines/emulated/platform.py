@@ -36,6 +36,9 @@ class Platform(ComputeProvider):
     def open_job_channel(self, slots: list[Slot]) -> JobChannel:
         """Open the job channel of the last slot, which is used for snapshots of all replicas."""
 
+    def begin_phase(self) -> None:
+        """Make the next phase of the run independent of earlier setup work, if the kernel supports it."""
+
     def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         """Fork a participant from this warmed-up process into its host's network namespace."""
         enter_host = partial(enter, get_namespace_fd(net[placement.host]))

@@ -47,9 +47,11 @@ def execute_run(config: dict[str, Any], results: Path, platform: Platform) -> No
 
     report_stage("booted")
     run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
+    platform.begin_phase()
     net = platform.build_network(plan)
     shape(net, plan)
     report_stage("built")
+    platform.begin_phase()
     fidelity, errors = measure(
         net, plan, run.fidelity, run.seed, lambda: report_status("probing"), platform.probe_settings
     )
@@ -72,11 +74,13 @@ def execute_run(config: dict[str, Any], results: Path, platform: Platform) -> No
         for placement in context.participants:
             participants.add(platform.start_participant(net, context, placement))
         participants.wait_for("listening")
+        platform.begin_phase()
         participants.broadcast("connect")
         participants.wait_for("ready", _compute_connect_timeout(run, plan, len(context.participants)))
         if run.traffic:
             participants.add(_fork_traffic(run, net))
         report_stage("ready")
+        platform.begin_phase()
         start = np.ceil(time.monotonic() + 1.0)
         participants.broadcast(repr(float(start)))
         report_stage("training")

@@ -13,6 +13,7 @@ from testbed.engines.emulated.platform import Platform
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.engines.virtual.container_workers import start_workers
 from testbed.engines.virtual.installed_containers import InstalledContainers
+from testbed.engines.virtual.reproducibility import align_clock_and_rng
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext
 from testbed.node.placement import NodePlacement
@@ -36,6 +37,9 @@ class GuestPlatform(GuestComputeProvider, Platform):
 
     def open_job_channel(self, slots: list[Slot]) -> JobChannel:
         return DoorbellChannel(slots[-1])
+
+    def begin_phase(self) -> None:
+        align_clock_and_rng()
 
     def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         if context.run.container is None or placement.role != "worker":
