@@ -39,7 +39,7 @@ def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -
         "compute": {"step": "200 ms"},
         "algorithms": [algorithm],
         "fidelity": {"flows": 1},
-        "horizon": {"rounds": rounds, "time": "2 h", "evaluate_every": "2 h", "target": "99 %"},
+        "horizon": {"rounds": rounds, "time": "2 h", "evaluate_every": "2 h", "target": "99%"},
     }
     with TemporaryDirectory() as folder:
         file = Path(folder) / f"on-{network}.yaml"

@@ -34,7 +34,7 @@ seeds: 1..3
 horizon:
   time: 400 s
   evaluate_every: 4 s
-  target: 75 %
+  target: 75%
   sustain: 3        # consecutive evaluations that must meet the target
   score: workers    # decentralised methods: the mean accuracy of the workers' own models
   until_target: true

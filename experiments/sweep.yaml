@@ -11,5 +11,5 @@ matrix:
 algorithms: [ssgd, {fedavg: {local_steps: 10}}]
 tune: {lr: [0.005, 0.02, 0.08], seeds: [1001]}          # selects the best learning rate for each algorithm
 seeds: 1..3
-horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80 %}
+horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80%}
 engine: sim

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pandas as pd
 
-from testbed.analysis.measures import bootstrap
-from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME, describe_interval, sample_median
+from testbed.analysis.measures import confidence_intervals
+from testbed.analysis.measures.confidence_intervals import RATIO_INTERVAL_NAME, describe_interval, sample_median
 from testbed.analysis.measures.milestones import EPOCH, list_quantities, milestones
 from testbed.analysis.measures.run_status import describe_degraded_runs
 from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
@@ -85,7 +85,7 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
                 factors = (math.nan, math.nan) if undefined else _compute_ci(results, group, runs[base], quantity)
                 factor = math.nan if undefined else compute_ratio(median, base_median)
                 reached = sum(map(math.isfinite, values))
-                numbers = [median, *bootstrap.compute_interval(values), factor, *factors]
+                numbers = [median, *confidence_intervals.compute_interval(values), factor, *factors]
                 rows.append([label, target, quantity, len(values), reached, *numbers, base, ignored])
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
@@ -108,7 +108,7 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
             return step
         return scale_resolution(step, sample_median(list(runs["time"])), sample_median(list(runs[quantity])))
 
-    return bootstrap.compute_ratio_interval(
+    return confidence_intervals.compute_ratio_interval(
         list(group[quantity]),
         list(base[quantity]),
         paired=list(group["seed"]) == list(base["seed"]),

@@ -14,9 +14,9 @@ from testbed.cluster.code_bundle import CodeBundle, unpack
 from testbed.cluster.fingerprint import Scope, compute_fingerprint
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import Limits
-from testbed.engines.emulated.workdirs import WorkDir
 from testbed.engines.host.cleanup import clean_up_orphans
 from testbed.engines.host.resources import count_cpus
+from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.preflight import require_kernel, require_workload
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.capacity import require_memory

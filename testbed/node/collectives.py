@@ -11,7 +11,7 @@ import numpy as np
 
 from testbed.api import Message, Vector, count_packed_bytes, packed, parts, unpacked
 from testbed.node.payload import Payload
-from testbed.node.processing import MessageProcessor
+from testbed.node.processing_time import MessageProcessor
 
 T = TypeVar("T")
 

@@ -17,19 +17,19 @@ from typing import Any, TypeVar
 from testbed.api import ComputeFailed, DeadlinePassed, Gradient, Message, PeerLost, Vector
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
-from testbed.node.frames import Frame, FrameHeader, pack
 from testbed.node.mailbox import Mailbox, RequiredPeers
 from testbed.node.payload import Payload
 from testbed.node.placement import NodePlacement, Participants
 from testbed.node.point_to_point import CONTROL_PREFIX, PointToPointMixin
-from testbed.node.processing import MessageProcessor
+from testbed.node.processing_time import MessageProcessor
 from testbed.node.protocols import FrameTransport, RecordWriter
 from testbed.node.quorum import Quorum
 from testbed.node.tasks import TaskHandle
+from testbed.node.wire_format import Frame, FrameHeader, pack
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.optimiser import Optimiser
-from testbed.workload.partition.iid import make_node_rng
+from testbed.workload.partition.iid_sampling import make_node_rng
 from testbed.workload.step_time import StepTimes
 
 T = TypeVar("T")

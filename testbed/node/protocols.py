@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
-from testbed.node.frames import Frame
+from testbed.node.wire_format import Frame
 
 
 class FrameTransport(Protocol):

@@ -16,8 +16,8 @@ from typing import cast
 import numpy as np
 
 from testbed.api import Vector
-from testbed.node.frames import HELLO, FrameError, FrameHeader, unpack
 from testbed.node.tcp_info import TcpStats, read_tcp_stats
+from testbed.node.wire_format import HELLO, FrameError, FrameHeader, unpack
 
 SCRATCH_BYTES = 65536
 LINGER_RESET = struct.pack("ii", 1, 0)

@@ -8,9 +8,9 @@ import socket
 from collections.abc import Callable
 
 from testbed.api import PeerLost
-from testbed.node.frames import SHORT, Frame, pack
 from testbed.node.receiver import LINGER_RESET, SizePredictor
 from testbed.node.tcp_info import TcpStats, read_tcp_stats
+from testbed.node.wire_format import SHORT, Frame, pack
 
 TCP_NOTSENT_LOWAT = 25
 MAX_IOVECS = 1000

@@ -13,8 +13,8 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from testbed.api import Vector, parts
-from testbed.node.frames import Frame, FrameHeader, replace_body
 from testbed.node.sender import FrameSender
+from testbed.node.wire_format import Frame, FrameHeader, replace_body
 
 
 def split_frame(frame: Frame, count: int) -> list[Frame]:

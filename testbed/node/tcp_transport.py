@@ -14,11 +14,11 @@ from typing import cast
 
 from testbed.api import PeerLost, Vector
 from testbed.network.model import Tcp
-from testbed.node.frames import HELLO, SHORT, Frame, FrameHeader, pack
 from testbed.node.receiver import FrameReceiver
 from testbed.node.sender import FrameSender
 from testbed.node.striping import ReorderBuffer, StripeAssembler, StripedSender
 from testbed.node.tcp_info import TcpStats
+from testbed.node.wire_format import HELLO, SHORT, Frame, FrameHeader, pack
 
 BASE_PORT = 7000
 """Port of the first node. Nodes use consecutive ports."""

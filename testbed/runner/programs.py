@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from testbed.spec.run import AlgorithmChoice, RunSpec
 
-PLACEHOLDER_SECTIONS = {"horizon": {"time": "1 min", "target": "80 %"}, "programs": ["true"]}
+PLACEHOLDER_SECTIONS = {"horizon": {"time": "1 min", "target": "80%"}, "programs": ["true"]}
 """Placeholders for required sections that do not affect the network."""
 
 

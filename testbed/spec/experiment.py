@@ -152,12 +152,12 @@ class Experiment(Section):
     """Algorithms to compare. The loader appends the entries of `programs`."""
     seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
     tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
-    horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80 %}"])]
+    horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80%}"])]
     failures: Failures = ()
     programs: Programs = ()
     engine: Annotated[Engine, Field(examples=["virtual"])] = "virtual"
     sim: Annotated[SimSection, Field(examples=["{slow_start: false}"])] = SimSection()
-    fidelity: Annotated[FidelitySection, Field(examples=["{goodput: 2 %}"])] = FidelitySection()
+    fidelity: Annotated[FidelitySection, Field(examples=["{goodput: 2%}"])] = FidelitySection()
     torch: Annotated[TorchSection, Field(examples=["{device: cuda}"])] = TorchSection()
     workers: Annotated[WorkersSection | None, Field(examples=["{container: {image: wan-testbed, cpus: 0.5}}"])] = None
 

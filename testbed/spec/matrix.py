@@ -4,8 +4,8 @@
       network.links.bandwidth: [5 Mbit/s, 50 Mbit/s]
       compute.slowdown: {equal: 1, mixed: [1, 1, 2, 4]}      non-scalar values need labels
       training:                                              a named axis sets several fields together
-        short: {workload.lr: 0.2, horizon.target: 80 %}
-        long: {workload.lr: 0.1, horizon.target: 85 %}
+        short: {workload.lr: 0.2, horizon.target: 80%}
+        long: {workload.lr: 0.1, horizon.target: 85%}
 
 Each combination (cell) is a separate experiment, with its values substituted into the file.
 """

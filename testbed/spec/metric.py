@@ -38,13 +38,13 @@ class Metric:
         return values >= target - slack if self.higher_is_better else values <= target + slack
 
     def format_value(self, value: float, digits: int | None = None) -> str:
-        """Format a value, such as "80 %" or "0.512". `digits` is the number of decimals of a percentage."""
+        """Format a value, such as "80%" or "0.512". `digits` is the number of decimals of a percentage."""
         if not self.higher_is_better:
             return f"{value:.4g}"
-        return f"{value * 100:.6g} %" if digits is None else f"{value * 100:.{digits}f} %"
+        return f"{value * 100:.6g}%" if digits is None else f"{value * 100:.{digits}f}%"
 
     def format_target(self, value: float) -> str:
-        """Format a target, such as "80 %", "80 % for every worker" or "loss 0.5"."""
+        """Format a target, such as "80%", "80% for every worker" or "loss 0.5"."""
         if self.higher_is_better:
             return self.format_value(value) + (" for every worker" if self.name == "worst" else "")
         return f"{self.name} {self.format_value(value)}"

@@ -44,7 +44,7 @@ seeds: 1..3
 horizon:
   time: 120 s
   evaluate_every: 3 s
-  target: 75 %        # or {loss: 0.5}, {perplexity: 6}, {worst: 70 %}
+  target: 75%        # or {loss: 0.5}, {perplexity: 6}, {worst: 70 %}
   sustain: 3          # consecutive evaluations that must meet the target
   score: workers      # decentralised methods: the mean score of the workers' models; or consensus, the averaged model
 

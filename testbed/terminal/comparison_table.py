@@ -6,7 +6,7 @@ from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
 from testbed.analysis.text.headline import (
     MISSING,

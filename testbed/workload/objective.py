@@ -16,7 +16,7 @@ from testbed.workload.datasets.base import Array, Dataset, Modality
 from testbed.workload.datasets.registry import get_dataset_info, load_dataset
 from testbed.workload.layout import get_layout, get_layout_path
 from testbed.workload.optimiser import Optimiser
-from testbed.workload.partition.iid import BatchSampler
+from testbed.workload.partition.iid_sampling import BatchSampler
 from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.per_worker_eval import ScoreSums, Strata
 from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set

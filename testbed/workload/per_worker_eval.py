@@ -14,7 +14,7 @@ import numpy.typing as npt
 
 from testbed.spec.run import Partition
 from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality
-from testbed.workload.partition.iid import Indices
+from testbed.workload.partition.iid_sampling import Indices
 
 FloatArray = npt.NDArray[np.float64]
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Compute, Jitter, Stragglers
-from testbed.workload.partition.iid import make_jitter_rng
+from testbed.workload.partition.iid_sampling import make_jitter_rng
 
 
 class StepTimes:

@@ -14,7 +14,7 @@ import numpy as np
 from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Partition, Workload
 from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality, get_class_labels
-from testbed.workload.partition.iid import Indices
+from testbed.workload.partition.iid_sampling import Indices
 
 MAX_TEST_SEQUENCES = 1000
 """Maximum number of test sequences for a language model."""

@@ -85,4 +85,4 @@ def test_charts_render_share_legend_and_fit_phone(state: dict[str, Any]) -> None
     assert state["snapshots"] == [["fedavg", "ssgd"], ["ssgd"], ["fedavg", "ssgd"], ["fedavg"]]
     assert state["breakdowns"] == [1, 0]  # only fedavg has worker spans; its breakdown is hidden with its curves
     assert state["width"] <= state["viewport"] <= 360
-    assert state["table"] <= 360 and state["heading"] == '"time to 80 % (s)"'  # no horizontal scrolling
+    assert state["table"] <= 360 and state["heading"] == '"time to 80% (s)"'  # no horizontal scrolling

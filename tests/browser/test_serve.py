@@ -72,7 +72,7 @@ def test_navigates_from_overview_to_comparison(browser: Browser, address: str, w
     page = tab.page
     page.goto(address)
     demo = page.locator("article", has_text="demo")
-    expect(demo).to_contain_text("fedavg reaches 80 % first: 22.0 s", timeout=TIMEOUT_MS)
+    expect(demo).to_contain_text("fedavg reaches 80% first: 22.0 s", timeout=TIMEOUT_MS)
     expect(demo.locator("a.plots path.curve")).to_have_count(2)
     assert tab.get_spare_width() >= 0
     for name in ("demo", "other"):
@@ -122,7 +122,7 @@ def _check_live_updates(page: Page, results: Path) -> None:
     folder.begin(spec, {})
     reporter = Reporter([(spec, folder)], clock=iter(range(0, 1000, 10)).__next__)
     card = page.locator("article", has_text="active")
-    for time, accuracy in ((12.0, "50.0 %"), (24.0, "75.0 %")):
+    for time, accuracy in ((12.0, "50.0%"), (24.0, "75.0%")):
         score = float(accuracy.split()[0]) / 100
         reporter.update(Progress("ssgd", 1, "training", time=time, score=score, scored=time))
         expect(card).to_contain_text(f"accuracy {accuracy}", timeout=TIMEOUT_MS)

@@ -21,7 +21,7 @@ compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1]
 workers: {container: installed}
-horizon: {time: TIME, evaluate_every: 1 s, target: 50 %}
+horizon: {time: TIME, evaluate_every: 1 s, target: 50%}
 """
 
 HOST_NETWORK_OVERRIDE = """\

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.workdirs import WorkDir
+from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.live.containers import LABEL
 from tests.containers.daemon import Daemon, start_daemon
 from tests.support.orphans import Command, clean, nothing_left, processes_of, wait_until
@@ -24,7 +24,7 @@ network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 0 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
-horizon: {time: 1 min, evaluate_every: 1 s, target: 99 %}
+horizon: {time: 1 min, evaluate_every: 1 s, target: 99%}
 workers: {container: {image: wan-testbed}}
 engine: live
 """

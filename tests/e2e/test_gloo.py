@@ -15,7 +15,7 @@ network: {preset: star, workers: 4, links: {rate: 20 Mbit/s, rtt: 60 ms}}
 workload: {data: digits, model: mlp, batch: 32, lr: 0.1, payload: 203560 B}
 compute: {step: 40 ms}
 algorithms: [{use: allreduce, chunks: 1}]
-horizon: {time: 20 s, evaluate_every: 10 s, target: 80 %}
+horizon: {time: 20 s, evaluate_every: 10 s, target: 80%}
 """
 RING = """
 import time, torch, torch.distributed as dist

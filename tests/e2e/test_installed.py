@@ -22,7 +22,7 @@ network: {matrix: regions.csv, rate: 20 Mbit/s}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, ./my_idea.py]
-horizon: {time: 10 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 10 s, evaluate_every: 1 s, target: 80%}
 """
 SCRIPT = """
 import testbed as tb

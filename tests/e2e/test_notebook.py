@@ -25,7 +25,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms, slowdown: {w3: 4}}
 algorithms: [nbsync, {netmax: {period: 2}}, fedavg, adpsgd, ssgd, local]
 seeds: [1, 2]
-horizon: {time: 10 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 10 s, evaluate_every: 1 s, target: 80%}
 engine: sim
 """
 

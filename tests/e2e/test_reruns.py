@@ -187,7 +187,7 @@ def test_virtual_engine(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("kernel")
 def test_programs_and_their_input_files(tmp_path: Path) -> None:
-    sections = "programs: {job: [{run: sh job.sh out.txt, on: w1}]}\nhorizon: {time: 5 s, target: 50 %}"
+    sections = "programs: {job: [{run: sh job.sh out.txt, on: w1}]}\nhorizon: {time: 5 s, target: 50%}"
     (tmp_path / "x.yaml").write_text(f"{EXPERIMENT.splitlines()[1]}\n{sections}")
     (tmp_path / "job.sh").write_text("sleep 1\necho more >> $1\ngrep metric input.txt\n")
     (tmp_path / "out.txt").write_text("")

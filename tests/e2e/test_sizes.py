@@ -23,7 +23,7 @@ GB = 2**30
 REST = """
 compute: {step: 40 ms}
 algorithms: [fedavg]
-horizon: {time: 2 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 2 s, evaluate_every: 1 s, target: 80%}
 """
 
 
@@ -68,7 +68,7 @@ def test_a_thousand_combinations_are_compared(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
         "network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 20 ms}}\n"
         "workload: {data: digits, model: softmax, batch: 32, lr: 0.1}\ncompute: {step: 40 ms}\nalgorithms: [fedavg]\n"
-        "horizon: {time: 120 s, evaluate_every: 2 s, target: 80 %}\nengine: sim\n"
+        "horizon: {time: 120 s, evaluate_every: 2 s, target: 80%}\nengine: sim\n"
         f"matrix: {{network.links.rate: [{rates}]}}\n"
     )
     rows = MadeUp("fedavg", 1, [(float(t), t / 100) for t in range(0, 90, 2)], [(1.0, 1000)]).rows()
@@ -80,7 +80,7 @@ def test_a_thousand_combinations_are_compared(tmp_path: Path) -> None:
         folder.finish()
     ended = limited(tmp_path, "report", "x.yaml", seconds=700, memory=4 * GB)
     assert (ended.code, ended.said.count(" 80.0 s")) == (0, 1000), ended.said[-2000:]
-    assert "fedavg reaches 80 % first in 1000 of 1000 combinations." in ended.said
+    assert "fedavg reaches 80% first in 1000 of 1000 combinations." in ended.said
     assert "of 1000 combinations read" in ended.said  # on the way
 
 

@@ -19,7 +19,7 @@ matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s]}
 algorithms: [ssgd, {fedavg: {local_steps: 5}}]
 tune: {lr: [0.1, 0.2]}
 seeds: [1]
-horizon: {time: 15 s, evaluate_every: 1 s, target: 95 %}
+horizon: {time: 15 s, evaluate_every: 1 s, target: 95%}
 engine: sim
 """
 

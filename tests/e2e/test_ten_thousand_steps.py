@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.uneven import assert_progress
+from tests.support.heterogeneous import assert_progress
 
 
 @pytest.mark.parametrize(

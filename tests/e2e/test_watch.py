@@ -20,7 +20,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1]
-horizon: {time: 120 s, evaluate_every: 1 s, target: 90 %}
+horizon: {time: 120 s, evaluate_every: 1 s, target: 90%}
 """
 
 
@@ -47,4 +47,4 @@ def test_a_real_run_is_followed_to_its_end(tmp_path: Path) -> None:
         assert (folder / "DONE").exists()
         run.terminate()  # it would go on to draw figures
     worth = pq.read_table(folder / "metrics.parquet")["accuracy"].to_pylist()[-1]
-    assert last.startswith("x-sim: ssgd seed 1: done, 120.0 s (100 %), ") and f"accuracy {100 * worth:.1f} %" in last
+    assert last.startswith("x-sim: ssgd seed 1: done, 120.0 s (100%), ") and f"accuracy {100 * worth:.1f}%" in last

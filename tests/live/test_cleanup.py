@@ -18,7 +18,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1, 2, 3, 4]
-horizon: {time: 2 s, evaluate_every: 1 s, target: 99 %}
+horizon: {time: 2 s, evaluate_every: 1 s, target: 99%}
 engine: live
 """
 SESSION_MODULE, COMPUTE_MODULE = "testbed.engines.live.session", "testbed.compute.process"

@@ -14,7 +14,7 @@ EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}
 compute: {step: 400 ms}
 programs: {overlapping: python train.py ddp, sequential: python train.py}
-horizon: {time: 30 s, target: 99 %}
+horizon: {time: 30 s, target: 99%}
 """
 TRAIN = """
 import json, sys, time, torch, torch.distributed as dist

@@ -10,7 +10,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, {fedavg: {local_steps: 5}}]
 seeds: 1..3
-horizon: {time: 10 s, evaluate_every: 1 s, target: 90 %}
+horizon: {time: 10 s, evaluate_every: 1 s, target: 90%}
 """
 
 

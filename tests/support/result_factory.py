@@ -30,7 +30,7 @@ def star(rates: tuple[float, ...] = (10e6, 100e6)) -> Network:
 
 
 def run_spec(label: str, seed: int, experiment: str = "demo", network: Network | None = None) -> RunSpec:
-    """A complete run: horizon 120 s, target 80 %, evaluated every 2 s."""
+    """A complete run: horizon 120 s, target 80%, evaluated every 2 s."""
     return RunSpec(
         experiment=experiment,
         algorithm=AlgorithmChoice(label, label),
@@ -102,7 +102,7 @@ class MadeUp:
 
 
 def three_against_three(results: Path) -> None:
-    """fedavg reaches 80 % at 20, 22, 24 s, ssgd at 50, 55, 66 s, each over seeds 1 to 3.
+    """fedavg reaches 80% at 20, 22, 24 s, ssgd at 50, 55, 66 s, each over seeds 1 to 3.
 
     fedavg sends 1 MB at 10 s and 1 MB at 30 s, ssgd 4 MB at each of 10, 40 and 100 s.
     """

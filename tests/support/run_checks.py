@@ -7,7 +7,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
-from tests.virtual.small import make_small_run
+from tests.support.small_runs import make_small_run
 
 ROUNDS = make_small_run("diloco", hyper={"local_steps": 5}, horizon=Horizon(3600, 3600, 0.8, rounds=3))
 """A run limited to three rounds. The slowest worker takes about 0.2 s per round."""

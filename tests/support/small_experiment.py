@@ -54,7 +54,7 @@ workload: {data: digits, model: mlp, batch: 32, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [ssgd]
 seeds: [1]
-horizon: {time: 60 s, evaluate_every: 2 s, target: 80 %}
+horizon: {time: 60 s, evaluate_every: 2 s, target: 80%}
 """
 
 

@@ -29,7 +29,7 @@ REST = {
     "workload": "{data: digits, model: softmax, batch: 16, lr: 0.1}",
     "compute": "{step: 20 ms}",
     "algorithms": "[ssgd, fedavg]",
-    "horizon": "{time: 10 min, evaluate_every: 10 s, target: 80 %}",
+    "horizon": "{time: 10 min, evaluate_every: 10 s, target: 80%}",
 }
 """Sections of an experiment that an example about another one leaves out."""
 GRAPH = """\

@@ -14,7 +14,7 @@ EXPERIMENT = """
 network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 40 ms}}
 workload: {data: digits, model: softmax, batch: 8, lr: 0.1}
 compute: {step: 20 ms}
-horizon: {time: 60 s, evaluate_every: 0.1 s, target: 85 %}
+horizon: {time: 60 s, evaluate_every: 0.1 s, target: 85%}
 tune: {lr: [0.1, 0.3]}
 """
 

@@ -14,9 +14,9 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Jitter, Workload
 from testbed.workload.layout import count_parameters
-from tests.sim.payload import assert_expected_traffic
-from tests.sim.uneven import SETTINGS
-from tests.virtual.small import make_small_run, run_virtual, star
+from tests.support.expected_traffic import assert_expected_traffic
+from tests.support.heterogeneous import SETTINGS
+from tests.support.small_runs import make_small_run, run_virtual, star
 
 NAMES = list_algorithm_names()
 LINKS = [Channel(20e6, 0.005), Channel(20e6, 0.010), Channel(10e6, 0.010), Channel(5e6, 0.020)] * 2

@@ -25,7 +25,7 @@ workload: {data: digits, model: mlp, batch: 16, lr: 0.1}
 compute: {step: 20 ms, slowdown: [1, 1, 2]}
 algorithms: [ssgd, {fedavg: {local_steps: 5}}]
 seeds: [3, 4]
-horizon: {time: 12 s, evaluate_every: 1 s, target: 60 %}
+horizon: {time: 12 s, evaluate_every: 1 s, target: 60%}
 """
 
 
@@ -57,7 +57,7 @@ def read_table(folder: Path, directory: str, label: str, table: str) -> pd.DataF
 
 
 def test_runs_first_seed_on_both_engines(calibration: Calibration, folder: Path) -> None:
-    assert (calibration.experiment, calibration.seed, calibration.goal) == ("x-sim", 3, "60 %")
+    assert (calibration.experiment, calibration.seed, calibration.goal) == ("x-sim", 3, "60%")
     for directory in ("x", "x-sim"):
         runs = {
             path.parent.relative_to(folder / "results" / directory)
@@ -95,7 +95,7 @@ def test_reports_errors(process: CompletedProcess[str], calibration: Calibration
     output = " ".join(process.stdout.split())
     target = calibration.worst("target")
     assert target is not None and target.error is not None
-    expected = f"Compared with emulation (seed 3): time to 60 % off by up to {target.error:+.1%}, worker times off by"
+    expected = f"Compared with emulation (seed 3): time to 60% off by up to {target.error:+.1%}, worker times off by"
     assert expected in output
     for row in calibration.rows:
         assert f"{row.sim:.2f} s" in output and f"{row.virtual:.2f} s" in output

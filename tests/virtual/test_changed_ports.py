@@ -14,7 +14,7 @@ from testbed.network.model import Channel, Network, Site, Tcp
 from testbed.network.planner import plan_network
 from testbed.spec.serialisation import to_plain
 from tests.support.guest import SCRIPTS, boot
-from tests.virtual.networks import make_symmetric_link
+from tests.support.small_networks import make_symmetric_link
 
 FRAME = 1514
 GSO_SIZE = 10 * FRAME

@@ -12,9 +12,9 @@ from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Tcp
 from testbed.record.run_dir import RunFolder
 from testbed.spec.run import RunSpec
+from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
 from tests.virtual.scenarios.ping_pong import NUM_PINGS
-from tests.virtual.small import make_scenario_run, run_virtual, star
 
 QUEUE = 400_000
 NORMAL = Channel(8e6, 0.010, QUEUE)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.workdirs import WorkDir
+from testbed.engines.host.workdirs import WorkDir
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.orphans import Command, nothing_left
 
@@ -17,7 +17,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1, 2]
-horizon: {time: 10 h, evaluate_every: 1 min, target: 99 %}
+horizon: {time: 10 h, evaluate_every: 1 min, target: 99%}
 """
 
 

@@ -19,7 +19,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1, 2]
-horizon: {time: 8 s, evaluate_every: 1 s, target: 10 %}
+horizon: {time: 8 s, evaluate_every: 1 s, target: 10%}
 """
 
 

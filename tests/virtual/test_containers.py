@@ -14,7 +14,7 @@ from testbed.record.tables import read_rows
 from testbed.spec.run import Container
 from tests.support.cli import command
 from tests.support.image_archive import folders, layer, libraries, programs, write_archive
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
@@ -107,7 +107,7 @@ def test_reports_missing_library(folder: Path, kernel: Path) -> None:
 def test_rejects_image_without_python(folder: Path) -> None:
     experiment = {
         "workload": "{data: digits, model: softmax, batch: 32, lr: 0.1}", "compute": "{step: 20 ms}",
-        "algorithms": "[fedavg]", "horizon": "{time: 4 s, evaluate_every: 1 s, target: 50 %}",
+        "algorithms": "[fedavg]", "horizon": "{time: 4 s, evaluate_every: 1 s, target: 50%}",
     }  # fmt: skip
     (folder / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))
     result = command(folder, "run", "net.yaml")

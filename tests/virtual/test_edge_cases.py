@@ -17,10 +17,10 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.run import Compute, Failure, RunSpec
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
+from tests.support.small_runs import LOSSLESS_STAR, make_scenario_run, make_small_run, star
 from tests.virtual.scenarios.exchanges import CASES
 from tests.virtual.scenarios.link_outage import OUTAGE_END, OUTAGE_START
 from tests.virtual.scenarios.messaging import CASES as MESSAGE_CASES
-from tests.virtual.small import LOSSLESS_STAR, make_scenario_run, make_small_run, star
 
 
 def build_runs() -> dict[str, RunSpec]:

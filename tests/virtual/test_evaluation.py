@@ -7,7 +7,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 
 @pytest.fixture(params=["sim", "virtual"])

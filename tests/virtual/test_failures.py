@@ -18,7 +18,7 @@ import pytest
 from testbed.engines.emulated import run_process, supervisor
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.emulated.status import report_status
-from testbed.engines.emulated.workdirs import find_temp_root
+from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
 from testbed.record.progress import Progress
@@ -26,14 +26,14 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, command_line, processes_of, wait_until
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
-horizon: {time: 10 h, evaluate_every: 1 min, target: 99 %}
+horizon: {time: 10 h, evaluate_every: 1 min, target: 99%}
 """
 REPORT_BOOT = f"from {report_status.__module__} import {report_status.__name__} as report\nreport('booted')\n"
 LONG = Horizon(time=100_000, evaluate_every=1000, target=0.8)

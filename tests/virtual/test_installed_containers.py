@@ -8,7 +8,7 @@ import pytest
 from testbed.engines.virtual.installed_containers import select_mounts
 from testbed.spec.run import Container
 from tests.support.cli import command
-from tests.virtual.small import make_scenario_run, make_small_run, run_virtual
+from tests.support.small_runs import make_scenario_run, make_small_run, run_virtual
 
 INSTALLED = Container("")
 
@@ -54,7 +54,7 @@ def test_falls_back_to_processes_with_a_warning(kernel, tmp_path):
     (study / "e.yaml").write_text(
         "network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 10 ms}}\n"
         "workload: {data: digits, model: softmax, batch: 32, lr: 0.1}\ncompute: {step: 20 ms}\n"
-        "algorithms: [./idea.py]\nhorizon: {time: 2 s, evaluate_every: 1 s, target: 50 %}\n"
+        "algorithms: [./idea.py]\nhorizon: {time: 2 s, evaluate_every: 1 s, target: 50%}\n"
         "workers: {container: installed}\n"
     )
     result = command(study, "run", "e.yaml")

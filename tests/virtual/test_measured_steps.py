@@ -8,7 +8,7 @@ import pandas as pd
 
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 
 def test_measured_step_time_is_charged(kernel: Path, tmp_path: Path) -> None:

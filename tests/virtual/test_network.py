@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from testbed.network.model import Network
+from tests.support import small_networks
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
-from tests.virtual import networks
 
 RTT_TOLERANCE = 1e-4
 """Absolute RTT tolerance in seconds."""
@@ -20,7 +20,9 @@ GOODPUT_TOLERANCE = 0.01
 """Relative goodput tolerance around 1448/1514 of the bottleneck bandwidth."""
 
 
-@pytest.mark.parametrize("make", [networks.make_star, networks.make_chain, networks.make_shallow_buffer_star])
+@pytest.mark.parametrize(
+    "make", [small_networks.make_star, small_networks.make_chain, small_networks.make_shallow_buffer_star]
+)
 def test_rtt_and_goodput_match_specification(run_in_guest: RunInGuest, tmp_path: Path, make: Any) -> None:
     network: Network = make()
     result = run_in_guest(SCRIPTS / "measure_network.py", write_plan(tmp_path, network))
@@ -39,8 +41,12 @@ def test_rtt_and_goodput_match_specification(run_in_guest: RunInGuest, tmp_path:
 
 
 def test_loss_and_jitter_distributions(run_in_guest: RunInGuest, tmp_path: Path) -> None:
-    result = run_in_guest(SCRIPTS / "measure_loss_and_jitter.py", write_plan(tmp_path, networks.make_lossy_chain()))
-    repeat = run_in_guest(SCRIPTS / "measure_loss_and_jitter.py", write_plan(tmp_path, networks.make_lossy_chain()))
+    result = run_in_guest(
+        SCRIPTS / "measure_loss_and_jitter.py", write_plan(tmp_path, small_networks.make_lossy_chain())
+    )
+    repeat = run_in_guest(
+        SCRIPTS / "measure_loss_and_jitter.py", write_plan(tmp_path, small_networks.make_lossy_chain())
+    )
     assert repeat == result, "results differ for the same seed"
     # Four standard errors of 4,000 draws.
     assert result["arrived"] == pytest.approx(0.9, abs=4 * (0.09 / 4000) ** 0.5)
@@ -56,7 +62,9 @@ def test_loss_and_jitter_distributions(run_in_guest: RunInGuest, tmp_path: Path)
 def observed(run_in_guest: RunInGuest, tmp_path: Path) -> dict[str, Any]:
     if shutil.which("ping") is None:
         pytest.skip("no ping")
-    result: dict[str, Any] = run_in_guest(SCRIPTS / "exercise_mininet.py", write_plan(tmp_path, networks.make_chain()))
+    result: dict[str, Any] = run_in_guest(
+        SCRIPTS / "exercise_mininet.py", write_plan(tmp_path, small_networks.make_chain())
+    )
     return result
 
 
@@ -112,7 +120,7 @@ def test_guest_modules_avoid_heavy_imports() -> None:
 
 def test_queueing_delay_by_discipline(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     """A bulk transfer fills a FIFO, stays below RED's upper threshold, and adds at most 5 ms under CoDel."""
-    result = run_in_guest(SCRIPTS / "measure_queueing.py", write_plan(tmp_path, networks.make_qdisc_star()))
+    result = run_in_guest(SCRIPTS / "measure_queueing.py", write_plan(tmp_path, small_networks.make_qdisc_star()))
     full = 1e3 * 8 * 100_000 / 5e6
     fifo, codel, red = result["means"].values()
     assert 40 + 0.5 * full < fifo <= 40 + 1.05 * full
@@ -123,7 +131,11 @@ def test_queueing_delay_by_discipline(run_in_guest: RunInGuest, tmp_path: Path) 
 def test_single_flow_saturates_long_fat_network(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     """1 Gbit/s at a 200 ms RTT needs 25 MB in flight, which takes a few seconds to reach."""
     result = run_in_guest(
-        SCRIPTS / "measure_ramp_up.py", write_plan(tmp_path, networks.make_long_fat_network()), "14", "cubic", "bbr"
+        SCRIPTS / "measure_ramp_up.py",
+        write_plan(tmp_path, small_networks.make_long_fat_network()),
+        "14",
+        "cubic",
+        "bbr",
     )
     full = 1000 * 1448 / 1514
     assert result["cubic"][8:] == pytest.approx([full] * 6, rel=0.02)

@@ -12,7 +12,7 @@ from testbed.network.model import Tcp
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Failure, RunSpec
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 SCENARIOS = Path(__file__).parent / "scenarios"
 

@@ -13,7 +13,7 @@ from testbed.network.scaling import scale_network
 from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload
-from tests.virtual.small import make_small_run, run_virtual, star
+from tests.support.small_runs import make_small_run, run_virtual, star
 
 PAYLOAD = 20_000_000
 RATE, DELAY = 40e6, 0.010

@@ -14,7 +14,7 @@ network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
 programs:
   early: python3 report.py 2
   late: {run: python3 report.py 5, on: [w1, w2]}
-horizon: {time: 20 s, target: 80 %}
+horizon: {time: 20 s, target: 80%}
 """
 REPORT = """
 import json, os, socket, sys, time
@@ -44,7 +44,7 @@ def test_reported_metrics_are_recorded_and_compared(folder: Path) -> None:
     result = command(folder, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     # The third report is 90%, after 3 x 2 s and 3 x 5 s.
-    assert "early reaches 80 % first: 6.0 s, 2.50x faster than late" in result.stdout.replace("\n", " ")
+    assert "early reaches 80% first: 6.0 s, 2.50x faster than late" in result.stdout.replace("\n", " ")
     results = load(folder / "results" / "x")
     early = results.of_run("early", 1)
     assert early.metrics["time"].tolist() == [pytest.approx(time, abs=0.02) for time in (2, 4, 6)]

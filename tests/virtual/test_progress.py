@@ -9,7 +9,7 @@ import pytest
 
 from testbed.spec.run import Failure
 from tests.support.run_checks import assert_progress_matches
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 
 def test_progress_matches_records(kernel: Path, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ import pytest
 from testbed.engines.virtual.real_time import run_live
 from testbed.record.run_dir import RunFolder
 from testbed.runner.loading import read_single
-from tests.virtual.small import run_virtual
+from tests.support.small_runs import run_virtual
 
 MARGIN = 0.05
 """Relative tolerance of the real-time round duration."""
@@ -27,7 +27,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1, payload: 60 kB}
 compute: {step: 200 ms}
 algorithms: [ssgd]
 seeds: [1]
-horizon: {time: 10 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 10 s, evaluate_every: 1 s, target: 80%}
 fidelity: {flows: 1}
 """
 

@@ -18,7 +18,7 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
 from tests.support.guest import assert_equal_records
-from tests.virtual.small import LOSSY_STAR, make_small_run, run_virtual
+from tests.support.small_runs import LOSSY_STAR, make_small_run, run_virtual
 
 
 def _burn(stop: multiprocessing.synchronize.Event) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.support.run_checks import ROUNDS, SAMPLES, assert_round_limit, assert_sample_limit
-from tests.virtual.small import run_virtual
+from tests.support.small_runs import run_virtual
 
 
 def test_stops_at_round_or_sample_limit(kernel: Path, tmp_path: Path) -> None:

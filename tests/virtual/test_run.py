@@ -18,7 +18,7 @@ from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 BYTES = 4 * count_parameters("mlp", "digits")
 

@@ -13,15 +13,15 @@ from testbed.emulation.sdn.port_stats import OPENFLOW_SUFFIX
 from testbed.network.dynamics import Event
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
+from tests.support import small_networks
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
-from tests.virtual import networks
-from tests.virtual.small import make_small_run, run_virtual
+from tests.support.small_runs import make_small_run, run_virtual
 
 pytestmark = pytest.mark.skipif(check_sdn_dependencies() is not None, reason=str(check_sdn_dependencies()))
 
 
 def test_looped_topology_matches_specification(run_in_guest: RunInGuest, tmp_path: Path) -> None:
-    result = run_in_guest(SCRIPTS / "measure_network.py", write_plan(tmp_path, networks.make_triangle()))
+    result = run_in_guest(SCRIPTS / "measure_network.py", write_plan(tmp_path, small_networks.make_triangle()))
     assert len(result["trips"]) == 4 * 3
     for trip in result["trips"]:
         assert trip["measured"] == pytest.approx(trip["expected"], abs=1e-4)
@@ -33,7 +33,7 @@ def test_looped_topology_matches_specification(run_in_guest: RunInGuest, tmp_pat
 
 
 def test_transfer_fails_over(run_in_guest: RunInGuest, tmp_path: Path) -> None:
-    result = run_in_guest(SCRIPTS / "fail_link.py", write_plan(tmp_path, networks.make_triangle()), "r_a", "r_b")
+    result = run_in_guest(SCRIPTS / "fail_link.py", write_plan(tmp_path, small_networks.make_triangle()), "r_a", "r_b")
     trips = [result["before"], result["cut"], result["healed"]]
     assert trips == pytest.approx([0.060, 0.100, 0.060], abs=1e-4)
     # The primary path carries at most 40 Mbit/s for 2 s, and the backup path the rest of the 40 MB.
@@ -45,7 +45,7 @@ def test_transfer_fails_over(run_in_guest: RunInGuest, tmp_path: Path) -> None:
 @pytest.fixture(scope="module")
 def repeated_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> list[RunFolder]:
     """Two identical runs in which the first link is down from 2 s to 4 s."""
-    network = replace(networks.make_triangle(), workers=("h1", "h3", "h4"), server="h2")
+    network = replace(small_networks.make_triangle(), workers=("h1", "h3", "h4"), server="h2")
     link = network.links[0]
     cut = Event("moment", ((link.a, link.b),), {"at": 2.0, "lasts": 2.0, "loss": 1.0})
     run = make_small_run("ssgd", network=network, events=(cut,))

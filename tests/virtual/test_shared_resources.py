@@ -19,7 +19,7 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, OwnProgram, RunSpec, Workload
 from tests.support.guest import SCRIPTS, RunInGuest
-from tests.virtual.small import make_small_run, run_virtual, star
+from tests.support.small_runs import make_small_run, run_virtual, star
 
 WIRE_BITS = 8 * 1514 / 1448
 """Bits on the wire per byte of payload."""
@@ -33,7 +33,7 @@ def read_run(folder: Path, network: str, algorithm: str) -> RunSpec:
     (folder / "x.yaml").write_text(
         f"network: {network}\nalgorithms: [{algorithm}]\ncompute: {{step: 1 ms}}\nfidelity: {{flows: 0}}\n"
         "workload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18}\n"
-        "horizon: {rounds: 1, time: 60 s, evaluate_every: 60 s, target: 99 %}\n"
+        "horizon: {rounds: 1, time: 60 s, evaluate_every: 60 s, target: 99%}\n"
     )
     return read_experiment(folder / "x.yaml").runs[0]
 

@@ -27,11 +27,11 @@ places: {paris: [48.9, 2.4]}
 sites:
   paris:
     hosts: [s1, w1]
-    lan: {rate: 1 Gbit/s, delay: 1 ms, loss: 0.01 %, jitter: 100 us, queue: 1 MB, discipline: fifo}
+    lan: {rate: 1 Gbit/s, delay: 1 ms, loss: 0.01%, jitter: 100 us, queue: 1 MB, discipline: fifo}
   tokyo: {hosts: [w2]}
   oslo: {hosts: [w3, w4]}
 links:
-  - {between: [paris, tokyo], rate: 20 Mbit/s, rtt: 40 ms, loss: 0.1 %, jitter: 1 ms, queue: 200 kB, discipline: red}
+  - {between: [paris, tokyo], rate: 20 Mbit/s, rtt: 40 ms, loss: 0.1%, jitter: 1 ms, queue: 200 kB, discipline: red}
   - {between: [paris, oslo], rate: 10 Mbit/s, delay: 10 ms, discipline: fq_codel}
   - {between: [oslo, tokyo], forward: {rate: 8 Mbit/s, delay: 30 ms}, backward: {rate: 5 Mbit/s, delay: 40 ms}}
 server: s1
@@ -42,11 +42,11 @@ forwarding: routed
 tcp: {congestion: reno, slow_start_after_idle: false, buffer: 2 MB, streams: 2}
 events:
   - {at: 500 ms, between: [paris, tokyo], slow: 4, lasts: 500 ms}
-  - {at: 1 s, between: [paris, oslo], rate: 5 Mbit/s, delay: 20 ms, loss: 1 %}
+  - {at: 1 s, between: [paris, oslo], rate: 5 Mbit/s, delay: 20 ms, loss: 1%}
   - {at: 1200 ms, site: tokyo, cut: true, lasts: 100 ms}
   - {at: 1400 ms, between: [oslo, tokyo], flap: 100 ms, lasts: 300 ms}
   - {every: 1 s, slow: [2, 4], after: 300 ms}
-  - {bursts: 1 s, last: 50 ms, loss: 20 %, between: [paris, tokyo]}
+  - {bursts: 1 s, last: 50 ms, loss: 20%, between: [paris, tokyo]}
   - {day: 3 s, slow: 2, site: oslo}
   - {trace: ./rates.csv, between: [oslo, tokyo]}
 traffic:
@@ -64,7 +64,7 @@ forwarding: sdn
 RING = """
 preset: ring
 workers: 3
-link: {rate: 20 Mbit/s, delay: 5 ms, loss: 0.1 %}
+link: {rate: 20 Mbit/s, delay: 5 ms, loss: 0.1%}
 lan: {delay: 1 ms}
 """
 MATRIX = """
@@ -100,7 +100,7 @@ EXPERIMENT = f"""
 workload: {{data: digits, model: softmax, batch: 16, lr: 0.05}}
 compute: {{step: 40 ms}}
 algorithms: [ssgd]
-horizon: {{time: 3 s, evaluate_every: 500 ms, target: 50 %}}
+horizon: {{time: 3 s, evaluate_every: 500 ms, target: 50%}}
 matrix:
   network: {{{", ".join(f"{name}: ./{name}.yaml" for name in NETWORKS)}}}
 """

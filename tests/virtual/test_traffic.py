@@ -11,8 +11,8 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Channel
 from testbed.network.traffic import Traffic
 from testbed.record.run_dir import RunFolder
+from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
-from tests.virtual.small import make_scenario_run, run_virtual, star
 
 CHANNEL = Channel(8e6, 0.010)
 

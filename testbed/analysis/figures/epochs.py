@@ -11,7 +11,7 @@ from matplotlib.axes import Axes
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.styles import BLACK, get_styles
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.epochs import get_epoch_sizes
 from testbed.analysis.measures.milestones import milestones

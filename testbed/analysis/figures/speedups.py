@@ -15,7 +15,7 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.styles import BLACK, get_styles
-from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME
+from testbed.analysis.measures.confidence_intervals import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.speedup import Speedup, compare_times
 from testbed.analysis.measures.summary import get_time_limits
 from testbed.analysis.text.headline import format_short_speedup

@@ -21,7 +21,7 @@ from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import GREY, Style, assign_styles
 from testbed.analysis.figures.winners import draw_winners, get_grid_height
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.sweep import SweepSummary, get_axis_column
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.results import Results

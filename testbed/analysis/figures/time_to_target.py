@@ -12,7 +12,7 @@ from matplotlib.ticker import LogLocator
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, get_styles
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.summary import AlgorithmSummary, summarise
 from testbed.analysis.text.headline import format_headline, format_seconds
 from testbed.record.results import Results

@@ -22,7 +22,7 @@ from testbed.analysis.measures.activity import (
     extract_window,
     find_default_window,
 )
-from testbed.analysis.measures.intervals import Intervals, compute_bin_coverage
+from testbed.analysis.measures.time_intervals import Intervals, compute_bin_coverage
 from testbed.record.results import Results
 
 MAX_MESSAGES = 1500

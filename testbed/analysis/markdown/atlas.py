@@ -7,7 +7,7 @@ from math import isfinite
 from textwrap import fill
 
 from testbed.analysis.markdown.gallery import WIDTH
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import SweepSummary, find_leaders, group_by_leader
 from testbed.analysis.text.caption import describe_compute, describe_network

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.intervals import Intervals, merge_intervals
+from testbed.analysis.measures.time_intervals import Intervals, merge_intervals
 from testbed.record.results import Results
 
 WINDOW_ROUNDS = 3

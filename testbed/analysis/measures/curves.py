@@ -14,7 +14,7 @@ from collections.abc import Sequence
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.intervals import FloatArray
+from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import CONSENSUS, WORKERS

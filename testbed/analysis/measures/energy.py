@@ -14,8 +14,8 @@ import numpy.typing as npt
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY, count_bytes_sent
-from testbed.analysis.measures.intervals import FloatArray, compute_coverage, merge_intervals
 from testbed.analysis.measures.network_bytes import get_hosts, select_inter_host
+from testbed.analysis.measures.time_intervals import FloatArray, compute_coverage, merge_intervals
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 

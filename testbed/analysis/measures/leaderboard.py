@@ -11,7 +11,7 @@ from typing import TypeAlias
 import pandas as pd
 
 from testbed.analysis.exports import unescape_formula
-from testbed.analysis.measures.bootstrap import compute_ratio_interval
+from testbed.analysis.measures.confidence_intervals import compute_ratio_interval
 from testbed.analysis.measures.summary import Estimate
 from testbed.analysis.measures.sweep import AxisValues, SweepSummary, get_axis_column
 

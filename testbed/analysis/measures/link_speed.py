@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.bootstrap import compute_interval
+from testbed.analysis.measures.confidence_intervals import compute_interval
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY
-from testbed.analysis.measures.intervals import union_length
+from testbed.analysis.measures.time_intervals import union_length
 
 PHASES = ("compute", "transfer", "wait")
 EndTimes = Mapping[tuple[str, int], float]

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY
-from testbed.analysis.measures.intervals import union_length
 from testbed.analysis.measures.phases import NO_END_TIMES, EndTimes
+from testbed.analysis.measures.time_intervals import union_length
 
 MAX_LISTED = 3
 """Maximum number of workers listed when there is no dominant straggler."""

@@ -14,7 +14,13 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.measures.bootstrap import compute_interval, compute_ratio_interval, mean, median, sample_median
+from testbed.analysis.measures.confidence_intervals import (
+    compute_interval,
+    compute_ratio_interval,
+    mean,
+    median,
+    sample_median,
+)
 from testbed.analysis.measures.curves import RUN_KEY, compute_target_scores, reject_harder_targets
 from testbed.analysis.measures.energy import compute_energy
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
@@ -181,12 +187,12 @@ class Summary:
 
     @property
     def goal(self) -> str:
-        """The formatted target, such as "80 %" or "loss 0.5"."""
+        """The formatted target, such as "80%" or "loss 0.5"."""
         return self.metric.format_target(self.target)
 
     @property
     def short_goal(self) -> str:
-        """The formatted target without the metric name, such as "80 %" or "0.5"."""
+        """The formatted target without the metric name, such as "80%" or "0.5"."""
         return self.metric.format_value(self.target)
 
 

@@ -9,7 +9,7 @@ import pandas as pd
 import plotly.graph_objects as go
 
 from testbed.analysis.exports import comparison_frame
-from testbed.analysis.measures.bootstrap import RATIO_INTERVAL_NAME
+from testbed.analysis.measures.confidence_intervals import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.phases import PHASES
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.plotly_helpers import Chart, build_figure, escape, get_line_styles
@@ -80,7 +80,7 @@ def plot_time_breakdown(fractions: pd.DataFrame, results: Results, summary: Summ
                     x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
                     orientation="h", marker={"color": get_line_styles(results)[label][0], "opacity": PHASE_OPACITY[phase]},
                     customdata=names, legendgroup=label, name=titles[label],
-                    hovertemplate=f"%{{customdata}}: {phase} %{{x:.1%}}",
+                    hovertemplate=f"%{{customdata}}: {phase}%{{x:.1%}}",
                 )
             )  # fmt: skip
     axis = {"tickvals": list(range(len(order))), "ticktext": [f"{titles[label]} " for label in order]}

@@ -22,7 +22,7 @@ from plotly.offline import get_plotlyjs
 from testbed.analysis.exports import format_comparison, format_interval
 from testbed.analysis.figures.run_selection import select_run
 from testbed.analysis.figures.traffic import compute_utilisation
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.phases import PHASES
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs
 from testbed.analysis.measures.sim_caveats import format_sim_caveat

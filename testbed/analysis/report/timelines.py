@@ -15,8 +15,8 @@ from matplotlib.ticker import MaxNLocator
 from testbed.analysis.figures.paper_layout import shorten_node_names
 from testbed.analysis.figures.run_selection import get_run_spec
 from testbed.analysis.measures.activity import extract_window, find_default_window
-from testbed.analysis.measures.intervals import FloatArray, Intervals, compute_bin_coverage
 from testbed.analysis.measures.stragglers import find_blocking_messages
+from testbed.analysis.measures.time_intervals import FloatArray, Intervals, compute_bin_coverage
 from testbed.record.results import Results
 
 Window = tuple[float, float]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from testbed.analysis.measures.bootstrap import describe_interval
+from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.link_speed import UTILISATION_LEVELS, BandwidthCurve
 from testbed.analysis.text.caption import choose_rate_unit
 from testbed.analysis.text.formatting import format_markdown_table

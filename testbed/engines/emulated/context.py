@@ -19,7 +19,7 @@ from testbed.node.placement import NodePlacement, place_nodes
 from testbed.node.tcp_transport import BASE_PORT
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
-from testbed.workload.partition.iid import make_node_rng
+from testbed.workload.partition.iid_sampling import make_node_rng
 
 
 class ComputeProvider(ABC):

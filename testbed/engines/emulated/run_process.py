@@ -16,8 +16,8 @@ from typing import Any
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.status import STATUS_PREFIX
-from testbed.engines.emulated.workdirs import WorkDir
 from testbed.engines.host.pidfd import pidfd_open
+from testbed.engines.host.workdirs import WorkDir
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_network
 from testbed.spec.run import RunSpec

@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 import numpy as np
 
 from testbed.compute.client import RunObserver
-from testbed.emulation.background import BackgroundTraffic
+from testbed.emulation.cross_traffic import BackgroundTraffic
 from testbed.emulation.fidelity import measure
 from testbed.emulation.probe import format_mismatches
 from testbed.emulation.shaping import shape

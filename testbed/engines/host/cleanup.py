@@ -17,7 +17,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from testbed.engines.emulated.workdirs import (
+from testbed.engines.host.checks import add_sudo
+from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
+from testbed.engines.host.workdirs import (
     LOCK_FILE,
     WORKDIR_PREFIX,
     find_mounts,
@@ -25,8 +27,6 @@ from testbed.engines.emulated.workdirs import (
     is_locked,
     remove_workdir,
 )
-from testbed.engines.host.checks import add_sudo
-from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
 from testbed.images.cache import find_partial_images
 
 SESSION_MODULES = (

@@ -10,9 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.workdirs import is_locked
 from testbed.engines.host.cleanup import Orphan
 from testbed.engines.host.resources import is_container
+from testbed.engines.host.workdirs import is_locked
 from testbed.engines.live.docker_checks import TIMEOUT, check_docker
 
 SOCKET = Path("/var/run/docker.sock")

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from testbed.engines.emulated.workdirs import validate_guest_paths
 from testbed.engines.host.resources import count_cpus
+from testbed.engines.host.workdirs import validate_guest_paths
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.live.engine import lock_host
 from testbed.engines.programs.prepare import prepare_programs

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.workdirs import validate_guest_paths
+from testbed.engines.host.workdirs import validate_guest_paths
 from testbed.engines.programs.launch_env import Program
 from testbed.engines.programs.live_session import ProgramSession
 from testbed.engines.scheduler import POLL_INTERVAL

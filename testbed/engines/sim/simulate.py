@@ -14,7 +14,7 @@ from typing import Any
 from testbed.api import Algorithm
 from testbed.compute.inline import SampleCounter
 from testbed.compute.snapshot import Snapshot
-from testbed.engines.sim.background import BackgroundSender
+from testbed.engines.sim.cross_traffic import BackgroundSender
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.engines.sim.loop import SimLoop
 from testbed.engines.sim.monitor import MonitoredBackend, MonitoredFlowScheduler

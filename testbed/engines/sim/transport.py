@@ -20,8 +20,8 @@ from testbed.engines.sim.flow_scheduler import FlowScheduler
 from testbed.engines.sim.tcp.connection import Connection
 from testbed.engines.sim.tcp.losses import LossModel
 from testbed.engines.sim.tcp.sender import MessageSender
-from testbed.node.frames import Frame, FrameHeader
 from testbed.node.striping import split_frame
+from testbed.node.wire_format import Frame, FrameHeader
 from testbed.spec.run import RunSpec
 
 OnMessage = Callable[[str, FrameHeader, Vector], None]

@@ -6,8 +6,8 @@ import shutil
 from collections.abc import Sequence
 
 from testbed.compute.shared_memory import SlotLayout
-from testbed.engines.emulated.workdirs import find_temp_root
 from testbed.engines.host.resources import count_cpus, get_free_memory
+from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.virtual.guest import compute_node_memory
 from testbed.engines.virtual.sizing import MAX_MODEL_COPIES, estimate_memory, get_message_size
 from testbed.errors import UserError

@@ -11,10 +11,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from testbed.engines.emulated.checks import check_mininet, check_sdn
-from testbed.engines.emulated.workdirs import GuestPathError, find_temp_root, validate_guest_paths
 from testbed.engines.host.checks import Check, add_sudo
 from testbed.engines.host.dependencies import check_python
 from testbed.engines.host.resources import is_container
+from testbed.engines.host.workdirs import GuestPathError, find_temp_root, validate_guest_paths
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, read_recipe

@@ -8,8 +8,8 @@ from pathlib import Path
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import DEFAULT_LIMITS, EmulatingEngine, Limits
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.emulated.workdirs import validate_guest_paths
 from testbed.engines.host.resources import count_cpus
+from testbed.engines.host.workdirs import validate_guest_paths
 from testbed.engines.scheduler import ProgressCallback, Work
 from testbed.engines.virtual.capacity import get_max_guests, get_max_jobs, get_memory_budget
 from testbed.engines.virtual.cpu_affinity import CoreLease

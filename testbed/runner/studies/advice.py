@@ -93,7 +93,7 @@ def build_sections(network: str, payload: str, step: str) -> Sections:
             "payload": payload, "scale": f"1/{max(1, round(megabytes))}",
         },
         "compute": {"step": step, "jitter": {"lognormal": 0.1}},
-        "horizon": {"time": "1 h", "evaluate_every": "10 s", "target": "80 %"},
+        "horizon": {"time": "1 h", "evaluate_every": "10 s", "target": "80%"},
     }  # fmt: skip
     source = "network"  # not a real file, so its locations are omitted from errors
     try:

@@ -2,11 +2,11 @@
 
     events:
       - {at: 60 s, between: [paris, tokyo], slow: 20, lasts: 30 s}     1/20 of the bandwidth for 30 s
-      - {at: 90 s, between: [paris, tokyo], delay: 200 ms, loss: 1 %}  permanent, in both directions
+      - {at: 90 s, between: [paris, tokyo], delay: 200 ms, loss: 1%}  permanent, in both directions
       - {at: 2 min, site: tokyo, cut: true, lasts: 20 s}               site outage for 20 s
       - {at: 3 min, between: [paris, tokyo], flap: 5 s, lasts: 1 min}  alternately down and up for 5 s
       - {every: 5 min, slow: [2, 100]}                                 a new random slow link every 5 min
-      - {bursts: 60 s, last: 2 s, loss: 20 %}                          bursty packet loss, independent per link
+      - {bursts: 60 s, last: 2 s, loss: 20%}                          bursty packet loss, independent per link
       - {day: 24 h, slow: 3}                                           diurnal cycle, down to 1/3 after 12 h
       - {trace: ./lte.csv, site: tokyo}                                looped bandwidth trace; 0 is an outage
 
@@ -92,7 +92,7 @@ class TimedEvent(Event):
     rate: Annotated[Rate | None, Field(examples=["5 Mbit/s"])] = None
     delay: Annotated[Duration | None, Field(examples=["200 ms"])] = None
     """One-way delay."""
-    loss: Annotated[Percent | None, Field(examples=["1 %"])] = None
+    loss: Annotated[Percent | None, Field(examples=["1%"])] = None
     cut: Annotated[bool, Field(examples=["true"])] = False
     """Whether to drop all packets."""
     flap: Annotated[Interval | None, Field(examples=["5 s"])] = None
@@ -142,7 +142,7 @@ class LossBursts(Event):
     """Mean interval between bursts."""
     last: Annotated[Interval, Field(examples=["2 s"])]
     """Mean duration of a burst."""
-    loss: Annotated[Percent, Field(gt=0, examples=["20 %"])]
+    loss: Annotated[Percent, Field(gt=0, examples=["20%"])]
     """Packet loss probability during a burst."""
 
     @model_validator(mode="after")

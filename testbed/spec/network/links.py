@@ -45,7 +45,7 @@ class ChannelSection(Section):
     rate: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
     delay: Annotated[Duration | None, Field(examples=["20 ms"])] = None
     """One-way delay."""
-    loss: Annotated[Percent, Field(examples=["0.1 %"])] = 0.0
+    loss: Annotated[Percent, Field(examples=["0.1%"])] = 0.0
     jitter: Annotated[Duration, Field(examples=["1 ms"])] = 0.0
     queue: Annotated[int | float | None, PlainValidator(_parse_queue), Field(examples=["64 kB"])] = None
     discipline: Annotated[Literal["fifo", "red", "fq_codel"], Field(examples=["fifo"])] = "fifo"

@@ -78,7 +78,7 @@ class FidelitySection(Section):
     """Tolerances of the emulated network. A run that exceeds them stops before training."""
 
     round_trip: Annotated[Duration | None, Field(gt=0, examples=["0.1 ms"])] = None
-    goodput: Annotated[Percent | None, Field(gt=0, examples=["1 %"])] = None
+    goodput: Annotated[Percent | None, Field(gt=0, examples=["1%"])] = None
     flows: Annotated[int | None, Field(ge=0, examples=["20"])] = None
     """Maximum number of bulk transfers. If there are more bottleneck ports, a random sample is tested."""
     memory: Annotated[Annotated[Size, AfterValidator(_check_guest_memory)] | None, Field(examples=["8 GB"])] = None
@@ -97,7 +97,7 @@ class TuneSection(Section):
     ]
     seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[101, 102]"])] = (1001,)
     engine: Annotated[Literal["virtual", "sim"], Field(examples=["sim"])] = "sim"
-    validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10 %"])] = 0.1
+    validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10%"])] = 0.1
     """Fraction of the training data held out for validation, following the 45,000/5,000 CIFAR-10 split of He et al.
     (2016). Legacy trials, which used the test set, have 0.
     """

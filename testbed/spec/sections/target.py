@@ -17,8 +17,8 @@ from testbed.spec.parsing.units import PERCENTAGE, Percent, parse_quantity
 class _TargetSection(Section):
     key_kind: ClassVar[str] = "a metric"
 
-    accuracy: Annotated[Percent, Field(gt=0, examples=["80 %"])] = 0.0
-    worst: Annotated[Percent, Field(gt=0, examples=["70 %"])] = 0.0
+    accuracy: Annotated[Percent, Field(gt=0, examples=["80%"])] = 0.0
+    worst: Annotated[Percent, Field(gt=0, examples=["70%"])] = 0.0
     """Lowest per-worker accuracy."""
     loss: Annotated[float, Field(gt=0, examples=["0.5"])] = 0.0
     perplexity: Annotated[float, Field(gt=1, examples=["6"])] = 0.0
@@ -37,7 +37,7 @@ def _parse_target(value: Any) -> tuple[str, float]:
     return metric, target
 
 
-TargetKey: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80 %"])]
+TargetKey: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80%"])]
 
 _METRIC_AND_VALUE = re.compile(r"\{?\s*([A-Za-z_]+)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
 
@@ -62,7 +62,7 @@ def parse_target_option(text: str, metric: str) -> tuple[str, float]:
         target: Any = value
     else:
         is_fraction = METRICS[name].higher_is_better and number.is_finite() and 0 < number < 1
-        target = f"{100 * number:f} %" if is_fraction else value if METRICS[name].higher_is_better else float(number)
+        target = f"{100 * number:f}%" if is_fraction else value if METRICS[name].higher_is_better else float(number)
     try:
         return _parse_target({name: target})
     except ValidationError as error:

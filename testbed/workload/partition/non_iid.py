@@ -16,7 +16,7 @@ import numpy.typing as npt
 
 from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Partition
-from testbed.workload.partition.iid import Indices, split_iid
+from testbed.workload.partition.iid_sampling import Indices, split_iid
 
 Labels: TypeAlias = npt.NDArray[np.uint8]
 

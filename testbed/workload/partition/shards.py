@@ -10,7 +10,7 @@ import numpy.typing as npt
 from testbed.spec.rng import Purpose, make_rng
 from testbed.spec.run import Workload
 from testbed.workload.datasets.base import Dataset, get_class_labels
-from testbed.workload.partition.iid import Indices
+from testbed.workload.partition.iid_sampling import Indices
 from testbed.workload.partition.non_iid import split_samples
 from testbed.workload.validation import select_validation
 

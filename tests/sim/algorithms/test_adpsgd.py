@@ -8,7 +8,7 @@ import pytest
 from algorithms.adpsgd import ADPSGD, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.peers import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
+from tests.support.gossip import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import models, notes, solve
 
 LINK = Channel(20e6, 0.03)

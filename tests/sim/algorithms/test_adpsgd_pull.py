@@ -7,7 +7,7 @@ import numpy as np
 from algorithms.adpsgd_pull import ADPSGDPull
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.peers import ConstantGradient, perturb, with_perturbed_init
+from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import WORKLOAD, models, notes, solve
 
 

@@ -14,7 +14,7 @@ from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice, Workload
 from testbed.workload.objective import Objective
-from testbed.workload.partition.iid import BatchSampler
+from testbed.workload.partition.iid_sampling import BatchSampler
 from tests.support.pytorch_reference import PERIOD, RANK, SETTINGS, STEPS, WARM_UP, WORKERS
 
 BATCH, SEED = 16, 1

@@ -10,7 +10,7 @@ from algorithms.allreduce import Allreduce, Hyper, find_shortest_ring
 from testbed.api import Algorithm, Node, split_evenly
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.payload import count_header_bytes
+from tests.support.expected_traffic import count_header_bytes
 from tests.support.quadratic import models, solve
 
 

@@ -11,7 +11,7 @@ from testbed.api import Node
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice
 from testbed.spec.serialisation import from_plain
-from tests.sim.uneven import SPEEDS, build_random_star
+from tests.support.heterogeneous import SPEEDS, build_random_star
 from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from algorithms.fair_asgd import FairASGD
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, solve
 
 SPEEDS = (1.0, 1.3, 1.7, 2.1, 4.1)

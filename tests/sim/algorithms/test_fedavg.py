@@ -12,7 +12,7 @@ from algorithms.ssgd import SSGD
 from testbed.api import NoHyper
 from testbed.spec.run import Workload
 from testbed.workload.objective import Objective
-from tests.sim.local import run_locally
+from tests.support.server_runs import run_locally
 
 WORKLOAD = Workload("digits", "mlp", batch=16, lr=0.1)
 

@@ -16,7 +16,7 @@ from algorithms.fedprox import Hyper as FedProxHyper
 from algorithms.scaffold import SCAFFOLD
 from algorithms.scaffold import Hyper as ScaffoldHyper
 from testbed.api import Algorithm
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, notes, solve
 
 LR, SPEEDS = 0.2, (1.0, 1.0, 2.0, 5.0)

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from algorithms.groups_in_turn import GroupsInTurn, Hyper
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, notes, solve
 
 SPEEDS = (1.0, 1.3, 1.7, 2.1, 4.1)

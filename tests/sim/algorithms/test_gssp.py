@@ -13,7 +13,7 @@ from algorithms.ssp import SSP
 from algorithms.ssp import Hyper as SSPHyper
 from testbed.network.model import Channel, Network, Site
 from testbed.network.presets import two_racks
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, solve
 
 FAST_LAN = Channel(1e9, 0.0001)

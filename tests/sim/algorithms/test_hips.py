@@ -11,7 +11,7 @@ import pytest
 from algorithms.hips import HiPS, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
 
 LINK = Channel(20e6, 0.010)

@@ -7,7 +7,7 @@ import pytest
 from testbed.api import PeerLost
 from testbed.engines.sim.simulate import DeadlockError
 from testbed.spec.run import Failure
-from tests.sim.uneven import NAMES, VARIANTS, assert_progress, count_steps, run
+from tests.support.heterogeneous import NAMES, VARIANTS, assert_progress, count_steps, run
 
 
 @pytest.mark.parametrize("name", [*NAMES, *VARIANTS])

@@ -26,7 +26,7 @@ from algorithms.netmax import (
 )
 from testbed.network.model import Channel
 from testbed.network.presets import UNSHAPED, mesh, star
-from tests.sim.peers import ConstantGradient, perturb, with_perturbed_init
+from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
 
 LR = 0.1

@@ -12,7 +12,7 @@ from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice, Workload
 from testbed.workload.objective import Objective
-from tests.sim.uneven import NAMES, SETTINGS, VARIANTS
+from tests.support.heterogeneous import NAMES, SETTINGS, VARIANTS
 
 
 def build_objective(**settings: Any) -> Objective:

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from algorithms.powersgd import Hyper, PowerSGD
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import models, solve
 
 

@@ -13,7 +13,7 @@ from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
 from testbed.spec.run import Jitter
-from tests.sim.peers import ConstantGradient, perturb, with_perturbed_init
+from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import models, notes, solve
 
 RACKS = two_racks(6, Channel(1e9, 1e-4), (Channel(50e6, 0.01), Channel(50e6, 0.01)))

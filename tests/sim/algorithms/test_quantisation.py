@@ -14,8 +14,8 @@ from algorithms.diloco import Hyper as DiLoCoHyper
 from algorithms.streaming_diloco import Hyper as StreamingHyper
 from algorithms.streaming_diloco import StreamingDiLoCo
 from testbed.api import Algorithm
-from tests.sim.payload import count_payload_bytes
-from tests.sim.peers import ConstantGradient
+from tests.support.expected_traffic import count_payload_bytes
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import models, solve
 
 AVERAGING = {"outer_lr": 1.0, "outer_momentum": 0.0}

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from algorithms.sgp import SGP, Hyper
-from tests.sim.peers import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
+from tests.support.gossip import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import WORKLOAD, models, solve
 
 

@@ -6,7 +6,7 @@ import numpy as np
 
 from algorithms.slim_dp import Hyper as SlimDPHyper
 from algorithms.slim_dp import SlimDP
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import WORKLOAD, models, solve
 
 LR = WORKLOAD.lr

@@ -8,7 +8,7 @@ import pytest
 from algorithms.diloco import DiLoCo
 from algorithms.diloco import Hyper as DiLoCoHyper
 from algorithms.sparseloco import Hyper, SparseLoCo
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import models, solve
 
 TOLERANCE = {"rtol": 1e-4, "atol": 1e-5}

@@ -13,7 +13,7 @@ from algorithms.ssp import Hyper as SSPHyper
 from testbed.api import Clocks, Gradient, Node, Vector
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.sim.peers import ConstantGradient
+from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import models, notes, solve
 
 SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)

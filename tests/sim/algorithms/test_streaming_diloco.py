@@ -8,7 +8,7 @@ import pytest
 from algorithms.diloco import DiLoCo
 from algorithms.diloco import Hyper as DiLoCoHyper
 from algorithms.streaming_diloco import Hyper, StreamingDiLoCo
-from tests.sim.payload import count_header_bytes
+from tests.support.expected_traffic import count_header_bytes
 from tests.support.quadratic import models, solve
 
 

@@ -19,7 +19,7 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import AlgorithmChoice, Compute, Failure, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from tests.sim.uneven import NAMES, SETTINGS
+from tests.support.heterogeneous import NAMES, SETTINGS
 
 # ResNet-18 for CIFAR-10: each convolution as (output channels, input channels x kernel area), then the linear layer.
 MATRICES = [(64, 27), *[(64, 576)] * 4]
@@ -38,7 +38,7 @@ def build_run(compute: dict[str, Any] | None = None, **workload: Any) -> RunSpec
         "workload": {"data": "digits", "model": "softmax", "batch": 16, "lr": 0.01, **workload},
         "compute": {"step": "20 ms", **(compute or {})},
         "algorithms": ["ssgd"],
-        "horizon": {"time": "1 s", "evaluate_every": "1 s", "target": "80 %"},
+        "horizon": {"time": "1 s", "evaluate_every": "1 s", "target": "80%"},
         "sim": {"slow_start": False},
     }
     return read_document(Document("costs", experiment), Path("costs.yaml")).runs[0]

@@ -19,7 +19,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.record.tables import TABLES
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from tests.virtual.small import make_scenario_run, make_small_run
+from tests.support.small_runs import make_scenario_run, make_small_run
 
 SCRIPT = """
 import sys

@@ -14,7 +14,7 @@ from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from testbed.spec.run import Failure, FlowModel, Workload
-from tests.sim.payload import count_header_bytes
+from tests.support.expected_traffic import count_header_bytes
 
 WorkerFn = Callable[[Node], Awaitable[None]]
 

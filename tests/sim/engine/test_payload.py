@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.sim.algorithms.test_liveness import NAMES, run
-from tests.sim.payload import assert_expected_traffic
+from tests.support.expected_traffic import assert_expected_traffic
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -11,7 +11,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.network.traffic import Traffic
 from testbed.record.run_dir import RunFolder
 from tests.support.run_checks import ROUNDS, SAMPLES, assert_round_limit, assert_sample_limit
-from tests.virtual.small import make_small_run
+from tests.support.small_runs import make_small_run
 
 
 def test_stops_at_round_limit(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [%s]
-horizon: {time: 1000 s, evaluate_every: 100 s, target: 90 %%}
+horizon: {time: 1000 s, evaluate_every: 100 s, target: 90%%}
 """
 FAILS_LATE = """
 from testbed.api import Algorithm, Node, NoHyper

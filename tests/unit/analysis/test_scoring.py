@@ -14,14 +14,14 @@ from testbed.analysis.measures.curves import compute_scores, compute_time_to_tar
 from testbed.record.evaluations import Evaluations
 from testbed.spec.horizon import Horizon
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.virtual.small import make_small_run
+from tests.support.small_runs import make_small_run
 
 EASY = {
     "network": {"preset": "star", "workers": 3, "links": {"rate": "1 Mbit/s", "rtt": "200 ms"}},
     "workload": {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.2},
     "compute": {"step": "50 ms"},
     "algorithms": ["ssgd", "fedavg", {"use": "local", "label": "alone"}],
-    "horizon": {"time": "12 s", "evaluate_every": "0.25 s", "target": "80 %"},
+    "horizon": {"time": "12 s", "evaluate_every": "0.25 s", "target": "80%"},
     "engine": "sim",
 }
 
@@ -66,7 +66,7 @@ def test_fastest_control_is_unranked_and_warns(tmp_path):
     assert summary["faster"]["fedavg"] == summary["time"]["ssgd"] / summary["time"]["fedavg"]
     assert math.isnan(summary["faster"]["alone"])
     assert comparison_frame(results.records).query("algorithm == 'alone'")["factor"].isna().all()
-    assert results.answer.startswith("fedavg reaches 80 % first")
+    assert results.answer.startswith("fedavg reaches 80% first")
     for text in (str(results), (results.folder / "report.html").read_text()):
         assert "this task cannot rank communication methods" in text
         assert "(ranked)" in text

@@ -27,7 +27,7 @@ network: {preset: star, workers: 2, links: {rate: 12 Mbit/s, rtt: 40 ms}}
 workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [{use: fedavg, label: "NAME"}]
-horizon: {time: 4 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 4 s, evaluate_every: 1 s, target: 80%}
 """
 
 

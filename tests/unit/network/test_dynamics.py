@@ -138,7 +138,7 @@ STAR = {"preset": "star", "workers": 2, "links": {"rate": "8 Mbit/s", "delay": "
 def test_parses_events_and_seeds_expansion() -> None:
     events = [
         {"at": "1 min", "between": ["hub", "site2"], "slow": 4, "lasts": "30 s"},
-        {"at": "70 s", "between": ["site1", "hub"], "rate": "1 Mbit/s", "loss": "1 %"},
+        {"at": "70 s", "between": ["site1", "hub"], "rate": "1 Mbit/s", "loss": "1%"},
     ]
     result = changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     lossy = Channel(1e6, 0.005, loss=0.01)
@@ -217,7 +217,7 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
          'events[0]: no link selected; add e.g. "between: [paris, tokyo]" or "site: tokyo".'),
         ([{"at": "1 s", "slow": 3, "site": "hob"}],
          'events[0].site: "hob" is not a site of this network; did you mean "hub"? Choices: hub, site1, site2.'),
-        ([{"bursts": "2 s", "last": "3 s", "loss": "10 %"}],
+        ([{"bursts": "2 s", "last": "3 s", "loss": "10%"}],
          'events[0].last: must be less than the interval between bursts.'),
         ([{"every": "0 s", "slow": 3}], 'events[0].every: must be greater than 0, got "0 s".'),
         ([{"every": "1 ns", "slow": 3}], 'events[0].every: must be at least 0.001, got "1 ns".'),

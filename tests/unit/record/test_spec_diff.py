@@ -61,7 +61,7 @@ def test_ignores_settings_that_do_not_affect_results(run: RunSpec) -> None:
 
 def test_target_matters_with_until_target() -> None:
     old, new = (replace(RUN, horizon=replace(RUN.horizon, until_target=True, target=t)) for t in (0.8, 0.7))
-    assert diff_specs(old, new) == ["horizon.target: 80 % -> 70 %"]
+    assert diff_specs(old, new) == ["horizon.target: 80% -> 70%"]
 
 
 def test_stricter_fidelity_limit_is_a_change() -> None:

@@ -25,7 +25,7 @@ EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
-horizon: {time: 10 s, evaluate_every: 1 s, target: 90 %}
+horizon: {time: 10 s, evaluate_every: 1 s, target: 90%}
 algorithms:
 """
 

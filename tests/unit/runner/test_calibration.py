@@ -42,7 +42,7 @@ def make_target(label: str, sim: float | None, virtual: float | None) -> EventTi
 
 
 def make_calibration(*rows: EventTiming, settings: str = "", flow_model: str = "today") -> Calibration:
-    return Calibration("demo", 1, "80 %", settings, flow_model, rows)
+    return Calibration("demo", 1, "80%", settings, flow_model, rows)
 
 
 def make_spans(**ends: list[float]) -> list[tuple[str, str, float, float]]:
@@ -192,7 +192,7 @@ def test_ignores_failed_probes_and_other_seeds(tmp_path: Path) -> None:
 def test_requires_simulated_run_with_seed(tmp_path: Path) -> None:
     pair = write_example(tmp_path)
     calibration = compare_engines(pair, [], 1)
-    assert (calibration.experiment, calibration.goal, calibration.flow_model) == ("demo", "80 %", "today")
+    assert (calibration.experiment, calibration.goal, calibration.flow_model) == ("demo", "80%", "today")
     assert calibration.settings == hash_settings(run_spec("ssgd", 9))
     with pytest.raises(ValueError, match="no run of demo is done with seed 2"):
         compare_engines(pair, [], 2)
@@ -215,7 +215,7 @@ def test_table_highlights_large_errors() -> None:
     assert "demo: sim vs virtual engine, seed 1" in plain_lines
     expected = [
         "ssgd time to 80 % 42.00 s 40.00 s +5.0%", "w0: 1 step 7.00 s 10.00 s -30.0%",
-        "fedavg time to 80 % never never -", "w1: 0 steps never 7.00 s !",
+        "fedavg time to 80% never never -", "w1: 0 steps never 7.00 s !",
         "into-one w1: 2 messages 5.00 s 5.00 s +0.0%",
     ]  # fmt: skip
     assert [line for line in plain_lines if line in expected] == expected
@@ -232,7 +232,7 @@ def test_caption_reports_calibration_status(tmp_path: Path) -> None:
     assert format_sim_caveat(pair[0]) == "Not calibrated against emulation; run testbed calibrate"
     write_calibration(tmp_path / "demo", compare_engines(pair, [], 1))
     assert format_sim_caveat(load_results(tmp_path, "demo")) == (
-        "Compared with emulation (seed 1): time to 80 % off by up to +5.0%, worker times off by up to -20.0%"
+        "Compared with emulation (seed 1): time to 80% off by up to +5.0%, worker times off by up to -20.0%"
     )
 
 
@@ -242,7 +242,7 @@ def test_caption_reports_events_on_one_engine_only(tmp_path: Path) -> None:
     probe = EventTiming("probe", "into-one", "w0", 1, 3.0, None)
     write_calibration(tmp_path / "demo", make_calibration(make_target("ssgd", None, 40.0), probe, settings=settings))
     assert format_sim_caveat(load_results(tmp_path, "demo")) == (
-        "Compared with emulation (seed 1): time to 80 % of ssgd available only on the virtual engine, "
+        "Compared with emulation (seed 1): time to 80% of ssgd available only on the virtual engine, "
         "bulk probes of into-one available only on the sim engine"
     )
 

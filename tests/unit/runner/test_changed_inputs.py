@@ -27,7 +27,7 @@ network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
 workload: {data: ./mine.py:load, model: softmax, batch: 2, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [ssgd]
-horizon: {time: 2 s, evaluate_every: 1 s, target: 60 %}
+horizon: {time: 2 s, evaluate_every: 1 s, target: 60%}
 engine: sim
 """
 LOADER = """\

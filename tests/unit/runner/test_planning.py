@@ -45,7 +45,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [./mine.py, ssgd]
 seeds: [1]
-horizon: {time: 2 s, evaluate_every: 1 s, target: 60 %}
+horizon: {time: 2 s, evaluate_every: 1 s, target: 60%}
 engine: sim
 """
 
@@ -167,8 +167,8 @@ def test_reruns_stale_runs_on_request(project: Path) -> None:
 
 
 def test_changed_target_needs_no_rerun(project: Path) -> None:
-    edit(project / "x.yaml", "60 %", "50 %")
+    edit(project / "x.yaml", "60%", "50%")
     result = command(project, "run", "x.yaml")
     assert result.returncode == 0 and "all runs of x are already done" in result.stdout
     for output in (result, command(project, "report", "results/x")):
-        assert "x: time to 50 % test accuracy" in output.stdout
+        assert "x: time to 50% test accuracy" in output.stdout

@@ -106,7 +106,7 @@ def test_incomplete_legacy_trials_are_repeated(finished: Path, tmp_path: Path) -
 
 
 def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("}", ", validation: 20 %}"))
+    (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("}", ", validation: 20%}"))
     sweep = read_experiment(tmp_path / "x.yaml", "sim")
     assert {run.workload.validation for run in build_trial_runs(sweep)} == {0.2}
     assert sweep.first.tune is not None and "a held-out 20% of the training data" in describe_validation(
@@ -234,7 +234,7 @@ def test_final_score_tolerance_is_two_percent(finished: Path, tmp_path: Path) ->
     shutil.copytree(finished, tmp_path / "judged")
     folder = tmp_path / "judged"
     last = load_results(folder / "results", "x-sim").metrics.groupby("algorithm")["accuracy"].last()
-    published = {"ssgd": f"{100 * last['ssgd'] * 1.019} %", "fedavg": float(last["fedavg"]) * 0.97}
+    published = {"ssgd": f"{100 * last['ssgd'] * 1.019}%", "fedavg": float(last["fedavg"]) * 0.97}
     (folder / "mine.yaml").write_text(f"""
 claims: [{{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {{fedavg: [1, 2]}}}}]
 endings:
@@ -251,7 +251,7 @@ endings:
     scores_only = command(folder, "claims", "mine.yaml", "--engine", "sim")
     assert scores_only.stdout.splitlines() == result.stdout.splitlines()[1:]  # speedup claims are optional
     for final, message in {
-        "{ssgd: good}": 'endings[0].final.ssgd: expected a score such as 4.62 or an accuracy such as "80%", got "good"',
+        "{ssgd: good}": 'endings[0].final.ssgd: "good" is not a score; write it like 4.62, or "80%" for an accuracy',
         "{sgd: 0.8}": '"sgd" is not an algorithm of x.yaml; did you mean "ssgd"?',
         "{ssgd: 82}": 'mine.yaml: accuracy must be at most 1, got 82; use e.g. "82%"',
     }.items():
@@ -274,10 +274,10 @@ def test_rejects_claim_about_eliminated_algorithm(finished: Path, tmp_path: Path
 
 
 def test_rejects_perplexity_below_one(tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("target: 90 %", "target: {perplexity: 2}"))
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("target: 90%", "target: {perplexity: 2}"))
     (tmp_path / "mine.yaml").write_text("""
 claims: [{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {fedavg: [1, 2]}}]
-endings: [{claim: C, source: B, experiment: x.yaml, final: {ssgd: 80 %}}]
+endings: [{claim: C, source: B, experiment: x.yaml, final: {ssgd: 80%}}]
 """)
     result = command(tmp_path, "claims", "mine.yaml")
     assert result.returncode == 2

@@ -21,7 +21,7 @@ compute: {step: 50 ms}
 algorithms: [fedavg, ssgd, {use: fedavg, label: rare, local_steps: 200}]
 tune: {lr: [0.01, 0.3], seeds: [1001], finalists: 2}
 seeds: [1]
-horizon: {time: 64 s, evaluate_every: 0.1 s, target: 80 %}
+horizon: {time: 64 s, evaluate_every: 0.1 s, target: 80%}
 engine: sim
 """
 
@@ -50,7 +50,7 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
 
 
 def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("80 %", "99.9 %").replace("64 s", "8 s"))
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("80%", "99.9%").replace("64 s", "8 s"))
     result = command(tmp_path, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"

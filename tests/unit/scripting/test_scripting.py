@@ -25,7 +25,7 @@ SECTIONS = {
     "workload": {"data": "digits", "model": "softmax", "batch": 16, "lr": 0.1},
     "compute": {"step": "20 ms"},
     "algorithms": ["ssgd"],
-    "horizon": {"time": "10 s", "evaluate_every": "1 s", "target": "90 %"},
+    "horizon": {"time": "10 s", "evaluate_every": "1 s", "target": "90%"},
 }
 SCRIPT = '''
 import math as pymath

@@ -208,7 +208,7 @@ network: {{preset: star, workers: 2, links: {{rate: 10 Mbit/s, rtt: 40 ms}}}}
 workload: {{data: digits, model: softmax, batch: 16, lr: 0.1}}
 compute: {{step: 20 ms}}
 algorithms: [ssgd]
-horizon: {{time: 2 s, evaluate_every: 1 s, target: 10 %}}
+horizon: {{time: 2 s, evaluate_every: 1 s, target: 10%}}
 engine: {engine}
 workers: {{container: {{image: {image}}}}}
 """)

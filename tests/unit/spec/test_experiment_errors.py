@@ -240,55 +240,55 @@ from tests.support.small_experiment import CATALOGUE, FILE, faults, load
         ),
         ("10 ms}", "10 ms}\n  tcp: {streams: 0}", "5: network.tcp.streams: ", "must be at least 1, got 0."),
         ("10 ms}", "10 ms}\n  tcp: {streams: 65}", "5: network.tcp.streams: ", "must be at most 64, got 65."),
-        ("80 %", "80 %, rounds: 0", "9: horizon.rounds: ", "must be at least 1, got 0."),
-        ("80 %", "80 %, samples: 0", "9: horizon.samples: ", "must be at least 1, got 0."),
-        ("80 %", "80 %, rounds: 2.5", "9: horizon.rounds: ", "expected an integer, got 2.5."),
-        ("80 %", "0.8", "9: horizon.target: ", '0.8 has no unit; did you mean "80%" or "0.8%"?'),
+        ("80%", "80%, rounds: 0", "9: horizon.rounds: ", "must be at least 1, got 0."),
+        ("80%", "80%, samples: 0", "9: horizon.samples: ", "must be at least 1, got 0."),
+        ("80%", "80%, rounds: 2.5", "9: horizon.rounds: ", "expected an integer, got 2.5."),
+        ("80%", "0.8", "9: horizon.target: ", '0.8 has no unit; did you mean "80%" or "0.8%"?'),
         (
-            "80 %}",
-            "80 %}\nengine: vitual",
+            "80%}",
+            "80%}\nengine: vitual",
             "10: engine: ",
             '"vitual" is not a valid value; did you mean "virtual"?',
         ),
-        ("80 %}", "80 %}\nsim: {slow_strat: true}", "10: sim.slow_strat: ", 'did you mean "slow_start"?'),
-        ("80 %}", "80 %}\nsim: {slow_start: 1}", "10: sim.slow_start: ", "expected true or false, got 1."),
-        ("80 %}", "80 %}\nsim:", "10: sim: ", 'missing value; use e.g. "sim: {slow_start: false}".'),
+        ("80%}", "80%}\nsim: {slow_strat: true}", "10: sim.slow_strat: ", 'did you mean "slow_start"?'),
+        ("80%}", "80%}\nsim: {slow_start: 1}", "10: sim.slow_start: ", "expected true or false, got 1."),
+        ("80%}", "80%}\nsim:", "10: sim: ", 'missing value; use e.g. "sim: {slow_start: false}".'),
         (
-            "80 %}",
-            "80 %}\nfailures: {w11: 1 s}",
+            "80%}",
+            "80%}\nfailures: {w11: 1 s}",
             "10: failures.w11: ",
             '"w11" is not a participating host; did you mean "w1"?',
         ),
         (
-            "80 %}",
-            "80 %}\nfailures: {w2: 1}",
+            "80%}",
+            "80%}\nfailures: {w2: 1}",
             "10: failures.w2: ",
             '1 has no unit; expected a duration such as "20 ms".',
         ),
         (
-            "80 %}",
-            "80 %}\nfailures: {w2: 0 s}",
+            "80%}",
+            "80%}\nfailures: {w2: 0 s}",
             "10: failures.w2: ",
             "must be greater than 0 s and less than horizon.time (60 s), got 0 s.",
         ),
         (
-            "80 %}",
-            "80 %}\nfailures: {w2: 1 min}",
+            "80%}",
+            "80%}\nfailures: {w2: 1 min}",
             "10: failures.w2: ",
             "must be greater than 0 s and less than horizon.time (60 s), got 60 s.",
         ),
         (
-            "80 %}",
-            "80 %}\nfailures: [w2]",
+            "80%}",
+            "80%}\nfailures: [w2]",
             "10: failures: ",
             "expected a mapping of hosts to times such as {w3: 30 s}, got a list.",
         ),
         ("10 ms}\n", "10 ms}\n  roles: {moniter: w1}\n", "5: network.roles.moniter: ", 'did you mean "monitor"?'),
         ("10 ms}\n", "10 ms}\n  roles: {gg: w7}\n", "5: network.roles.gg: ", '"w7" is not a host of this network'),
-        ("80 %}", "80 %}\nname: a b", "10: name: ", 'invalid experiment name "a b"'),
-        ("80 %}", "80 %}\nname: 7", "10: name: ", 'expected a string, got 7; quote it: "7".'),
-        ("80 %}", "80 %}\nsede: 7", "10: sede: ", '"sede" is not a known key; did you mean "seeds"?'),
-        ("80 %}", "80 %}\nseeds: 7", "10: seeds: ", "duplicate key, first defined on line 8"),
+        ("80%}", "80%}\nname: a b", "10: name: ", 'invalid experiment name "a b"'),
+        ("80%}", "80%}\nname: 7", "10: name: ", 'expected a string, got 7; quote it: "7".'),
+        ("80%}", "80%}\nsede: 7", "10: sede: ", '"sede" is not a known key; did you mean "seeds"?'),
+        ("80%}", "80%}\nseeds: 7", "10: seeds: ", "duplicate key, first defined on line 8"),
         (
             "compute: {step: 40 ms}\n",
             "",
@@ -319,7 +319,7 @@ def test_parameter_server_algorithm_requires_server(tmp_path: Path) -> None:
 
 
 def test_reports_all_errors_in_line_order(tmp_path: Path) -> None:
-    text = FILE.replace("80 %", "80").replace("10 Mbit/s", "10").replace("[ssgd]", "[sgd, {fedavg: {a: 1, b: 2}}]")
+    text = FILE.replace("80%", "80").replace("10 Mbit/s", "10").replace("[ssgd]", "[sgd, {fedavg: {a: 1, b: 2}}]")
     text = text.replace("lr: 0.1", "lr: -1, lr: 3") + "[1]: 2\n"
     lines = [message.split(" ")[0] for message in faults(tmp_path, text)]
     assert lines[:3] == ["small.yaml:4:", "small.yaml:5:", "small.yaml:5:"]

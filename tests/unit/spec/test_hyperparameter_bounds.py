@@ -20,7 +20,7 @@ EXPERIMENT = """\
 network: {preset: star, workers: 4, links: {rate: 12 Mbit/s, rtt: 40 ms}}
 workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
 compute: {step: 20 ms}
-horizon: {time: 3 s, evaluate_every: 1 s, target: 80 %}
+horizon: {time: 3 s, evaluate_every: 1 s, target: 80%}
 engine: sim
 """
 

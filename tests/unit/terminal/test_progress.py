@@ -27,7 +27,7 @@ def capture_lines(times: list[float], *updates: Progress) -> list[str]:
 
 def test_formats_progress_line() -> None:
     assert format_progress(RUN, 120.0) == (
-        "fedavg seed 1: training, 24.0 s (20%), accuracy 50.0 %, 3.4 MB on links, 6.0 s wall-clock, 4.0x"
+        "fedavg seed 1: training, 24.0 s (20%), accuracy 50.0%, 3.4 MB on links, 6.0 s wall-clock, 4.0x"
     )
     failed = Progress("a", 2, "failed", detail="w3 is lost:\n reset")
     assert format_progress(failed, 120.0) == (
@@ -74,7 +74,7 @@ def test_renders_table_on_terminal() -> None:
     text = stream.getvalue()
     for part in (
         "24.0 s (20%)",
-        "50.0 %",
+        "50.0%",
         "3.4",
         "4.0x",
         "0 of 3 runs done, 1 failed",

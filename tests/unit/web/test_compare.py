@@ -83,7 +83,7 @@ def test_each_differing_link_is_named() -> None:
 def test_programs_have_no_workload(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
         "network: {preset: star, workers: 1, links: {rate: 5 Mbit/s, rtt: 20 ms}}\n"
-        "programs: {mine: sleep 1}\nhorizon: {time: 20 s, target: 80 %}\n"
+        "programs: {mine: sleep 1}\nhorizon: {time: 20 s, target: 80%}\n"
     )
     run = read_experiment(tmp_path / "x.yaml").runs[0]
     assert describe_workload(run) == "custom programs"

@@ -86,7 +86,7 @@ def test_shows_live_progress_then_report(results: Path, base_url: str) -> None:
     folder = start_run(results, Progress("ssgd", 1, "training", time=3.0, score=0.5, scored=2.0, detail="<loss>"))
     page = read(base_url)
     assert "0 of 1 runs ended" in page
-    assert "ssgd seed 1: training, 3.0 s (2%), accuracy 50.0 %" in page
+    assert "ssgd seed 1: training, 3.0 s (2%), accuracy 50.0%" in page
     assert "&lt;loss&gt;" in page
     assert "<loss>" not in page
     assert "report.html" not in page
@@ -109,7 +109,7 @@ def test_marks_killed_run_as_not_responding(results: Path, base_url: str, monkey
 
 def test_headline_matches_report(results: Path, base_url: str) -> None:
     three_against_three(results)
-    assert "fedavg reaches 80 % first: 22.0 s (20.0 to 24.0), 2.50x" in read_loaded(base_url)
+    assert "fedavg reaches 80% first: 22.0 s (20.0 to 24.0), 2.50x" in read_loaded(base_url)
     table = re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", read(f"{base_url}demo/"))))
     assert "fedavg 22.0 s 20.0 to 24.0 - 92.0 % 91.0 to 93.0 3 of 3" in table
     assert "ssgd 55.0 s 50.0 to 66.0 - 81.0 % 81.0 to 81.0 3 of 3" in table
@@ -121,12 +121,12 @@ def test_omits_energy(results: Path, base_url: str) -> None:
     write_power(results / "demo", {"w0": Power(computing=10, waiting=3, sent=5e-6, received=4e-6)})
     assert "the least energy" in format_headline(summarise(load_results(results, "demo")))
     page = read_loaded(base_url)
-    assert "fedavg reaches 80 % first" in page and "energy" not in page
+    assert "fedavg reaches 80% first" in page and "energy" not in page
 
 
 def test_plots_initial_evaluation(results: Path, base_url: str) -> None:
     start_run(results, Progress("fedavg", 1, "training", score=0.1))
-    assert "accuracy 10.0 %" in read(base_url)
+    assert "accuracy 10.0%" in read(base_url)
     assert "fedavg" in read(f"{base_url}demo/")
     assert "</svg>FedAvg</li>" in read(base_url)
 
@@ -149,21 +149,21 @@ def test_corrupt_file_does_not_hide_other_experiments(results: Path, base_url: s
     corrupt = results / "report/ssgd/seed=2" / FILE
     corrupt.write_text(corrupt.read_text().replace('"?"', "5"))
     page = unescape(read_loaded(base_url))
-    assert page.count("ssgd reaches 80 % in 50.0 s") == 2
+    assert page.count("ssgd reaches 80% in 50.0 s") == 2
     assert "power/energy.json is corrupt or incompatible; remove it" in page
 
 
 def test_reloads_results_only_after_change(results: Path, base_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     MadeUp("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(results)
-    assert "ssgd reaches 80 % in 50.0 s" in read_loaded(base_url)
+    assert "ssgd reaches 80% in 50.0 s" in read_loaded(base_url)
     load, loaded = summary.load_results, []
     monkeypatch.setattr(summary, "load_results", lambda *args, **kwargs: loaded.append(args) or load(*args, **kwargs))
     read_loaded(base_url)
     with served(results) as second_url:
-        assert "ssgd reaches 80 % in 50.0 s" in read_loaded(second_url)
+        assert "ssgd reaches 80% in 50.0 s" in read_loaded(second_url)
     assert loaded == []
     MadeUp("ssgd", 2, [(10.0, 0.4), (60.0, 0.81)]).write(results)
-    assert "ssgd reaches 80 % in 55.0 s (50.0 to 60.0)" in read_loaded(base_url)
+    assert "ssgd reaches 80% in 55.0 s (50.0 to 60.0)" in read_loaded(base_url)
     assert len(loaded) == 1
     (results / "demo" / "calibration.json").write_text("{}")
     read_loaded(base_url)
@@ -176,7 +176,7 @@ def test_sweep_has_one_card_and_a_page_of_combinations(results: Path, base_url: 
             MadeUp(label, 1, [(10.0, 0.4), (reached, 0.81)], experiment=f"sweep/rate={rate}").write(results)
     page = read_loaded(base_url)
     assert page.count("<article") == 1
-    assert "fedavg reaches 80 % first in 1 of 2 combinations, ssgd in 1. With one seed, the spread is unknown." in page
+    assert "fedavg reaches 80% first in 1 of 2 combinations, ssgd in 1. With one seed, the spread is unknown." in page
     page = read_loaded(f"{base_url}sweep/")
     assert page.count("<article") == 2
     assert 'href="../sweep/rate%3D5-Mbit-s/"' in page

@@ -46,7 +46,7 @@ def test_labels_curves_target_and_axes(tmp_path: Path) -> None:
     three_against_three(tmp_path)
     left, right = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes
     labels = [text.get_text() for text in left.texts]
-    assert {"FedAvg", "80 %: 22.0 s", "SSGD", "80 %: 55.0 s", "target 80 %"} <= set(labels)
+    assert {"FedAvg", "80%: 22.0 s", "SSGD", "80%: 55.0 s", "target 80%"} <= set(labels)
     assert left.get_xlim() == (0.0, 120.0)
     assert left.get_xlabel() == "virtual time (s)" and right.get_xlabel().endswith("(MB)")
 
@@ -57,7 +57,7 @@ def test_target_label_avoids_curves_and_markers(tmp_path: Path) -> None:
     def locate_label(*curve: tuple[float, float]) -> tuple[float, float]:
         MadeUp("early", 1, list(curve)).write(tmp_path)
         left, *_ = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes
-        (goal,) = (text for text in left.texts if text.get_text() == "target 80 %")
+        (goal,) = (text for text in left.texts if text.get_text() == "target 80%")
         assert isinstance(goal, Annotation)
         return goal.xy[0], goal.get_position()[1]  # x as an axes fraction, y offset in points
 

@@ -73,7 +73,7 @@ def test_plots_score_against_rounds_and_samples(tmp_path: Path) -> None:
     # Versions 1 to 3 have 320 samples each. FedAvg ends at 91%, 92% and 93%.
     three_against_three(tmp_path)
     figure = plot_metric_vs_rounds(load_results(tmp_path, "demo"))
-    assert "Minimum to reach 80 %: 2 rounds (FedAvg), 640 samples (FedAvg)" in get_caption(figure)
+    assert "Minimum to reach 80%: 2 rounds (FedAvg), 640 samples (FedAvg)" in get_caption(figure)
     assert figure is not None
     assert [text.get_text() for text in figure.legends[0].texts][:2] == ["FedAvg", "SSGD"]
     for axes, unit in zip(figure.axes, (1, 320), strict=True):

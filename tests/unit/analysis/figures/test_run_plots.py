@@ -20,7 +20,7 @@ from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import compute_traffic_matrix, compute_utilisation, plot_traffic
 from testbed.analysis.figures.utilisation_map import plot_utilisation_map
 from testbed.analysis.measures.activity import extract_window, find_default_window
-from testbed.analysis.measures.intervals import compute_bin_coverage, merge_intervals
+from testbed.analysis.measures.time_intervals import compute_bin_coverage, merge_intervals
 from testbed.network.model import Channel, Link, Network, Site
 from tests.support.frame_factory import recorded
 from tests.support.result_factory import run_spec, star

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from testbed.analysis.exports import comparison_frame, export, format_comparison
-from testbed.analysis.measures.bootstrap import compute_interval, compute_ratio_interval, mean
+from testbed.analysis.measures.confidence_intervals import compute_interval, compute_ratio_interval, mean
 from testbed.analysis.measures.milestones import milestones
 from testbed.record import load_results
 from tests.support.result_factory import MadeUp, three_against_three
@@ -70,7 +70,7 @@ def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
     assert tidy.loc[("fedavg", "bytes"), "factor"] == 8.0
     heading, _, fedavg, *_, note = (" ".join(line.split()) for line in markdown.read_text().splitlines())
     assert note == "Medians with the range over seeds; speedups with the 95% confidence interval."
-    assert heading.startswith("| algorithm | time to 80 % (s) | speedup over ssgd |")
+    assert heading.startswith("| algorithm | time to 80% (s) | speedup over ssgd |")
     assert fedavg.startswith("| fedavg | 22.0 [20.0, 24.0] | 2.50 [2.24, 3.05] | 1.0")
     assert r"fedavg & 22.0 [20.0, 24.0] & 2.50 [2.24, 3.05] & 1.0 & 2 & 640 \\" in latex.read_text()
 

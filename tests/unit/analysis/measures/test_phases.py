@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.analysis.measures.intervals import union_length
 from testbed.analysis.measures.phases import compute_mean_phases
+from testbed.analysis.measures.time_intervals import union_length
 
 NO_MESSAGES: list[tuple[str, str, float, float]] = []
 

@@ -19,10 +19,10 @@ from tests.support.result_factory import MadeUp, run_spec, three_against_three
     ("text", "default_metric", "expected"),
     [
         ("75%", "accuracy", ("accuracy", 0.75)),
-        ("75 %", "worst", ("worst", 0.75)),
+        ("75%", "worst", ("worst", 0.75)),
         ("0.75", "accuracy", ("accuracy", 0.75)),
         ("0.75", "loss", ("loss", 0.75)),
-        ("75 %", "loss", ("accuracy", 0.75)),
+        ("75%", "loss", ("accuracy", 0.75)),
         ("6", "perplexity", ("perplexity", 6.0)),
         ("loss 0.5", "accuracy", ("loss", 0.5)),
         ("{perplexity: 6}", "accuracy", ("perplexity", 6.0)),
@@ -54,12 +54,12 @@ def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
     before = spec.read_text()
     process = command(tmp_path, "report", "results/demo", "--target", "90%", "--paper")
     assert (process.returncode, process.stderr) == (0, "")
-    assert "fedavg reaches 90 % first: 100.0 s" in " ".join(process.stdout.split())
+    assert "fedavg reaches 90% first: 100.0 s" in " ".join(process.stdout.split())
     folder = tmp_path / "results/demo/target=90"
     files = {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
     assert {"report.html", "time_to_accuracy.pdf", "paper/comparison.csv", "paper/speedups.pdf"} <= files
-    assert "fedavg reaches 90 % first" in (folder / "report.html").read_text()
-    assert "time to 90 % (s)" in (folder / "paper/comparison.md").read_text()
+    assert "fedavg reaches 90% first" in (folder / "report.html").read_text()
+    assert "time to 90% (s)" in (folder / "paper/comparison.md").read_text()
     assert spec.read_text() == before and not (tmp_path / "results/demo/report.html").exists()
 
 
@@ -74,7 +74,7 @@ def test_invalid_target_writes_no_files(tmp_path: Path) -> None:
     three_against_three(tmp_path / "results")
     for target, message in (("75", '75 has no unit; expected a percentage such as "80%".'),
                          ("", '--target is empty; pass a value such as 80%'),
-                         ("worst 70 %", "did not record worst-worker test accuracy")):  # fmt: skip
+                         ("worst 70%", "did not record worst-worker test accuracy")):  # fmt: skip
         process = command(tmp_path, "report", "results/demo", "--target", target)
         assert process.returncode == 2 and message in " ".join(process.stderr.split())
     assert {path.name for path in (tmp_path / "results/demo").iterdir()} == {"fedavg", "ssgd"}
@@ -87,5 +87,5 @@ def test_rejects_harder_target_after_early_stop() -> None:
     results = recorded(early, metrics=metrics)
     assert summarise(retarget(results, "accuracy", 0.7)).algorithms[0].time.value == 10
     for metric, target in (("accuracy", 0.9), ("loss", 0.6)):
-        with pytest.raises(ValueError, match="runs stopped at 80 %"):
+        with pytest.raises(ValueError, match="runs stopped at 80%"):
             retarget(results, metric, target)

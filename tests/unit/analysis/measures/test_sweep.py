@@ -115,9 +115,9 @@ def test_reports_winner_counts() -> None:
         ({"rate": "5"}, make_summary(a=10.0, b=10.9)),  # within the 1 s evaluation interval
     ]
     matrix = SweepSummary("x", tuple(parts))
-    wins = "a reaches 80 % first in 2 of 5 combinations, b in 1; 2 are undecided."
+    wins = "a reaches 80% first in 2 of 5 combinations, b in 1; 2 are undecided."
     assert format_sweep_headline(matrix) == f"{wins} With one seed, the spread is unknown."
-    single = "a reaches 80 % first: 10.0 s, 4.00x faster than b; one seed, so the spread is unknown."
+    single = "a reaches 80% first: 10.0 s, 4.00x faster than b; one seed, so the spread is unknown."
     assert format_sweep_headline(SweepSummary("x", tuple(parts[:1]))) == single
     frame = matrix.to_frame().set_index(["rate", "algorithm"])
     assert frame["faster"]["1", "a"] == 4.0
@@ -136,7 +136,7 @@ def test_describes_winners_and_ties() -> None:
     assert [format_fastest(item) for item in (single, close, censored)] == ["a", "a", "-"]
     assert describe_lead(single) == "4x ahead of b"
     assert describe_lead(close) == "or b, c and 1 more"
-    assert describe_lead(censored) == "80 % not reached"
+    assert describe_lead(censored) == "80% not reached"
     assert [describe_lead(item, 10) for item in (single, close, censored)] == ["4x ahead", "or 3 more", ""]
     assert describe_lead(close, 15) == "or b and 2 more"
     partial = replace(single.algorithms[1], seeds=3, time=Estimate(math.inf, 40.0, math.inf))  # one of three seeds

@@ -31,7 +31,7 @@ def write_experiment(folder: Path, links: str, scale: str = "1/100", tcp: str = 
     (folder / "x.yaml").write_text(
         f"network: {{preset: star, workers: 2, links: {{{links}}}, tcp: {tcp}}}\n"
         f"workload: {{data: digits, model: softmax, batch: 8, lr: 0.1, payload: 1 MB, scale: {scale}}}\n"
-        "compute: {step: 1 ms}\nalgorithms: [ssgd]\nhorizon: {rounds: 1, time: 60 s, evaluate_every: 1 s, target: 99 %}"
+        "compute: {step: 1 ms}\nalgorithms: [ssgd]\nhorizon: {rounds: 1, time: 60 s, evaluate_every: 1 s, target: 99%}"
     )
     return read_experiment(folder / "x.yaml")
 
@@ -65,7 +65,7 @@ def test_small_estimate_is_not_trusted_with_large_windows(tmp_path: Path) -> Non
     """On the virtual engine, this run takes half as long as at full size."""
     (tmp_path / "x.yaml").write_text(
         "network: aws10\nworkload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18, scale: 1/10}\n"
-        "compute: {step: 200 ms}\nalgorithms: [dga]\nhorizon: {rounds: 2, time: 1 h, evaluate_every: 1 h, target: 99 %}"
+        "compute: {step: 200 ms}\nalgorithms: [dga]\nhorizon: {rounds: 2, time: 1 h, evaluate_every: 1 h, target: 99%}"
     )
     assert "loss recovery" in preview_scale_warning(read_experiment(tmp_path / "x.yaml"), tmp_path)
 

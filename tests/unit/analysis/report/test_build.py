@@ -73,7 +73,7 @@ def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
     assert page.texts["h1"] == [format_headline(summarise(results))]
     # fedavg: 20, 22, 24 s; ssgd: 50, 55, 66 s; 55 / 22 = 2.5
     rows = [" ".join(row.split()) for row in page.texts["tr"]]
-    assert rows[0].startswith("algorithm time to 80 % (s) speedup over ssgd")
+    assert rows[0].startswith("algorithm time to 80% (s) speedup over ssgd")
     assert rows[1].startswith("fedavg 22.0 [20.0, 24.0] 2.50")
     assert rows[2].startswith("ssgd 55.0 [50.0, 66.0] 1.00")
     assert {"score-time", "score-sent", "score-rounds", "speedup", "phases"} <= set(page.figures)
@@ -113,7 +113,7 @@ def test_warns_about_unfinished_run(tmp_path: Path) -> None:
     MadeUp("fedavg", 1, [(10.0, 0.5)], engine="sim").write(tmp_path)
     RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).begin(run_spec("fedavg", 2), {})
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
-    assert page.texts["h1"][0].startswith("fedavg does not reach 80 % within 120 s")
+    assert page.texts["h1"][0].startswith("fedavg does not reach 80% within 120 s")
     text = " ".join(page.texts["div"])
     assert "fedavg seed 2 (unfinished)" in text and "Simulated times." in text
     assert "speedup" not in page.figures
@@ -151,7 +151,7 @@ def test_describes_builtin_algorithms(tmp_path: Path) -> None:
 def test_shows_fidelity_errors_and_versions(tmp_path: Path) -> None:
     folder = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
     rtts = [{"measured": 0.02004, "expected": 0.02}, {"measured": 0.01997, "expected": 0.02}]  # 40 and 30 us
-    flows = [{"measured": 9.95e6, "expected": 10e6}]  # 0.5 %
+    flows = [{"measured": 9.95e6, "expected": 10e6}]  # 0.5%
     (folder.path / "fidelity.json").write_text(json.dumps({"round_trips": rtts, "goodputs": flows}))
     (folder.path / "env.json").write_text(json.dumps({"python": "3.11.2", "packages": {"torch": "2.13.0"}}))
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)

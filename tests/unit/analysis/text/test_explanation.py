@@ -42,7 +42,7 @@ def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert comparison
     TerminalListener().compared(comparison)
     answer, reason = capsys.readouterr().out.splitlines()[-2:]
-    assert answer.startswith("fedavg reaches 80 % first")
+    assert answer.startswith("fedavg reaches 80% first")
     assert reason.startswith("fedavg is 2.50x as fast as ssgd: its workers process 1.67x as many samples per second")
 
 

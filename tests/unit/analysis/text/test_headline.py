@@ -28,51 +28,51 @@ def make_headline(folder: Path, times: dict[str, list[float | None]], baseline: 
     [
         (
             {"fedavg": [22.9, 23.4, 24.1], "ssgd": [54.0, 54.1, 60.0]},
-            "fedavg reaches 80 % first: 23.4 s (22.9 to 24.1), 2.31x [2.15, 2.72] faster than ssgd.",
+            "fedavg reaches 80% first: 23.4 s (22.9 to 24.1), 2.31x [2.15, 2.72] faster than ssgd.",
         ),
         (
             {"a": [10.0, 10.0], "b": [20.0, 20.0], "c": [80.0, 80.0]},
-            "a reaches 80 % first: 10.0 s (10.0 to 10.0), 2.00x [1.80, 2.50] faster than b "
+            "a reaches 80% first: 10.0 s (10.0 to 10.0), 2.00x [1.80, 2.50] faster than b "
             "and 8.00x [7.80, 10.00] faster than c.",
         ),
         (
             {"a": [20.0, 30.0, 40.0], "b": [39.0, 45.0, 50.0]},
-            "a reaches 80 % first: 30.0 s (20.0 to 40.0), 1.50x [0.88, 2.70] faster than b; "
+            "a reaches 80% first: 30.0 s (20.0 to 40.0), 1.50x [0.88, 2.70] faster than b; "
             "the lead over b is not significant.",
         ),
         (
             {"a": [24.0, 24.0], "b": [None, None]},
-            "a reaches 80 % first: 24.0 s (24.0 to 24.0), more than 5.00x faster than b (not reached within 120 s).",
+            "a reaches 80% first: 24.0 s (24.0 to 24.0), more than 5.00x faster than b (not reached within 120 s).",
         ),
         (
             {"a": [20.0], "b": [60.0]},
-            "a reaches 80 % first: 20.0 s, 3.00x faster than b; one seed, so the spread is unknown.",
+            "a reaches 80% first: 20.0 s, 3.00x faster than b; one seed, so the spread is unknown.",
         ),
         (
             {"a": [20.0, 21.0], "b": [22.0, 23.0]},
-            "a reaches 80 % first: 20.5 s (20.0 to 21.0), 1.10x [1.00, 1.22] faster than b; "
+            "a reaches 80% first: 20.5 s (20.0 to 21.0), 1.10x [1.00, 1.22] faster than b; "
             "the lead over b is not significant; "
             "the gap is below the 2 s between evaluations.",
         ),
         (
             {"a": [10.0, 20.0, 30.0], "b": [15.0, None, None]},  # three seeds with ratios 1.5, > 6 and > 4
-            "a reaches 80 % first: 20.0 s (10.0 to 30.0), more than 6.00x faster than b (not reached within 120 s); "
+            "a reaches 80% first: 20.0 s (10.0 to 30.0), more than 6.00x faster than b (not reached within 120 s); "
             "the lead over b is not significant.",
         ),
-        ({"a": [20.0, 22.0, None]}, "a reaches 80 % in 22.0 s (20.0 to > 120; 2 of 3 seeds)."),
-        ({"a": [20.0]}, "a reaches 80 % in 20.0 s; one seed, so the spread is unknown."),
-        ({"a": [None]}, "a does not reach 80 % within 120 s; it ends at 50.0 %."),
+        ({"a": [20.0, 22.0, None]}, "a reaches 80% in 22.0 s (20.0 to > 120; 2 of 3 seeds)."),
+        ({"a": [20.0]}, "a reaches 80% in 20.0 s; one seed, so the spread is unknown."),
+        ({"a": [None]}, "a does not reach 80% within 120 s; it ends at 50.0%."),
         (
             {"a": [None, None], "b": [None, None]},
-            "No algorithm reaches 80 % within 120 s; a comes closest with 50.0 % (50.0 to 50.0).",
+            "No algorithm reaches 80% within 120 s; a comes closest with 50.0% (50.0 to 50.0).",
         ),
         (
             {"a": [None, None, 20.0], "b": [None, None, None]},
-            "No algorithm reaches 80 % within 120 s in most seeds, only a in 1 of 3 seeds.",
+            "No algorithm reaches 80% within 120 s in most seeds, only a in 1 of 3 seeds.",
         ),
         (
             {"a": [20.0, 20.0], "b": [20.0, 20.0]},
-            "a and b reach 80 % first, at the same time: 20.0 s (20.0 to 20.0).",
+            "a and b reach 80% first, at the same time: 20.0 s (20.0 to 20.0).",
         ),
     ],
 )

@@ -99,7 +99,7 @@ def test_trace_matches_tables(run: RunFolder, tmp_path: Path) -> None:
     assert ("s0>centre queue", 1_000_000, {"kB": 3.0}) in counters
     assert ("model", 4_000_000, {"accuracy": 0.5}) in counters
     assert [(e["name"], e["ts"]) for e in events if e["ph"] == "i"] == [
-        ("ps: accuracy 50.0 %", 4_000_000), ("s0>centre: 5 Mbit/s, 10 ms, loss 50%", 1_500_000),
+        ("ps: accuracy 50.0%", 4_000_000), ("s0>centre: 5 Mbit/s, 10 ms, loss 50%", 1_500_000),
     ]  # fmt: skip
 
 

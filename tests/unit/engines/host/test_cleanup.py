@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from testbed.commands.clean import clean as clean_command
-from testbed.engines.emulated.workdirs import WorkDir, find_orphaned_workdirs
 from testbed.engines.host.cleanup import COMPUTE_MODULE, SESSION_MODULES, find_orphans
+from testbed.engines.host.workdirs import WorkDir, find_orphaned_workdirs
 from tests.support.orphans import clean
 
 WAIT = "import sys; print(flush=True); sys.stdin.read()"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.emulated.workdirs import GuestPathError, validate_guest_paths
+from testbed.engines.host.workdirs import GuestPathError, validate_guest_paths
 from testbed.engines.virtual.guest import Guest
 
 

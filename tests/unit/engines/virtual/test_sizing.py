@@ -13,7 +13,7 @@ from testbed.errors import UserError
 from testbed.network.model import Channel, Tcp
 from testbed.spec.run import Fidelity, Workload
 from tests.support.cli import command
-from tests.virtual.small import make_small_run, star
+from tests.support.small_runs import make_small_run, star
 
 
 def test_small_run_gets_the_minimum() -> None:
@@ -45,7 +45,7 @@ def test_oversized_run_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
         "network: {preset: star, workers: 100, links: {rate: 1 Gbit/s, rtt: 9 ms}, tcp: {buffer: 2 GB, streams: 64}}\n"
         "workload: {data: digits, model: softmax, batch: 4, lr: 0.1, payload: 100 GB}\n"
-        "compute: {step: 1 s}\nalgorithms: [fedavg]\nhorizon: {time: 60 s, evaluate_every: 1 s, target: 99 %}\n"
+        "compute: {step: 1 s}\nalgorithms: [fedavg]\nhorizon: {time: 60 s, evaluate_every: 1 s, target: 99%}\n"
     )
     result = command(tmp_path, "run", "x.yaml")
     assert result.returncode == 2

@@ -80,7 +80,7 @@ def test_latest_target_applies_to_all_runs(tmp_path: Path) -> None:
     first, second = (write_run(tmp_path, "mine", seed, 0.85, seed) for seed in (1, 2))
     second.spec.update_target(Horizon(120.0, evaluate_every=2.0, target=0.9))
     assert "target: 0.8\n" in (first.path / "spec.yaml").read_text()
-    assert summarise(load_results(tmp_path, "demo")).goal == "90 %"
+    assert summarise(load_results(tmp_path, "demo")).goal == "90%"
 
 
 @pytest.mark.parametrize(

@@ -30,11 +30,11 @@ matrix:
     thin links: {network.links.rate: 2 Mbit/s}
     thick links: {network.links.rate: 500 Mbit/s}
   training:
-    short: {horizon.target: 70 %}
+    short: {horizon.target: 70%}
 algorithms: [ssgd, {fedavg: {local_steps: 20}}, allreduce]
 tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}
 seeds: 1..4
-horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80 %, until_target: true}
+horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80%, until_target: true}
 engine: sim
 """
 
@@ -96,7 +96,7 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
     links = "3 workers, star, 2 Mbit/s, RTT to the server 20 ms"
     assert ["thin links", links] in choices
     assert "safest" not in page.lower() and "* Only digits were tried." in page.partition("## Limits")[2]
-    assert "* **short:** digits (iid), softmax, batch 16, to 70 %" in page
+    assert "* **short:** digits (iid), softmax, batch 16, to 70%" in page
     assert (suite / "atlas" / "winners.png").read_bytes().startswith(b"\x89PNG")
 
 
@@ -191,7 +191,7 @@ def test_rejects_invalid_arguments(suite: Path, args: tuple[str, ...], expected:
     (suite / "empty.csv").touch()
     shutil.copy(suite / "small.csv", suite / "larger.csv")
     (suite / "alone.yaml").write_text(SUITE.partition("matrix:")[0] + "algorithms:" + SUITE.partition("algorithms:")[2])
-    entry = "    short: {horizon.target: 70 %}\n"
+    entry = "    short: {horizon.target: 70%}\n"
     (suite / "larger.yaml").write_text(SUITE.replace(entry, f"{entry}{entry.replace('short', 'long')}"))
     result = command(suite, "atlas", *args)
     assert (result.returncode, result.stdout) == (2, "")

@@ -15,7 +15,7 @@ from testbed.network.plan import Plan
 from testbed.network.planner import plan_network
 from testbed.spec.serialisation import from_plain, to_plain
 from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse_network
-from tests.virtual.networks import make_triangle
+from tests.support.small_networks import make_triangle
 
 PRESET = "preset: ring\nworkers: 3\nlink: {rate: 1 Mbit/s, delay: 1 ms}\n"
 PORTS = {("a", "b"): 1, ("b", "a"): 2, ("b", "c"): 3, ("c", "b"): 4, ("a", "c"): 5, ("c", "a"): 6}

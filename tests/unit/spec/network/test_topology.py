@@ -12,7 +12,7 @@ from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse
 
 
 def test_single_mapping_applies_to_all_links() -> None:
-    network = parse_network("preset: star\nworkers: 3\nlinks: {rate: 10 Mbit/s, rtt: 40 ms, loss: 1 %}").network
+    network = parse_network("preset: star\nworkers: 3\nlinks: {rate: 10 Mbit/s, rtt: 40 ms, loss: 1%}").network
     assert {link.forward for link in network.links} == {Channel(rate=10e6, delay=0.02, loss=0.01)}
     assert len(network.workers) == 3
 
@@ -123,7 +123,7 @@ def test_rejects_unknown_network(text: str, start: str, expected: str) -> None:
         ),
         ("{rate: 1 Mbit/s, delay: 1 ms, queue: -5 ms}", "links.queue", 'must not be negative, got "-5 ms".'),
         ("{rate: 1 Mbit/s, delay: 1 ms, loss: 0.1}", "links.loss", '0.1 has no unit; did you mean "10%" or "0.1%"?'),
-        ("{rate: 1 Mbit/s, delay: 1 ms, loss: 120 %}", "links.loss", 'must be at most 100%, got "120 %".'),
+        ("{rate: 1 Mbit/s, delay: 1 ms, loss: 120%}", "links.loss", 'must be at most 100%, got "120%".'),
         ("{rate: 0 Mbit/s, delay: 1 ms}", "links.rate", 'must be greater than 0, got "0 Mbit/s".'),
         (
             "[{rate: 1 Mbit/s, delay: 1 ms}]",

@@ -26,7 +26,7 @@ workload:
   lr: 0.1
 compute: {step: 40 ms}
 algorithms: [ssgd]
-horizon: {time: 60 s, evaluate_every: 2 s, target: 80 %}
+horizon: {time: 60 s, evaluate_every: 2 s, target: 80%}
 """
 STAR = f"""{BASE}network:
   preset: star

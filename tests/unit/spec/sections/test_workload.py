@@ -14,7 +14,7 @@ from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.support.small_experiment import FILE, left_by
 
-TARGET = "target: 80 %"
+TARGET = "target: 80%"
 
 
 def load_run(folder: Path, text: str) -> RunSpec:
@@ -46,9 +46,9 @@ def test_payload_accepts_model_name(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("source", "metric", "target"),
     [
-        ("80 %", "accuracy", 0.8),
-        ("{accuracy: 80 %}", "accuracy", 0.8),
-        ("{worst: 5 %}", "worst", 0.05),
+        ("80%", "accuracy", 0.8),
+        ("{accuracy: 80%}", "accuracy", 0.8),
+        ("{worst: 5%}", "worst", 0.05),
         ("{loss: 0.5}", "loss", 0.5),
         ("{perplexity: 6}", "perplexity", 6.0),
     ],
@@ -127,7 +127,7 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
         (TARGET, "target: {los: 1}", "horizon.target.los", '"los" is not a metric; did you mean "loss"?'),
         (
             TARGET,
-            "target: {loss: 1, worst: 3 %}",
+            "target: {loss: 1, worst: 3%}",
             "horizon.target",
             'expected a single target such as "80%" or {loss: 0.5}, got a mapping.',
         ),

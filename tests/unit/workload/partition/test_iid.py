@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.spec.rng import make_rng
-from testbed.workload.partition.iid import BatchSampler, make_node_rng, split_iid
+from testbed.workload.partition.iid_sampling import BatchSampler, make_node_rng, split_iid
 
 
 @given(st.integers(1, 300), st.integers(1, 12), st.integers(0, 2**32))

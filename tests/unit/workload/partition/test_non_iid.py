@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from testbed.spec.run import Partition
 from testbed.workload.datasets.registry import DATASETS, load_dataset
 from testbed.workload.partition.class_counts import check_partition
-from testbed.workload.partition.iid import Indices, split_iid
+from testbed.workload.partition.iid_sampling import Indices, split_iid
 from testbed.workload.partition.non_iid import Labels, split_samples
 
 SORTED_LABELS = np.repeat(np.arange(10, dtype=np.uint8), 600)

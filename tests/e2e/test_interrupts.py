@@ -22,7 +22,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder, lock_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from tests.virtual.small import make_small_run
+from tests.support.small_runs import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]
 INTERRUPTED = "interrupted; finished runs are kept, the same command goes on from here\n"
@@ -52,7 +52,7 @@ workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, ./stuck.py]
 seeds: [1, 2]
-horizon: {time: 2 s, evaluate_every: 1 s, target: 10 %}
+horizon: {time: 2 s, evaluate_every: 1 s, target: 10%}
 engine: sim
 """
 

@@ -8,7 +8,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from tests.support.run_checks import assert_progress_matches
-from tests.virtual.small import make_small_run
+from tests.support.small_runs import make_small_run
 
 
 def test_progress_matches_records(tmp_path: Path) -> None:
