@@ -80,7 +80,7 @@ def plot_time_breakdown(fractions: pd.DataFrame, results: Results, summary: Summ
                     x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
                     orientation="h", marker={"color": get_line_styles(results)[label][0], "opacity": PHASE_OPACITY[phase]},
                     customdata=names, legendgroup=label, name=titles[label],
-                    hovertemplate=f"%{{customdata}}: {phase}%{{x:.1%}}",
+                    hovertemplate=f"%{{customdata}}: {phase} %{{x:.1%}}",
                 )
             )  # fmt: skip
     axis = {"tickvals": list(range(len(order))), "ticktext": [f"{titles[label]} " for label in order]}

@@ -66,7 +66,7 @@ def resolve_command(process: Process) -> Sequence[str]:
     program = which(root, process.command[0], process.environment["PATH"])
     if program is None or os.path.basename(program) not in LAUNCHER_MODULES:
         return process.command
-    shebang = Path(resolve_in_root(root, program)).read_bytes().partition(b"\n")[0].decode(stderr_fd="replace")
+    shebang = Path(resolve_in_root(root, program)).read_bytes().partition(b"\n")[0].decode(errors="replace")
     return [shebang[2:].strip(), program, *process.command[1:]] if shebang.startswith("#!") else process.command
 
 
