@@ -57,6 +57,9 @@ def format_member(name: str, member: Any, level: int = 3) -> Iterator[str]:
     Raises:
         ValueError: If a public name has no docstring.
     """
+    if member.is_attribute and not member.docstring and isinstance(member.value, griffe.ExprName):
+        yield f"{'#' * level} {name}\n\nAlias of `{member.value}`."
+        return
     if not member.docstring:
         raise ValueError(f"{member.path} is public but has no docstring")
     yield f"{'#' * level} {name}"

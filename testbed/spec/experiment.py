@@ -103,7 +103,7 @@ class HorizonSection(Section):
     def to_horizon(self) -> Horizon:
         """Convert the section to a `Horizon`."""
         metric, target = self.target
-        return Horizon(**dict(self, metric=metric, target=target))
+        return Horizon(**{**dict(self), "metric": metric, "target": target})
 
 
 def _parse_network(value: Any, info: ValidationInfo) -> Topology:

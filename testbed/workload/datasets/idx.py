@@ -6,6 +6,7 @@ import gzip
 import math
 import zlib
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -64,8 +65,7 @@ def load_fashion_mnist() -> Dataset:
 def load_idx_dataset(files: Sequence[Path], hint: str, mean: float, std: float) -> Dataset:
     """Load and cache four IDX files: training images, training labels, test images and test labels."""
     arrays = [
-        load_or_build_array(f"{path.stem}-{get_file_version(path)}", lambda path=path: read_idx(path, hint))
-        for path in files
-    ]  # type: ignore[misc]
+        load_or_build_array(f"{path.stem}-{get_file_version(path)}", partial(read_idx, path, hint)) for path in files
+    ]
     train_images, train_labels, test_images, test_labels = arrays
     return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(std,))

@@ -265,7 +265,7 @@ def test_server_role_requires_server_host(tmp_path: Path) -> None:
         "{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}", "{sites: {a: {hosts: [w1]}}}"
     )
     experiment.write_text(text + "- ./idea.py\n")
-    with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" needs a server'):
+    with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" requires a parameter server'):
         load_experiment(experiment, build_catalogue())
 
 

@@ -194,7 +194,7 @@ def test_requires_simulated_run_with_seed(tmp_path: Path) -> None:
     calibration = compare_engines(pair, [], 1)
     assert (calibration.experiment, calibration.goal, calibration.flow_model) == ("demo", "80%", "today")
     assert calibration.settings == hash_settings(run_spec("ssgd", 9))
-    with pytest.raises(ValueError, match="no run of demo is done with seed 2"):
+    with pytest.raises(ValueError, match="cannot calibrate demo: no finished run with seed 2"):
         compare_engines(pair, [], 2)
 
 

@@ -31,7 +31,7 @@ def test_error_is_one_short_printable_line(text: str, line: int, expected: str, 
     file.write_text(text)
     with pytest.raises(UserCodeError) as excinfo:
         import_file(file)
-    assert str(excinfo.value) == f"{file}:{line}: importing the file fails with {expected}; correct it"
+    assert str(excinfo.value) == f"{file}:{line}: importing the file failed with {expected}"
 
 
 @pytest.mark.parametrize(
