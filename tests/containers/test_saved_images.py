@@ -36,5 +36,5 @@ def test_archive_and_daemon_give_same_image(daemon: Daemon, tmp_path: Path, monk
         assert contents == [("hello", ["both"])] * 2
     finally:
         daemon.docker("image", "rm", NAME)
-    with pytest.raises(ImageError, match=f"the Docker daemon has no image {NAME}; get it with `docker pull {NAME}`"):
+    with pytest.raises(ImageError, match=f"the Docker daemon has no image {NAME}; run `docker pull {NAME}`"):
         prepare_image(NAME)

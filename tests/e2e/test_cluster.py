@@ -109,7 +109,7 @@ def test_a_sweep_survives_a_worker_that_is_killed(project: Path, tmp_path: Path)
         assert wait_until(lambda: bool(stuck_processes(project)), 120)
         unlucky = stuck_processes(project)[0]
         three.worker_of(unlucky).kill()
-        assert " was lost with the Dask worker tcp://127.0.0.1:" in running.complaint()
+        assert "lost Dask worker tcp://127.0.0.1:" in running.complaint()
         assert wait_until(lambda: not Path(f"/proc/{unlucky}").exists())
         (project / "gate").unlink()
         code, said, complaints = running.end()
@@ -129,7 +129,7 @@ def test_an_interrupted_command_ends_its_runs_everywhere(project: Path, cluster:
     assert wait_until(lambda: bool(stuck_processes(project)), 120)
     first.interrupt()
     code, _, complaints = first.end()
-    assert (code, complaints) == (130, "interrupted; finished runs are kept, the same command goes on from here\n")
+    assert (code, complaints) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
     assert wait_until(lambda: not cluster.errands() and not cluster.left, 30)
     assert not any(Path(f"/proc/{pid}").exists() for pid in stuck_processes(project))
     failed = [path.read_text() for path in (project / "results").glob("**/FAILED")]
@@ -150,7 +150,7 @@ def test_a_worker_with_other_code_is_refused_before_anything_is_sent(
     assert (done.returncode, done.stdout) == (2, "")
     machine, _, fault = done.stderr.partition(" (tcp://127.0.0.1:")
     assert machine == os.uname().nodename
-    assert "): testbed/engines/sim/tcp/cwnd.py is not the same there as here; " in fault
+    assert "): testbed/engines/sim/tcp/cwnd.py differs on the worker; " in fault
     assert not (project / "results").exists() and stuck_processes(project) == []
 
 
@@ -160,7 +160,7 @@ def test_a_worker_with_other_code_that_joins_later_gets_no_run(
     running = ClusterCommand(project, cluster.address)
     assert wait_until(lambda: bool(stuck_processes(project)), 120)
     cluster.join(other_code)
-    assert "testbed/engines/sim/tcp/cwnd.py is not the same" in running.complaint()
+    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in running.complaint()
     (project / "gate").unlink()
     code, said, complaints = running.end()
     assert (code, complaints, said.count(": done, ")) == (0, "", 4)

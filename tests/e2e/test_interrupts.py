@@ -25,7 +25,7 @@ from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.support.small_runs import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]
-INTERRUPTED = "interrupted; finished runs are kept, the same command goes on from here\n"
+INTERRUPTED = "interrupted; finished runs are kept. Rerun the command to resume\n"
 
 STUCK = '''\
 """Worker w1 is stuck while a file is there, and says so by another. A first try of it is not."""
@@ -89,7 +89,7 @@ def test_a_run_beyond_the_limit_keeps_its_records(tmp_path: Path) -> None:
     run = dataclasses.replace(make_small_run(engine="sim"), horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
     folder = RunFolder.for_run(tmp_path, run)
     assert SimEngine(lambda progress: None, timeout=15.0).run([(run, folder)]) == 1
-    assert folder.failure == "stopped after 15 s, the wall-clock limit of a run; --limit allows more\n"
+    assert folder.failure == "timed out after 15 s of wall-clock time; increase --timeout\n"
     shown = pd.read_parquet(folder.table("metrics"))["time"]
     assert shown.is_monotonic_increasing and 1 < shown.max() < 100_000
     assert pd.read_parquet(folder.table("messages"))["arrived"].max() > 1
@@ -105,11 +105,11 @@ def test_the_limit_ends_a_run_that_is_stuck(project: Path) -> None:
 
     run, folder = stuck(project)
     assert SimEngine(show, timeout=1.0).run([(run, folder)]) == 1
-    assert folder.failure == "stopped after 1 s, the wall-clock limit of a run; --limit allows more\n"
+    assert folder.failure == "timed out after 1 s of wall-clock time; increase --timeout\n"
     assert not folder.done
     assert [(one.state, one.detail) for one in shown] == [
         ("starting", ""),
-        ("failed", "stopped after 1 s, the wall-clock limit of a run; --limit allows more"),
+        ("failed", "timed out after 1 s of wall-clock time; increase --timeout"),
     ]
     assert pids
     wait_for(lambda: all(map(gone, pids)))
@@ -143,7 +143,7 @@ class Command:
     def __init__(self, project: Path) -> None:
         self._mark = str(uuid.uuid4())
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "testbed", "run", "x.yaml", "--at-once", "1"], cwd=project, text=True,
+            [sys.executable, "-m", "testbed", "run", "x.yaml", "--jobs", "1"], cwd=project, text=True,
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
             env={**os.environ, "PYTHONPATH": str(ROOT), "MARK": self._mark},
         )  # fmt: skip

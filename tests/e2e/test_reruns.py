@@ -117,7 +117,7 @@ def test_kill(project: Path, name: str, event: str, pattern: str, kept_in: str, 
     run_until_signal(project, name, event, pattern)
     assert read_runs(project, kept_in) == original
     output = run(project)
-    assert repeated in (None, "done already" not in output)
+    assert repeated in (None, "already done" not in output)
     assert read_editions(project) == {2} and read_runs(project, "superseded/*") == original
     assert sorted(os.listdir(project / "results/x/idea")) == ["seed=1", "superseded"]
 
@@ -126,11 +126,11 @@ def test_kill_while_tables_are_written(project: Path) -> None:
     original = read_runs(project)
     hook = "lambda event, args: event == 'os.rename' and 'messages.parquet' in str(args) and os.kill(os.getpid(), 9)"
     write_idea(project, 2, f"os.sys.addaudithook({hook})")
-    assert "idea: made by an earlier version of idea.py" in run(project, code=1)
+    assert "idea: produced by an earlier version of idea.py" in run(project, code=1)
     assert (project / "results/x/idea/rerun-seed1/metrics.parquet").exists() and read_runs(project) == original
 
 
-@pytest.mark.parametrize(("seeds", "options"), [("1", ["--again"]), ("1..2", [])])
+@pytest.mark.parametrize(("seeds", "options"), [("1", ["--rerun-stale"]), ("1..2", [])])
 def test_ctrl_c_after_an_upgrade(project: Path, seeds: str, options: list[str]) -> None:
     file = project / RUN / "env.json"
     file.write_text(json.dumps(json.loads(file.read_text()) | {"revisions": {"core": 0}}))
@@ -223,7 +223,7 @@ def read_reported_command(experiment: Path) -> str:
 
 def test_the_report_gives_the_real_command(project: Path) -> None:
     (project / "my study.yml").write_text(EXPERIMENT.replace("engine: sim", "").replace("name: x", "name: quickstart"))
-    arguments = ["run", "my study.yml", "--engine", "sim", "--limit", "99", "--results"]
+    arguments = ["run", "my study.yml", "--engine", "sim", "--timeout", "99", "--results"]
     assert command(project, *arguments, "again").returncode == 0
     assert shlex.split(read_reported_command(project / "again/quickstart-sim")) == ["testbed", *arguments, "again-2"]
 
@@ -239,7 +239,7 @@ def test_a_truncated_table_is_reported_and_rerun(project: Path) -> None:
     table.write_bytes(content[:100])
     damaged = read_runs(project)
     assert list(load(project / "results/x").runs["state"]) == ["damaged"]
-    assert "spans.parquet is damaged: the file is truncated; that run will be repeated" in run(project)
+    assert "spans.parquet is corrupt: the file is truncated; the run will be repeated" in run(project)
     assert table.read_bytes() == content and read_runs(project, "superseded/*") == damaged
 
 

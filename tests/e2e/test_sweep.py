@@ -28,7 +28,7 @@ def start(folder: Path) -> subprocess.Popen[str]:
     """`testbed run` in that folder."""
     folder.mkdir(exist_ok=True)
     (folder / "x.yaml").write_text(SWEEP)
-    command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--at-once", "1"]
+    command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--jobs", "1"]
     return subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
 
 

@@ -85,8 +85,8 @@ def test_killed_process_fails_only_its_run(tmp_path: Path, temp_root: Path) -> N
     command.until("training")
     kill(find_session(command))
     assert command.end() == 1
-    assert re.fullmatch(r"RunFailed: w[12] exited unexpectedly \(SIGKILL\)", read_outcome(tmp_path, 1))
-    assert re.search(r"w[12]: .*this worker's training process has ended", read_outcome(tmp_path, 2))
+    assert re.fullmatch(r"RunError: w[12] exited unexpectedly \(SIGKILL\)", read_outcome(tmp_path, 1))
+    assert re.search(r"w[12]: .*the worker's training process exited", read_outcome(tmp_path, 2))
     assert read_outcome(tmp_path, 3) == "the session exited without reporting a result"
     assert read_outcome(tmp_path, 4) == "DONE"
 
@@ -96,5 +96,5 @@ def test_killed_compute_process_fails_all_runs(tmp_path: Path, temp_root: Path) 
     (compute_pid,) = command.descendants(COMPUTE_MODULE)
     kill(compute_pid)
     assert command.end() == 1
-    reason = f"the compute service died: compute process {compute_pid} ended with signal 9"
+    reason = f"the compute service died: compute process {compute_pid} terminated with signal 9"
     assert [read_outcome(tmp_path, seed) for seed in (1, 2, 3, 4)] == [reason, *[f"not started: {reason}"] * 3]
