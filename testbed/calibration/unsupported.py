@@ -15,20 +15,18 @@ from testbed.spec.run import RunSpec
 UNSUPPORTED_KEY = "left_out"
 """Key of the unsupported settings in the `env.json` of a simulated run."""
 LOSS = "loss"
-BBR = "what losses do to bbr"
-"""Stored label for BBR's response to loss, of which only the retransmission delay is modelled."""
+BBR, REROUTING = "what losses do to bbr", "ways round a cut link"
+"""Frozen identifiers in stored results. Of BBR's loss response, only the retransmission delay is modelled."""
+DISPLAY_NAMES = {BBR: "BBR loss response", REROUTING: "rerouting after link failure"}
+"""User-facing text for stored labels. All other labels are displayed unchanged."""
 
 
 def list_unsupported(run: RunSpec) -> list[str]:
     """Return the labels of the settings that a simulated run ignores, such as ["jitter", "red"]."""
+    labels = list_packet_level_settings(run)
     if not run.sim.slow_start:
-        return list_packet_level_settings(run)
-    loss_labels = [BBR] if run.tcp.congestion == "bbr" else []
-    return [
-        label
-        for setting in list_packet_level_settings(run)
-        for label in (loss_labels if setting == LOSS else [setting])
-    ]
+        return labels
+    return [BBR if label == LOSS else label for label in labels if label != LOSS or run.tcp.congestion == "bbr"]
 
 
 def list_packet_level_settings(run: RunSpec) -> list[str]:
@@ -44,8 +42,7 @@ def list_packet_level_settings(run: RunSpec) -> list[str]:
         "jitter": any(channel.jitter for channel in channels),
         **dict.fromkeys(sorted(disciplines), True),
         "tcp buffer": run.tcp.buffer is not None,
-        "ways round a cut link": run.network.forwarding == "sdn"
-        and any(_can_reroute(run.network, event) for event in events),
+        REROUTING: run.network.forwarding == "sdn" and any(_can_reroute(run.network, event) for event in events),
     }
     return [setting for setting, is_used in used.items() if is_used]
 

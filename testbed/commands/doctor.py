@@ -83,7 +83,7 @@ def _measure(by_engine: dict[str, list[Check]]) -> Machine:
 
 def _to_json(by_engine: dict[str, list[Check]], machine: Machine) -> dict[str, object]:
     engines = {
-        name: {"works": not get_failed_checks(checks), "needs": [asdict(check) for check in checks]}
+        name: {"works": not get_failed_checks(checks), "needs": [check.to_dict() for check in checks]}
         for name, checks in by_engine.items()
     }
     return {"engines": engines, "machine": asdict(machine)}

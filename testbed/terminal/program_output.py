@@ -34,9 +34,10 @@ def format_outcome(outcome: Outcome) -> str:
         parts.append(outcome.error)
     if not parts:
         elapsed = max(outcome.exit_times.values())
-        parts = [f"{format_count(len(outcome.exit_codes), 'program')} ended after {elapsed:.6g} s of virtual time"]
+        duration = f"{elapsed:.3f} s" if elapsed >= 1 else f"{elapsed * 1e3:.1f} ms"
+        parts = [f"{format_count(len(outcome.exit_codes), 'program')} finished in {duration} (virtual time)"]
     if outcome.total_bytes is not None:
-        parts.append(f"{outcome.total_bytes / 1e6:.3g} MB crossed the links between sites")
+        parts.append(f"WAN traffic: {outcome.total_bytes / 1e6:,.3f} MB")
     return "; ".join(parts)
 
 

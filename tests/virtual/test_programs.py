@@ -129,7 +129,7 @@ programs:
         "w1 sh       | done",
         "w2 sh       | done",
     ]
-    assert result.returncode == 0 and result.stderr.startswith("3 programs ended after 15.0")
+    assert result.returncode == 0 and result.stderr.startswith("3 programs finished in 15.0")
     timed_out = run("--time", "11 s")
     assert timed_out.returncode == 1 and timed_out.stderr.startswith("still running: w1 sh, w2 sh, w1 hostname; ")
     (tmp_path / "net.yaml").write_text(NETWORK + "programs: [ls, {run: ls, on: w7}]\n")

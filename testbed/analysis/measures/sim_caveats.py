@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.calibration.unsupported import UNSUPPORTED_KEY, list_packet_level_settings
+from testbed.calibration.unsupported import DISPLAY_NAMES, UNSUPPORTED_KEY, list_packet_level_settings
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
@@ -39,7 +39,7 @@ def list_ignored_settings(results: Results) -> tuple[str, ...]:
 
 def format_ignored_settings(settings: Sequence[str]) -> str:
     """Format a note on ignored settings, or return an empty string if there are none."""
-    return f"not simulated: {', '.join(settings)}" if settings else ""
+    return f"not simulated: {', '.join(DISPLAY_NAMES.get(name, name) for name in settings)}" if settings else ""
 
 
 def format_sim_caveat(results: Results) -> str:

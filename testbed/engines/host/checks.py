@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
 
 @dataclass(frozen=True)
 class Check:
-    """The result of checking one requirement. The field names are the keys of `testbed doctor --json`."""
+    """The result of checking one requirement."""
 
     what: str
     """Name of the requirement, optionally followed by a comma and its purpose."""
@@ -25,6 +25,10 @@ class Check:
     def name(self) -> str:
         """Name of the requirement, without its purpose."""
         return self.what.partition(",")[0]
+
+    def to_dict(self) -> dict[str, object]:
+        """Return the fields under the stable keys of `testbed doctor --json`."""
+        return dict(zip(("what", "met", "found", "remedy", "optional"), astuple(self), strict=True))
 
 
 def get_failed_checks(checks: Iterable[Check]) -> list[Check]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.sim_caveats import format_sim_caveat, read_ignored_settings
+from testbed.analysis.measures.sim_caveats import format_ignored_settings, format_sim_caveat, read_ignored_settings
 from testbed.calibration.unsupported import list_packet_level_settings, list_unsupported
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Tcp
@@ -84,3 +84,8 @@ def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:
     assert read_ignored_settings(replace(run, engine="virtual"), folder.path) == []
     (folder.path / "env.json").write_text(json.dumps({"left_out": []}))
     assert "not simulated" not in format_sim_caveat(load_results(tmp_path, "demo"))
+
+
+def test_displays_stored_labels_by_display_name() -> None:
+    note = format_ignored_settings(["what losses do to bbr", "jitter", "ways round a cut link"])
+    assert note == "not simulated: BBR loss response, jitter, rerouting after link failure"
