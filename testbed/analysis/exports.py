@@ -102,7 +102,7 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
     def get_limit(runs: pd.DataFrame) -> float:
         return get_censoring_time(results, runs, horizon) if quantity == "time" else 0.0
 
-    def get_step(runs: pd.DataFrame) -> float:
+    def get_resolution(runs: pd.DataFrame) -> float:
         step = 0.0 if quantity == EPOCH else get_time_resolution(results, runs["algorithm"].iloc[0])
         if quantity == "time":
             return step
@@ -113,7 +113,7 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
         list(base[quantity]),
         paired=list(group["seed"]) == list(base["seed"]),
         censored_at=(get_limit(group), get_limit(base)),
-        resolution=(get_step(group), get_step(base)),
+        resolution=(get_resolution(group), get_resolution(base)),
     )
 
 
@@ -189,9 +189,9 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     table = format_comparison(results, baseline)
     write_atomically(paths[0], comparison_frame(results, baseline).to_csv(index=False))
     sim_note = format_sim_caveat(results)
-    seeds = max(results.done["algorithm"].value_counts(), default=0)
-    legend = [f"Medians with {describe_interval(seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (seeds > 1)
-    caveats = [*results.unlike, *format_caveats(describe_degraded_runs(results), collect_scale_errors(results))]
+    num_seeds = max(results.done["algorithm"].value_counts(), default=0)
+    legend = [f"Medians with {describe_interval(num_seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (num_seeds > 1)
+    caveats = [*results.warnings, *format_caveats(describe_degraded_runs(results), collect_scale_errors(results))]
     notes = " ".join(legend + [f"Simulated times. {sim_note}."] * bool(sim_note) + [f"{line}." for line in caveats])
     if results.controls and (warning := format_control_warning(summarise(results))):
         notes = f"{warning} {notes}".strip()
@@ -200,9 +200,8 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     alignment = "l" + "r" * (len(table.columns) - 1)
     latex = table.to_latex(index=False, escape=True, column_format=alignment)
     if notes:
-        note = (
-            f"\\multicolumn{{{len(table.columns)}}}{{p{{\\linewidth}}}}{{\\footnotesize {escape_latex(notes)}}} \\\\\n"
-        )
+        cell = f"\\footnotesize {escape_latex(notes)}"
+        note = f"\\multicolumn{{{len(table.columns)}}}{{p{{\\linewidth}}}}{{{cell}}} \\\\\n"
         latex = latex.replace("\\end{tabular}", f"{note}\\end{{tabular}}")
     for sign in "<>":  # LaTeX renders these as other glyphs outside math mode
         latex = latex.replace(f"{sign} ", f"${sign}$ ")

@@ -80,19 +80,19 @@ def format_percentages(fractions: Mapping[str, float], dead: Collection[str], ma
     groups = [_Group(worker, worker, percent, percent, worker in dead) for worker, percent in percents.items()]
     while True:
         spreads = [group.measure_spread(other) for group, other in pairwise(groups)]
-        closest = min(spreads, default=math.inf)
+        min_spread = min(spreads, default=math.inf)
         line = ", ".join(map(str, groups))
-        if closest > MIN_SPREAD and len(line) <= max_width:
+        if min_spread > MIN_SPREAD and len(line) <= max_width:
             return line
-        if closest > MAX_SPREAD:
+        if min_spread > MAX_SPREAD:
             break
-        index = spreads.index(closest)
+        index = spreads.index(min_spread)
         groups[index : index + 2] = [groups[index].merge(groups[index + 1])]
     alive = sorted((percent, worker) for worker, percent in percents.items() if worker not in dead)
     if not alive:
         return "all dead"
-    (low, last), (high, first) = alive[0], alive[-1]
-    line = f"{last} {low} to {first} {high}, median {median(percent for percent, _ in alive):.0f}"
+    (low, min_worker), (high, max_worker) = alive[0], alive[-1]
+    line = f"{min_worker} {low} to {max_worker} {high}, median {median(percent for percent, _ in alive):.0f}"
     return line + (f", {len(percents) - len(alive)} dead" if len(alive) < len(percents) else "")
 
 

@@ -32,7 +32,7 @@ def build_comparison_table(summary: Summary) -> Table:
     Details go on the second line of each row so that the table fits a narrow terminal.
     """
     suffix = " test accuracy" if summary.metric is ACCURACY else ""  # other targets already name their metric
-    grid = Table(
+    table = Table(
         title=Text(f"{summary.experiment}: time to {summary.goal}{suffix}"),
         caption=Text("\n".join(_list_notes(summary))),
         caption_justify="left",
@@ -42,18 +42,16 @@ def build_comparison_table(summary: Summary) -> Table:
         leading=1,
     )
     longest = max((len(row.algorithm) for row in summary.algorithms), default=0)
-    grid.add_column(Text("algorithm"), overflow="fold", no_wrap=longest <= MAX_UNWRAPPED_NAME, min_width=10)
+    table.add_column(Text("algorithm"), overflow="fold", no_wrap=longest <= MAX_UNWRAPPED_NAME, min_width=10)
     time, final = f"time\nto {summary.short_goal}", f"final\n{summary.metric.name}"
     sent = "MB sent" + ",\nenergy" * _has_energy(summary)
     epoch = ["s per\nepoch"] * _has_epochs(summary)
     for heading in (time, *epoch, "speedup", sent, "rounds,\nsamples", final, "compute/\ntransfer/\nwait"):
-        has_range = heading in (time, final)
-        grid.add_column(
-            Text(heading), justify="right", overflow="fold", no_wrap=not has_range, min_width=8 if has_range else None
-        )
+        min_width = 8 if heading in (time, final) else None  # only columns with a range may wrap
+        table.add_column(Text(heading), justify="right", overflow="fold", no_wrap=not min_width, min_width=min_width)
     for row in summary.algorithms:
-        grid.add_row(*_format_row(row, summary))
-    return grid
+        table.add_row(*_format_row(row, summary))
+    return table
 
 
 def build_score_table(summary: Summary) -> Table | None:
@@ -80,31 +78,20 @@ def _has_epochs(summary: Summary) -> bool:
 def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     """Return one algorithm's cells, in the order of the headings."""
     metric, final, phases = summary.metric, row.final, row.phase_fractions
-    scores = (
-        [MISSING]
-        if final is None
-        else [metric.format_value(final.value, 1), *format_score_range(metric, final, row.seeds)]
-    )
-    if row.replicas is not None:
-        scores += [
-            f"worst {metric.format_value(row.replicas.worst, 1).rstrip(' %')}",
-            f"dist. {row.replicas.distance:.2g}",
-        ]
-    energy = (
-        []
-        if row.energy is None
-        else [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]
-    )
+    scores = [MISSING]
+    if final:
+        scores = [metric.format_value(final.value, 1), *format_score_range(metric, final, row.seeds)]
+    if replicas := row.replicas:
+        scores += [f"worst {metric.format_value(replicas.worst, 1).rstrip(' %')}", f"dist. {replicas.distance:.2g}"]
+    costs = ["" if row.control else f"of {format_megabytes(row.payload)}"]
+    if row.energy:
+        costs += [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]
     return [
         _stack(Text(row.algorithm, style="bold"), f"{row.seeds} seed{'s' if row.seeds != 1 else ''}"),
         _stack(Text(format_seconds(row.time.value, row.limit), style="bold"), *format_time_range(row)),
         *[_stack(Text(MISSING if row.epoch is None else format_number(row.epoch.value)))] * _has_epochs(summary),
         _stack(Text("control" if row.control else format_short_speedup(row.speedup))),
-        _stack(
-            Text(format_megabytes(row.payload_to_target)),
-            "" if row.control else f"of {format_megabytes(row.payload)}",
-            *energy,
-        ),
+        _stack(Text(format_megabytes(row.payload_to_target)), *costs),
         _stack(Text(_format_integer(row.rounds)), _format_integer(row.samples)),
         _stack(Text(scores[0]), *scores[1:]),
         _stack(Text(MISSING if phases is None else "/".join(f"{100 * s:.0f}" for s in phases.values()) + "%")),
@@ -124,15 +111,16 @@ def _format_integer(value: float | None) -> str:
 
 def _format_legend(summary: Summary) -> str:
     """Explain the parts of the table that its headings do not."""
-    seeds = max((row.seeds for row in summary.algorithms), default=1)
+    num_seeds = max((row.seeds for row in summary.algorithms), default=1)
     has_interval = any(row.speedup and row.speedup.interval for row in summary.algorithms)
+    has_replicas = any(row.replicas for row in summary.algorithms)
     notes = {
-        f"Medians (last two columns: means) with {describe_interval(seeds)}.": seeds > 1,
-        f"Speedup over {summary.baseline}{'; [95% confidence interval]' if has_interval else ''}.": len(summary.ranked)
-        > 1,
-        'Counts are up to the target ("of": whole run).': True,
+        f"Values are medians with {describe_interval(num_seeds)}. The last two columns are means.": num_seeds > 1,
+        f"Speedup is relative to {summary.baseline}.": len(summary.ranked) > 1,
+        'MB, rounds and samples are counted up to the target; "of" gives the total for the run.': True,
         f"The target must hold for {summary.sustain} consecutive evaluations.": summary.sustain > 1,
-        "worst: worst worker's model; dist.: consensus distance.": any(row.replicas for row in summary.algorithms),
+        '"worst" is the score of the worst replica and "dist." is the consensus distance.': has_replicas,
+        "Brackets below show 95% confidence intervals.": has_interval and len(summary.ranked) > 1,
     }
     return " ".join(note for note, applies in notes.items() if applies)
 

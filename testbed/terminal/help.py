@@ -45,16 +45,11 @@ class SectionedGroup(TyperGroup):
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """Write the list of commands."""
-        commands = [(name, self.commands[name]) for name in self.list_commands(ctx)]
-        rows = [
-            (
-                getattr(command, "rich_help_panel", None) or "Commands",
-                name,
-                command.get_short_help_str(MAX_SUMMARY_LENGTH),
-            )
-            for name, command in commands
-            if not command.hidden
-        ]
+        rows = []
+        for name in self.list_commands(ctx):
+            if not (command := self.commands[name]).hidden:
+                heading = getattr(command, "rich_help_panel", None) or "Commands"
+                rows.append((heading, name, command.get_short_help_str(MAX_SUMMARY_LENGTH)))
         _write_sections(rows, formatter)
 
 

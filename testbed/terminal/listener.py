@@ -5,20 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.console import Console, Group
 from rich.table import Table
 
-from testbed.runner.comparison import ExperimentComparison, SweepComparison
+from testbed.runner.comparison import Comparison, ExperimentComparison, SweepComparison
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.terminal.console import CONSOLE, echo, echo_unwrapped, show
 from testbed.terminal.progress import LiveView
-
-if TYPE_CHECKING:
-    from testbed.runner.comparison import Comparison
 
 
 def create_view(batch: Batch, console: Console) -> LiveView:
@@ -29,7 +25,7 @@ def create_view(batch: Batch, console: Console) -> LiveView:
 
 
 def build_result_table(comparison: Comparison) -> Table:
-    """Build the result table, with one row per algorithm or per combination of a sweep."""
+    """Build the result table, with one row per algorithm or per configuration of a sweep."""
     if isinstance(comparison, SweepComparison):
         from testbed.terminal.sweep_table import build_sweep_table
 

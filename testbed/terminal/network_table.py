@@ -55,11 +55,8 @@ def _render_sites(network: Network) -> RenderableType:
     for site in host_sites[:MAX_ROWS]:
         lan = "unlimited" if site.lan == Channel() else describe_channel(site.lan)
         table.add_row(site.name, format_hosts(site), lan)
-    omitted = [
-        (len(host_sites) - MAX_ROWS, "more with hosts"),
-        (len(network.sites) - len(host_sites), "without hosts"),
-    ]
-    for count, label in omitted:
+    omitted = {"more with hosts": len(host_sites) - MAX_ROWS, "without hosts": len(network.sites) - len(host_sites)}
+    for label, count in omitted.items():
         if count > 0:
             table.add_row(f"{count} {label}")
     return table
@@ -127,8 +124,8 @@ def _render_matrix(
         cells.append([EMPTY_CELL if number is None else format_range([number]) for number in values])
     names = [f"{number} {site.name}" for number, site in enumerate(sites, 1)]
     name_width = max(map(cell_len, names))
-    widest = max(len(cell) for row in cells for cell in row)
-    column = widest + (2 if name_width + len(sites) * (widest + 2) <= width else 1)
+    cell_width = max(len(cell) for row in cells for cell in row)
+    column = cell_width + (2 if name_width + len(sites) * (cell_width + 2) <= width else 1)
     num_chunks = math.ceil(len(sites) / max(1, (width - name_width) // column))
     chunk_size = math.ceil(len(sites) / num_chunks)
     yield Text()

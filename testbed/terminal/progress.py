@@ -133,37 +133,29 @@ class LiveView:
                     log.debug("%s", line)
             if (now := self._clock()) - self._last_summary >= STATUS_INTERVAL:
                 self._last_summary = now
-                self._console.out(
-                    self._format_status(list(self._latest.values()), len(self._latest))[0], highlight=False
-                )
+                runs = list(self._latest.values())
+                self._console.out(self._format_status(runs, len(runs))[0], highlight=False)
 
     def render(self) -> Table:
         """Render the table, hiding finished runs first if the terminal is too short."""
         with self._lock:
             runs = list(self._latest.values())
-        shown = select_visible(runs, max(1, self._console.size.height - RESERVED_LINES))
+        visible = select_visible(runs, max(1, self._console.size.height - RESERVED_LINES))
         table = Table(box=SIMPLE_HEAD, padding=(0, 1, 0, 0), caption_justify="left")
-        table.caption = Text("\n".join(self._format_status(runs, len(shown))), overflow="ellipsis", no_wrap=True)
+        table.caption = Text("\n".join(self._format_status(runs, len(visible))), overflow="ellipsis", no_wrap=True)
         table.add_column("algorithm", style="bold")
         table.add_column("seed", justify="right")
         table.add_column("state", min_width=10)
         for heading in (self._time_heading, self._metric.name, "MB on links", "elapsed", "speed"):
             table.add_column(heading, justify="right", no_wrap=True)
-        for run in shown:
+        for run in visible:
             status, detail = get_display_status(run.state, run.detail)
             state = Text(status, style=COLOURS.get(status, "yellow"), no_wrap=True, overflow="ellipsis")
             if detail and status not in ("failed", "stopped"):
                 state.append(f" {_join_lines(detail)}", style="dim")
-            table.add_row(
-                Text(run.label),
-                str(run.seed),
-                state,
-                format_elapsed(run, self._horizon),
-                format_latest_score(run, self._metric),
-                f"{run.sent_bytes / 1e6:.1f}",
-                f"{run.machine_seconds:.1f} s",
-                format_speed(run),
-            )
+            elapsed, score = format_elapsed(run, self._horizon), format_latest_score(run, self._metric)
+            sent_mb, wall_time = f"{run.sent_bytes / 1e6:.1f}", f"{run.machine_seconds:.1f} s"
+            table.add_row(Text(run.label), str(run.seed), state, elapsed, score, sent_mb, wall_time, format_speed(run))
         return table
 
     def _format_status(self, runs: list[Progress], num_shown: int) -> list[str]:

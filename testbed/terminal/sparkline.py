@@ -11,7 +11,7 @@ BARS = "▁▂▃▄▅▆▇█"
 def render_sparkline(
     curves: Sequence[Sequence[tuple[float, float]]], until: float, width: int, low: float, high: float
 ) -> str:
-    """Render the mean of several (time, value) step functions from 0 to `until`, in `width` columns.
+    """Render the mean of several (time, value) step functions from 0 to `duration`, in `width` columns.
 
     Each curve contributes only up to its last point, so a run that has just started does not bias later columns. `low`
     and `high` are the values of the shortest and tallest bar.

@@ -19,7 +19,7 @@ WRAP_WIDTH = 80
 
 
 def build_sweep_table(sweep: SweepSummary) -> Table:
-    """Build a table with one row per combination and one column per algorithm. Clear winners are bold."""
+    """Build a table with one row per configuration and one column per algorithm. Clear winners are bold."""
     if sweep.bandwidth_curves:
         return _build_bandwidth_table(sweep)
     table = Table(
@@ -41,12 +41,10 @@ def build_sweep_table(sweep: SweepSummary) -> Table:
         times = {row.algorithm: format_seconds(row.time.value, row.limit) for row in summary.algorithms}
         fastest = find_winner(summary)
         epochs = {row.algorithm: f"\n{format_number(row.epoch.value)} s" for row in summary.algorithms if row.epoch}
-        cells = [
-            Text.assemble(
-                (times.get(label, MISSING), "bold" if label == fastest else ""), (epochs.get(label, ""), "not bold dim")
-            )
-            for label in sweep.algorithms
-        ]
+        cells = []
+        for label in sweep.algorithms:
+            style = "bold" if label == fastest else ""
+            cells.append(Text.assemble((times.get(label, MISSING), style), (epochs.get(label, ""), "not bold dim")))
         table.add_row(*map(Text, values.values()), *cells)
     return table
 
@@ -74,8 +72,8 @@ def _build_bandwidth_table(sweep: SweepSummary) -> Table:
 
 def _list_notes(sweep: SweepSummary) -> list[str]:
     """Return the notes below the table."""
-    epochs = not sweep.winners_only and any(row.epoch for _, summary in sweep.parts for row in summary.algorithms)
-    return ["Second line: time per epoch."] * epochs + _list_caveats(sweep)
+    has_epochs = not sweep.winners_only and any(row.epoch for _, summary in sweep.parts for row in summary.algorithms)
+    return ["Second line: time per epoch."] * has_epochs + _list_caveats(sweep)
 
 
 def _list_caveats(sweep: SweepSummary) -> list[str]:

@@ -66,20 +66,18 @@ class CommandStatus:
 
     def describe(self) -> str:
         """Format the status without the experiment name."""
-        ended = sum(run.state in FINAL_STATES for run in self.progress)
-        text = f"{ended} of {self.command.runs} runs ended after {format_duration(self.seconds)}"
-        if not self.alive and ended < self.command.runs:
+        num_ended = sum(run.state in FINAL_STATES for run in self.progress)
+        text = f"{num_ended} of {self.command.runs} runs ended after {format_duration(self.seconds)}"
+        if not self.alive and num_ended < self.command.runs:
             return f"{text}; the process has exited"
-        return text + (
-            f", about {format_duration(self.remaining)} left" if self.active and self.remaining is not None else ""
-        )
+        remaining = self.remaining if self.active else None
+        return text if remaining is None else f"{text}, about {format_duration(remaining)} left"
 
     def render(self, console: Console, height: int) -> Group:
         """Render the headline, progress table, sparklines and activity in about `height` lines."""
         footer = self._render_curves()
-        footer += self._render_activity(
-            console.width, height - 1 - len(footer) - RESERVED_LINES - min(MIN_ROWS, len(self.reports))
-        )
+        free_lines = height - 1 - len(footer) - RESERVED_LINES - min(MIN_ROWS, len(self.reports))
+        footer += self._render_activity(console.width, free_lines)
         metric = METRICS[self.reports[0].metric]
         viewport = Console(force_terminal=True, width=console.width, height=max(1, height - len(footer) - 1))
         view = LiveView(self.reports[0].horizon, self.command.runs, viewport, metric=metric)
@@ -111,32 +109,30 @@ class CommandStatus:
         lines = []
         for label, curves in by_label.items():
             text = Text(f"{label:<{label_width}} ", no_wrap=True, overflow="ellipsis")
-            text.append(
-                render_sparkline(curves, self.reports[0].horizon, CURVE_WIDTH, low, high), style=COLOURS["training"]
-            )
+            sparkline = render_sparkline(curves, self.reports[0].horizon, CURVE_WIDTH, low, high)
+            text.append(sparkline, style=COLOURS["training"])
             last_time = max(curve[-1][0] for curve in curves)
             latest = [curve[-1][1] for curve in curves if curve[-1][0] == last_time]
             lines.append(text.append(f" {metric.format_value(sum(latest) / len(latest), 1)}"))
         return lines
 
 
-def scan_commands(folder: Path) -> list[CommandStatus]:
-    """Return the status of every command that has written progress files under `folder`."""
+def scan_commands(root: Path) -> list[CommandStatus]:
+    """Return the status of every command that has written progress files under `root`."""
     by_command = defaultdict(list)
-    for path, report in find_reports(folder.resolve()):
+    for path, report in find_reports(root.resolve()):
         by_command[report.command].append((report, RunFolder(path)))
     statuses = []
     for command, runs in by_command.items():
-        # The combinations of a sweep are subdirectories of the experiment directory.
+        # The configurations of a sweep are subdirectories of the experiment directory.
         experiment = Path(os.path.commonpath([run.path.parents[1] for _, run in runs]))
         alive = command.is_alive
         orphaned = [not alive and report.progress.state not in FINAL_STATES and not run.done for report, run in runs]
         reports = [_mark_killed(report) if dead else report for (report, _), dead in zip(runs, orphaned, strict=True)]
-        ended = sum(report.progress.state in FINAL_STATES for report in reports) == command.runs
-        end = time.time() if alive and not ended else max(report.written for report in reports)
-        statuses.append(
-            CommandStatus(experiment.name, command, tuple(reports), alive, end - command.began, any(orphaned))
-        )
+        all_ended = sum(report.progress.state in FINAL_STATES for report in reports) == command.runs
+        end = time.time() if alive and not all_ended else max(report.written for report in reports)
+        elapsed = end - command.began
+        statuses.append(CommandStatus(experiment.name, command, tuple(reports), alive, elapsed, any(orphaned)))
     return statuses
 
 

@@ -74,7 +74,7 @@ def plot_curves(
     """Plot curves on shared axes, clipping outliers such as the initial scores."""
     goals = sorted(set(targets))
     horizon = horizon or 1.0  # zero if only the initial models were evaluated
-    controls = [curve.scores[-1] for stroke, curve in curves if stroke.colour == CONTROL_GREY]
+    controls = [curve.scores[-1] for style, curve in curves if style.colour == CONTROL_GREY]
     low, high = _compute_limits([curve.scores for _, curve in curves], metric, goals, controls)
 
     def to_x(time: float) -> int:
@@ -82,18 +82,17 @@ def plot_curves(
 
     def to_y(score: float) -> int:
         fraction = (high - score) / (high - low) if math.isfinite(score) else math.copysign(2.0, -score)
-        return round(
-            PLOT_SIZE * min(2.0, max(-1.0, fraction))
-        )  # clamp outside the plot, so lines do not run along its edge
+        # Clamp outside the plot, so that lines do not run along its edge.
+        return round(PLOT_SIZE * min(2.0, max(-1.0, fraction)))
 
     lines = []
-    for stroke, curve in curves:
+    for style, curve in curves:
         xs = [to_x(time) for time in curve.times]
         band = ""
         if curve.range is not None:
             lower, upper = (_find_corners(xs, [to_y(score) for score in edge]) for edge in curve.range)
             band = _format_path([*upper, *reversed(lower)]) + "Z"
-        lines.append(Line(stroke, _format_path(_find_corners(xs, [to_y(score) for score in curve.scores])), band))
+        lines.append(Line(style, _format_path(_find_corners(xs, [to_y(score) for score in curve.scores])), band))
     return Chart(
         title,
         tuple(lines),
@@ -112,10 +111,8 @@ def _compute_limits(
         return 0.0, 1.0
     best, worst = (pick(map(pick, curves)) for pick in ((max, min) if metric.higher_is_better else (min, max)))
     finals = [curve[-1] for curve in curves]
-    lows, highs = zip(
-        *(compute_limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]), strict=True
-    )
-    return min(lows), max(highs)
+    limits = [compute_limits(finals, best, worst, metric, goal, controls) for goal in goals or [best]]
+    return min(low for low, _ in limits), max(high for _, high in limits)
 
 
 def _choose_ticks(low: float, high: float) -> list[float]:
@@ -140,4 +137,4 @@ def _format_path(corners: Sequence[tuple[int, int]]) -> str:
 
 def merge_legends(charts: Iterable[Chart]) -> Mapping[str, Stroke]:
     """Merge the legends of several charts, keyed by label."""
-    return {stroke.name: stroke for chart in charts for stroke in chart.legend}
+    return {style.name: style for chart in charts for style in chart.legend}

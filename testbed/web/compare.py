@@ -59,53 +59,49 @@ Cell: TypeAlias = tuple[str, str]
 """A value and its range, which is shown on a second line."""
 
 
-def build_charts(experiments: Sequence[Experiment], only: str = "") -> list[Chart]:
-    """Overlay the curves of all algorithms, or of `only`, in one chart per metric.
+def build_charts(experiments: Sequence[Experiment], algorithm: str = "") -> list[Chart]:
+    """Overlay the curves of all algorithms, or of `algorithm` only, in one chart per metric.
 
     Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify
     experiments only if these have a single algorithm, or if one is selected and the dash patterns run out.
     """
-    by_label, by_experiment = _merge_strokes(experiments), assign_strokes(entry.name for entry in experiments)
-    labels = {label for label in by_label if only in ("", label)}
+    by_label, by_experiment = _merge_styles(experiments), assign_strokes(entry.name for entry in experiments)
+    labels = {label for label in by_label if algorithm in ("", label)}
     colour_experiments = len(by_label) == 1 or (len(labels) == 1 and len(experiments) > len(DASHES))
     by_metric: dict[str, list[tuple[Stroke, Curve]]] = defaultdict(list)
     targets: dict[str, set[float]] = defaultdict(set)
     for entry, dashes in zip(experiments, cycle(DASHES), strict=False):
         for curve in entry.curves:
             if curve.label in labels and entry.spec is not None:
-                stroke = replace(by_label[curve.label], name=curve.name or curve.label)
+                line_style = replace(by_label[curve.label], name=curve.name or curve.label)
                 if len(experiments) > 1:
-                    style = by_experiment[entry.name] if colour_experiments else replace(stroke, dashes=dashes)
-                    stroke = replace(style, name=f"{stroke.name}, {entry.name}")
-                by_metric[entry.spec.horizon.metric].append((stroke, curve))
+                    style = by_experiment[entry.name] if colour_experiments else replace(line_style, dashes=dashes)
+                    line_style = replace(style, name=f"{line_style.name}, {entry.name}")
+                by_metric[entry.spec.horizon.metric].append((line_style, curve))
                 targets[entry.spec.horizon.metric].add(entry.spec.horizon.target)
-    return [
-        plot_curves(
-            METRICS[name].label, curves, METRICS[name], targets[name], max(curve.times[-1] for _, curve in curves)
-        )
-        for name, curves in by_metric.items()
-    ]
+    charts = []
+    for name, curves in by_metric.items():
+        end = max(curve.times[-1] for _, curve in curves)
+        charts.append(plot_curves(METRICS[name].label, curves, METRICS[name], targets[name], end))
+    return charts
 
 
-def _merge_strokes(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
+def _merge_styles(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
     """Give each algorithm its colour from the first experiment that has it, or a free one if that is taken."""
     assigned: dict[str, Stroke] = {}
     for experiment in experiments:
-        taken = {stroke.colour for stroke in assigned.values()}
-        added = {
-            label: stroke
-            for label, stroke in assign_strokes(experiment.algorithms, experiment.digest.controls).items()
-            if label not in assigned
-        }
-        reserved = taken | {stroke.colour for stroke in added.values()}
+        taken = {style.colour for style in assigned.values()}
+        styles = assign_strokes(experiment.algorithms, experiment.digest.controls)
+        added = {label: style for label, style in styles.items() if label not in assigned}
+        reserved = taken | {style.colour for style in added.values()}
         free = (colour for colour in COLOURS if colour not in reserved)
-        for label, stroke in added.items():
-            assigned[label] = replace(stroke, colour=next(free, stroke.colour)) if stroke.colour in taken else stroke
+        for label, style in added.items():
+            assigned[label] = replace(style, colour=next(free, style.colour)) if style.colour in taken else style
     return assigned
 
 
 def describe_workload(spec: RunSpec) -> str:
-    """Name the model and the dataset of a run. Those of a program are unknown."""
+    """Describe the model and dataset of a run. Both are unknown for external programs."""
     return "custom programs" if spec.algorithm.programs else f"{spec.workload.model} on {spec.workload.data}"
 
 
@@ -126,22 +122,21 @@ def build_table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
 def describe_intervals(experiments: Sequence[Experiment]) -> str:
     """Return the note that explains the second lines of the table; empty if no algorithm has several seeds."""
     summaries = [entry.digest.summary for entry in experiments if entry.digest.summary]
-    seeds = max((entry.seeds for summary in summaries for entry in summary.algorithms), default=0)
-    return f"Median times and mean scores, with {describe_interval(seeds)}." if seeds > 1 else ""
+    num_seeds = max((entry.seeds for summary in summaries for entry in summary.algorithms), default=0)
+    return f"Median times and mean scores, with {describe_interval(num_seeds)}." if num_seeds > 1 else ""
 
 
-def _format_cells(digest: Digest, label: str) -> list[Cell]:
-    summary = digest.summary
+def _format_cells(data: Digest, label: str) -> list[Cell]:
+    summary = data.summary
     matches = [result for result in summary.algorithms if result.algorithm == label] if summary is not None else []
     if summary is None or not matches:
         return [(MISSING, "")] * 4
     result, metric, final = matches[0], summary.metric, matches[0].final
+    score_range = "".join(format_score_range(metric, final, result.seeds)) if final else ""
     return [
         (format_seconds(result.time.value, result.limit), "; ".join(format_time_range(result))),
         (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
-        (metric.format_value(final.value, 1), "".join(format_score_range(metric, final, result.seeds)))
-        if final
-        else (MISSING, ""),
+        (metric.format_value(final.value, 1) if final else MISSING, score_range),
         (f"{result.reached} of {result.seeds}", ""),
     ]
 
@@ -216,9 +211,8 @@ def list_version_warnings(experiments: Sequence[Experiment]) -> list[str]:
     for entry in experiments:
         done = [run for run in entry.runs if run.ended]
         if done and entry.spec is not None:
-            provenances[entry.name] = RunFolder(max(done, key=lambda run: run.mtime_ns).folder).read_provenance(
-                entry.spec
-            )
+            latest = max(done, key=lambda run: run.mtime_ns)
+            provenances[entry.name] = RunFolder(latest.folder).read_provenance(entry.spec)
     lines = []
     for path, provenance in list(provenances.items())[1:]:
         first = next(iter(provenances))

@@ -23,13 +23,13 @@ class HostCheck:
         self._patterns = [host.strip("[]").lower() for host in hosts]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan" or self._allows(Headers(scope=scope).get("host", "")):
+        if scope["type"] == "lifespan" or self._is_allowed(Headers(scope=scope).get("host", "")):
             await self._app(scope, receive, send)
             return
         message = "This host name is not allowed; use localhost, or start `testbed serve` with --allow-host NAME."
         await PlainTextResponse(message, 400)(scope, receive, send)
 
-    def _allows(self, header: str) -> bool:
+    def _is_allowed(self, header: str) -> bool:
         try:
             host = urlsplit(f"//{header}").hostname or ""
             if any(fnmatchcase(host, pattern) for pattern in self._patterns if pattern != ANY_ADDRESS):

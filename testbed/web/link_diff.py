@@ -46,12 +46,8 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
 
 def _index_links(network: Network) -> dict[tuple[str, str], tuple[Channel, Channel]]:
     """Return both directions of each link, keyed by its sites in alphabetical order."""
-    return dict(
-        ((link.a, link.b), (link.forward, link.backward))
-        if link.a < link.b
-        else ((link.b, link.a), (link.backward, link.forward))
-        for link in network.links
-    )
+    channels = {(link.a, link.b): (link.forward, link.backward) for link in network.links}
+    return {(min(a, b), max(a, b)): pair if a < b else (pair[1], pair[0]) for (a, b), pair in channels.items()}
 
 
 def _describe(directions: Sequence[Channel], fields: Sequence[str]) -> str:

@@ -30,6 +30,7 @@ MAX_PANELS = 12
 """Maximum number of panels in the thumbnail of a sweep."""
 LOAD_TIMEOUT = 0.5
 """Seconds that a request waits for summaries that are still loading."""
+_RunsByDir = Mapping[Path, ExperimentRuns]
 
 
 @dataclass(frozen=True)
@@ -75,85 +76,81 @@ class ResultIndex:
 
     def __init__(self, root: Path) -> None:
         self.root = root.resolve()
-        self._runs, self._digests = RunScanner(), SummaryLoader()
+        self._scanner, self._loader = RunScanner(), SummaryLoader()
         self._cards: dict[Path, tuple[tuple[tuple[Path, int], ...], Card]] = {}
 
     def close(self) -> None:
         """Stop loading results in the background."""
-        self._digests.close()
+        self._loader.close()
 
-    def find_experiments(self, folder: Path) -> dict[Path, ExperimentRuns]:
-        """Find the experiment directories under `folder`, inclusive, and their runs."""
-        return self._runs.scan(folder)
+    def find_experiments(self, path: Path) -> dict[Path, ExperimentRuns]:
+        """Find the experiment directories under `path`, inclusive, and their runs."""
+        return self._scanner.scan(path)
 
-    def build_cards(self, folder: Path) -> list[Card]:
-        """Build a card for each experiment under `folder`, newest first. The combinations of a sweep share a card."""
+    def build_cards(self, path: Path) -> list[Card]:
+        """Build a card for each experiment under `path`, newest first. The configurations of a sweep share a card."""
         groups: dict[Path, dict[Path, ExperimentRuns]] = {}
-        for experiment, part in self.find_experiments(folder).items():
-            if experiment != folder:  # `folder` itself can only contain tuning trials here
-                entry = folder / experiment.relative_to(folder).parts[0]
-                groups.setdefault(entry, {})[experiment] = part
+        for experiment, group in self.find_experiments(path).items():
+            if experiment != path:  # `path` itself can only contain tuning trials here
+                entry = path / experiment.relative_to(path).parts[0]
+                groups.setdefault(entry, {})[experiment] = group
         entries = sorted(groups, key=lambda entry: -_get_latest_mtime(groups[entry]))
-        digests = {entry: self._start_loading(groups[entry]) for entry in entries}
-        self._digests.wait([future for futures in digests.values() for future in futures.values()], LOAD_TIMEOUT)
-        return [self._get_card(entry, groups[entry], futures) for entry, futures in digests.items()]
+        summaries = {entry: self._start_loading(groups[entry]) for entry in entries}
+        self._loader.wait([future for futures in summaries.values() for future in futures.values()], LOAD_TIMEOUT)
+        return [self._get_card(entry, groups[entry], futures) for entry, futures in summaries.items()]
 
-    def _start_loading(self, parts: Mapping[Path, ExperimentRuns]) -> dict[Path, Future[Digest]]:
+    def _start_loading(self, groups: _RunsByDir) -> dict[Path, Future[Digest]]:
         """Start loading the finished experiments. Active experiments are shown from their progress files."""
-        ended = {folder: part.runs for folder, part in parts.items() if part.runs and not _any_active(part.runs)}
-        return {folder: self._digests.submit(folder, runs) for folder, runs in ended.items()}
+        finished = {path: group.runs for path, group in groups.items() if group.runs and not _any_active(group.runs)}
+        return {path: self._loader.submit(path, runs) for path, runs in finished.items()}
 
-    def _get_card(
-        self, entry: Path, parts: Mapping[Path, ExperimentRuns], futures: Mapping[Path, Future[Digest]]
-    ) -> Card:
+    def _get_card(self, entry: Path, groups: _RunsByDir, futures: Mapping[Path, Future[Digest]]) -> Card:
         """Return the cached card, rebuilding it if any run has changed. The report link is always refreshed."""
-        digests = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
-        complete = len(digests) == sum(bool(part.runs) for part in parts.values())
-        state = tuple((run.folder, run.mtime_ns) for part in parts.values() for run in [*part.runs, *part.trials])
-        cached_state, card = self._cards.get(entry, (None, None))
-        if card is None or cached_state != state or not complete:
-            card = _build_card(entry, parts, digests, len(digests) == len(futures))
+        summaries = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
+        complete = len(summaries) == sum(bool(group.runs) for group in groups.values())
+        key = tuple((run.folder, run.mtime_ns) for group in groups.values() for run in [*group.runs, *group.trials])
+        cached_key, card = self._cards.get(entry, (None, None))
+        if card is None or cached_key != key or not complete:
+            card = _build_card(entry, groups, summaries, len(summaries) == len(futures))
             if complete and not card.status_lines:
-                self._cards[entry] = state, card
+                self._cards[entry] = key, card
         return replace(card, path=entry.relative_to(self.root).as_posix(), report=_find_report(entry))
 
-    def read(self, folder: Path) -> Iterator[Experiment]:
-        """Yield the experiment in `folder`, if any, or each combination of a sweep."""
-        for experiment, part in self.find_experiments(folder).items():
-            if part.runs:
-                active, name = _any_active(part.runs), experiment.relative_to(self.root).as_posix()
-                digest = None if active else self._digests.load_now(experiment, part.runs)
+    def read(self, path: Path) -> Iterator[Experiment]:
+        """Yield the experiment in `path`, if any, or each configuration of a sweep."""
+        for experiment, group in self.find_experiments(path).items():
+            if group.runs:
+                active, name = _any_active(group.runs), experiment.relative_to(self.root).as_posix()
+                data = None if active else self._loader.load_now(experiment, group.runs)
                 yield Experiment(
                     "" if experiment == self.root else name,
                     experiment.name if experiment == self.root else name,
-                    tuple(part.runs),
-                    digest or Digest(""),
-                    (digest.curves if digest else ()) or build_live_curves(part.runs),
-                    next(iter(digest.specs.values()), None) if digest else read_first_spec(part.runs),
-                    tuple(describe_active_commands([*part.runs, *part.trials])) if active else (),
+                    tuple(group.runs),
+                    data or Digest(""),
+                    (data.curves if data else ()) or build_live_curves(group.runs),
+                    next(iter(data.specs.values()), None) if data else read_first_spec(group.runs),
+                    tuple(describe_active_commands([*group.runs, *group.trials])) if active else (),
                     _find_report(experiment),
                 )
 
 
-def _find_report(folder: Path) -> str:
-    return next((name for name in REPORT_FILES if (folder / name).exists()), "")
+def _find_report(path: Path) -> str:
+    return next((name for name in REPORT_FILES if (path / name).exists()), "")
 
 
-def _build_card(
-    entry: Path, parts: Mapping[Path, ExperimentRuns], digests: Mapping[Path, Digest], loaded: bool
-) -> Card:
-    runs = [run for part in parts.values() for run in part.runs]
-    trials = [run for part in parts.values() for run in part.trials]
+def _build_card(entry: Path, groups: _RunsByDir, summaries: Mapping[Path, Digest], loaded: bool) -> Card:
+    runs = [run for group in groups.values() for run in group.runs]
+    trials = [run for group in groups.values() for run in group.trials]
     status_lines = tuple(describe_active_commands([*runs, *trials]))
-    specs = [spec for item in digests.values() for spec in item.specs.values()]
-    specs += filter(None, (read_first_spec(part.runs) for part in parts.values() if _any_active(part.runs)))
+    specs = [spec for item in summaries.values() for spec in item.specs.values()]
+    specs += filter(None, (read_first_spec(group.runs) for group in groups.values() if _any_active(group.runs)))
     labels = {run.folder.parent.name for run in runs}
     outcomes = [run.outcome for run in runs]
-    panels = [plot_thumbnail(path.name, part.runs, digests.get(path), labels) for path, part in parts.items()]
+    panels = [plot_thumbnail(path.name, group.runs, summaries.get(path), labels) for path, group in groups.items()]
     return Card(
         path="",
         name=entry.name,
-        headline="" if status_lines or not loaded else _format_headline(entry, digests),
+        headline="" if status_lines or not loaded else _format_headline(entry, summaries),
         caption=_format_caption(specs),
         status_lines=status_lines,
         runs=tuple(run.describe() for run in [*runs, *(run for run in trials if run.active)]),
@@ -166,23 +163,23 @@ def _build_card(
     )
 
 
-def _get_latest_mtime(parts: Mapping[Path, ExperimentRuns]) -> int:
-    return max((run.mtime_ns for part in parts.values() for run in [*part.runs, *part.trials]), default=0)
+def _get_latest_mtime(groups: _RunsByDir) -> int:
+    return max((run.mtime_ns for group in groups.values() for run in [*group.runs, *group.trials]), default=0)
 
 
 def _any_active(runs: Iterable[Run]) -> bool:
     return any(run.active for run in runs)
 
 
-def _format_headline(entry: Path, digests: Mapping[Path, Digest]) -> str:
-    if entry in digests and len(digests) == 1:
-        return digests[entry].headline
-    parts: list[tuple[AxisValues, Summary]] = [({}, item.summary) for item in digests.values() if item.summary]
-    if not parts:
+def _format_headline(entry: Path, summaries: Mapping[Path, Digest]) -> str:
+    if entry in summaries and len(summaries) == 1:
+        return summaries[entry].headline
+    groups: list[tuple[AxisValues, Summary]] = [({}, item.summary) for item in summaries.values() if item.summary]
+    if not groups:
         return f"No run of {entry.name} has finished."
     if (entry / TABLE_FILE).is_file():  # bandwidth sweeps stop before reaching a target
         return f"Required bandwidth: see {TABLE_FILE}."
-    return format_sweep_headline(SweepSummary(entry.name, tuple(parts)))
+    return format_sweep_headline(SweepSummary(entry.name, tuple(groups)))
 
 
 def _format_caption(specs: list[RunSpec]) -> str:
@@ -219,15 +216,15 @@ def build_live_curves(runs: Iterable[Run]) -> tuple[Curve, ...]:
     return tuple(curves)
 
 
-def plot_thumbnail(title: str, runs: list[Run], digest: Digest | None, labels: Iterable[str]) -> Chart | None:
+def plot_thumbnail(title: str, runs: list[Run], data: Digest | None, labels: Iterable[str]) -> Chart | None:
     """Plot the recorded or partial curves of an experiment, or return None if there are none yet."""
-    curves = (digest.curves if digest is not None else ()) or build_live_curves(runs)
+    curves = (data.curves if data is not None else ()) or build_live_curves(runs)
     if not curves:
         return None
-    style = assign_strokes([*labels, *(curve.label for curve in curves)], digest.controls if digest else [CONTROL])
+    style = assign_strokes([*labels, *(curve.label for curve in curves)], data.controls if data else [CONTROL])
     lines = [(replace(style[curve.label], name=curve.name or curve.label), curve) for curve in curves]
-    if digest is not None and digest.summary is not None:
-        summary = digest.summary
+    if data is not None and data.summary is not None:
+        summary = data.summary
         return plot_curves(title, lines, summary.metric, [summary.target], max(curve.times[-1] for curve in curves))
     report = next(run.report for run in runs if run.report is not None)
     targets = [spec.horizon.target] if _any_active(runs) and (spec := read_first_spec(runs)) is not None else []

@@ -94,37 +94,37 @@ class RunScanner:
     def __init__(self) -> None:
         self._cache: dict[Path, Run] = {}
 
-    def scan(self, folder: Path) -> dict[Path, ExperimentRuns]:
-        """Find the runs and trials under `folder`, grouped by experiment directory."""
+    def scan(self, root: Path) -> dict[Path, ExperimentRuns]:
+        """Find the runs and trials under `root`, grouped by experiment directory."""
         experiments: dict[Path, ExperimentRuns] = defaultdict(ExperimentRuns)
-        for path in find_run_folders(folder):
+        for path in find_run_folders(root):
             experiment = path.parents[1]
-            if not experiment.is_relative_to(folder) or not is_addressable(experiment.relative_to(folder)):
+            if not experiment.is_relative_to(root) or not is_addressable(experiment.relative_to(root)):
                 continue
             if (run := self._read_run(path)) is None:
                 continue
             if (rerun := self._read_run(get_rerun_path(path))) is not None and rerun.active:
                 run = rerun
-            if experiment.parent.name == TRIALS_DIR and experiment.parents[1].is_relative_to(folder):
+            if experiment.parent.name == TRIALS_DIR and experiment.parents[1].is_relative_to(root):
                 experiments[experiment.parents[1]].trials.append(run)
             else:
                 experiments[experiment].runs.append(run)
         return dict(experiments)
 
-    def _read_run(self, folder: Path) -> Run | None:
+    def _read_run(self, run_dir: Path) -> Run | None:
         """Return a snapshot of a run directory, or None if it no longer exists."""
         try:
-            mtime_ns = folder.stat().st_mtime_ns
+            mtime_ns = run_dir.stat().st_mtime_ns
         except OSError:
             return None
-        run = self._cache.get(folder)
+        run = self._cache.get(run_dir)
         if run is None or run.mtime_ns != mtime_ns:
-            report = read_report(folder / FILE)
+            report = read_report(run_dir / FILE)
             ended = report is not None and report.progress.state in FINAL_STATES
-            ended = ended or any((folder / marker).exists() for marker in ("DONE", "FAILED"))
-            run = Run(folder, mtime_ns, ended, report)
+            ended = ended or any((run_dir / marker).exists() for marker in ("DONE", "FAILED"))
+            run = Run(run_dir, mtime_ns, ended, report)
             if time.time_ns() - mtime_ns > 1e9:  # a recent mtime could be shared by a later change
-                self._cache[folder] = run
+                self._cache[run_dir] = run
         return run
 
 

@@ -1,4 +1,4 @@
-"""The web application, which serves a page for each directory and files unchanged."""
+"""Web application that renders a page for each results directory and serves its files."""
 
 from __future__ import annotations
 
@@ -59,8 +59,8 @@ def create_app(root: Path, hosts: Sequence[str]) -> Starlette:
 class _Pages:
     def __init__(self, index: ResultIndex) -> None:
         self._index = index
-        folder = files(__package__) / "pages"
-        assets = {kind: (folder / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")}
+        directory = files(__package__) / "pages"
+        assets = {kind: (directory / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")}
         loader = PackageLoader(str(__package__), "pages")
         self._templates = Environment(
             loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
@@ -86,23 +86,23 @@ class _Pages:
             return self._render_experiments(request, [path])
         return self._render_overview(request, path)
 
-    def _render_overview(self, request: Request, folder: Path) -> Response:
-        cards = self._index.build_cards(folder)
+    def _render_overview(self, request: Request, directory: Path) -> Response:
+        cards = self._index.build_cards(directory)
         params = request.query_params
         network, algorithm, query = (params.get(name, "") for name in ("network", "algorithm", "name"))
-        shown = [card for card in cards if card.matches(network, algorithm, query)]
+        visible = [card for card in cards if card.matches(network, algorithm, query)]
         selected = params.getlist("experiment")
         return self._render(
             request, "overview.html.j2",
-            title="Results" if folder == self._index.root else folder.name,
-            cards=shown,
+            title="Results" if directory == self._index.root else directory.name,
+            cards=visible,
             total=len(cards),
             networks=sorted({name for card in cards for name in card.networks}),
             algorithms=sorted({name for card in cards for name in card.algorithms}),
             filters={"network": network, "algorithm": algorithm, "name": query},
             selected=selected,
-            hidden_selected=sorted(set(selected) - {card.path for card in shown}),
-            files=_list_directory(folder, {card.path.rpartition("/")[2] for card in cards}),
+            hidden_selected=sorted(set(selected) - {card.path for card in visible}),
+            files=_list_directory(directory, {card.path.rpartition("/")[2] for card in cards}),
             num_loading=sum(not card.loaded for card in cards),
             live=not cards or any(card.status_lines or not card.loaded for card in cards),
         )  # fmt: skip
@@ -114,16 +114,16 @@ class _Pages:
 
     def _render_experiments(self, request: Request, paths: Sequence[Path]) -> Response:
         experiments = [entry for path in paths for entry in self._index.read(path)]
-        only = request.query_params.get("algorithm", "")
-        plots = build_charts(experiments, only)
+        algorithm = request.query_params.get("algorithm", "")
+        plots = build_charts(experiments, algorithm)
         return self._render(
             request, "experiments.html.j2",
             title=experiments[0].name if len(experiments) == 1 else f"Comparing {len(experiments)} experiments",
             experiments=experiments,
             charts=plots,
-            legend_strokes=list(merge_legends(plots).values()),
+            legend_styles=list(merge_legends(plots).values()),
             algorithms=list(dict.fromkeys(label for entry in experiments for label in entry.algorithms)),
-            only=only,
+            selected=algorithm,
             headings=[format_headings(entry) for entry in experiments],
             table=build_table(experiments),
             intervals=describe_intervals(experiments),
@@ -165,10 +165,10 @@ def _hash_asset(text: str) -> str:
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
 
 
-def _list_directory(folder: Path, exclude: Sequence[str] | set[str] = ()) -> list[tuple[str, int | None]]:
+def _list_directory(directory: Path, exclude: Sequence[str] | set[str] = ()) -> list[tuple[str, int | None]]:
     """Return the name and size of each visible entry. Directories have no size."""
     entries: list[tuple[str, int | None]] = []
-    for path in sorted(folder.iterdir()):
+    for path in sorted(directory.iterdir()):
         if not path.name.startswith(".") and path.name not in exclude and is_addressable(Path(path.name)):
             try:
                 entries.append((f"{path.name}/", None) if path.is_dir() else (path.name, path.stat().st_size))

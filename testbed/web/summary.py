@@ -71,22 +71,21 @@ class Digest:
         return [label for label, spec in self.specs.items() if spec.algorithm.is_control]
 
 
-def load_summary(folder: Path, state: CacheKey, version: str) -> Digest:
-    """Summarise the finished runs in `folder`. `state` and `version` serve only as cache keys.
+def load_summary(path: Path, state: CacheKey, version: str) -> Digest:
+    """Summarise the finished runs in `path`. `state` and `version` serve only as cache keys.
 
     Raises:
         ValueError: If the runs cannot be compared.
     """
     # The other tables are slow to load and only needed for traffic, energy and time breakdowns.
     tables = ("metrics", "classes", "links", "notes")
-    results = drop_messages(load_results(folder.parent, folder.name, tables=tables))
+    results = drop_messages(load_results(path.parent, path.name, tables=tables))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():
         specs.setdefault(label, spec)
     if results.done.empty:
-        return Digest(
-            f"No run of {folder.name} has finished.", warnings=tuple(describe_excluded_runs(results)), specs=specs
-        )
+        excluded = tuple(describe_excluded_runs(results))
+        return Digest(f"No run of {path.name} has finished.", warnings=excluded, specs=specs)
     summary = summarise(results)
     caveats, curves = tuple(list_warnings(results)), _compute_curves(results, summary)
     return Digest(format_headline(summary), tuple(format_subtitle(results)), caveats, summary, curves, specs)
@@ -130,37 +129,37 @@ class SummaryLoader:
     """Loader that summarises experiments in a background thread and caches them until their runs change."""
 
     def __init__(self) -> None:
-        self._pool = ThreadPoolExecutor(1, "digests")
+        self._pool = ThreadPoolExecutor(1, "summary-loader")
         self._loader = _create_cached_loader()
         self._futures: dict[Path, tuple[CacheKey, Future[Digest]]] = {}
 
-    def submit(self, folder: Path, runs: Sequence[Run]) -> Future[Digest]:
+    def submit(self, path: Path, runs: Sequence[Run]) -> Future[Digest]:
         """Return a future for the summary of an experiment, scheduling it if necessary."""
-        state = (*((str(run.folder), run.mtime_ns) for run in runs), _stat(folder / CALIBRATION))
-        entry = self._futures.get(folder)
+        state = (*((str(run.folder), run.mtime_ns) for run in runs), _stat(path / CALIBRATION))
+        entry = self._futures.get(path)
         if entry is None or entry[0] != state:
-            entry = self._futures[folder] = state, self._pool.submit(self._load, folder, state)
+            entry = self._futures[path] = state, self._pool.submit(self._load, path, state)
         return entry[1]
 
-    def load_now(self, folder: Path, runs: Sequence[Run]) -> Digest:
+    def load_now(self, path: Path, runs: Sequence[Run]) -> Digest:
         """Return the summary of an experiment, bypassing the queue."""
-        future = self.submit(folder, runs)
+        future = self.submit(path, runs)
         if future.cancel():
-            state, _ = self._futures[folder]
+            state, _ = self._futures[path]
             future = Future()
-            self._futures[folder] = state, future
-            future.set_result(self._load(folder, state))
+            self._futures[path] = state, future
+            future.set_result(self._load(path, state))
         return future.result()
 
-    def _load(self, folder: Path, state: CacheKey) -> Digest:
+    def _load(self, path: Path, state: CacheKey) -> Digest:
         """Load a summary, reporting any error in its headline. Errors are not cached on disk."""
         try:
-            return self._loader(folder, state, version())
+            return self._loader(path, state, version())
         except (UserError, ValueError, OSError) as error:
             return Digest(f"{(str(error) or 'The results cannot be read').splitlines()[0]}.")
         except Exception as error:  # one corrupt directory must not break the overview
-            log.exception("%s cannot be read", folder)
-            return Digest(f"{folder.name} cannot be read: {type(error).__name__}.")
+            log.exception("%s cannot be read", path)
+            return Digest(f"{path.name} cannot be read: {type(error).__name__}.")
 
     def wait(self, futures: Sequence[Future[Digest]], timeout: float) -> None:
         """Wait briefly for pending summaries, so that the page is usually complete on the first request."""

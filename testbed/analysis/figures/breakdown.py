@@ -54,13 +54,13 @@ def plot_breakdown(results: Results, width: float = PAGE_WIDTH) -> PaperFigure |
 
 def _format_title(means: dict[str, pd.DataFrame]) -> str:
     """Compare the algorithms with the highest and lowest compute utilisation."""
-    computing = {label: float(frame["compute"].mean()) for label, frame in means.items()}
-    best, worst = max(computing, key=computing.__getitem__), min(computing, key=computing.__getitem__)
+    utilisation = {label: float(frame["compute"].mean()) for label, frame in means.items()}
+    best, worst = max(utilisation, key=utilisation.__getitem__), min(utilisation, key=utilisation.__getitem__)
     phases = {phase: float(means[worst][phase].mean()) for phase in PHASES}
     if best == worst:
         return f"Worker time with {best}: " + ", ".join(f"{value:.0%} {phase}" for phase, value in phases.items())
     cause = "transfers" if phases["transfer"] > phases["wait"] else "waiting"
-    extremes = " and ".join(f"{computing[name]:.0%} with {name}" for name in (best, worst))
+    extremes = " and ".join(f"{utilisation[name]:.0%} with {name}" for name in (best, worst))
     return f"Compute utilisation is {extremes}, whose idle time is mostly due to {cause}"
 
 

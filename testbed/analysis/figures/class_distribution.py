@@ -27,10 +27,10 @@ WIDTH, HEIGHT = 0.9, 0.56
 """Panel size as a fraction of the figure size."""
 
 
-def save_class_distribution(results: Results, folder: Path) -> list[Path]:
-    """Write `partition.png` and `partition.pdf` to `folder` if a partition was recorded, and return their paths."""
+def save_class_distribution(results: Results, out_dir: Path) -> list[Path]:
+    """Write `partition.png` and `partition.pdf` if a partition was recorded, and return their paths."""
     figure = plot_class_distribution(results)
-    return save_figure(figure, folder, "partition") if figure else []
+    return save_figure(figure, out_dir, "partition") if figure else []
 
 
 @escape_text
@@ -49,16 +49,14 @@ def plot_class_distribution(results: Results) -> Figure | None:
     counts = rows.pivot(index="label", columns="node", values="samples")[list(run.network.workers)]
     figure = InlineFigure(figsize=FIGSIZE, facecolor="white")
     FigureCanvasAgg(figure)
-    config = run.workload
-    title = (
-        f"Data partition: {strip_directory(config.data)}, {describe_partition(config.partition, config.partition_by)}"
-    )
+    partition = describe_partition(run.workload.partition, run.workload.partition_by)
+    title = f"Data partition: {strip_directory(run.workload.data)}, {partition}"
     figure.text(0.015, 0.97, title, fontsize=11.5, fontweight="bold", color=BLACK, va="top")
     suffix = "; the partition varies by seed" if results.done["seed"].nunique() > 1 else ""
     text = f"{results.experiment}, seed {seed}{suffix}."
     if len(counts) > 1:
         text += f" Bubble area is proportional to the sample count (maximum {counts.to_numpy().max():,})."
-        text += f"\n{describe_skew(counts, config.partition)}"
+        text += f"\n{describe_skew(counts, run.workload.partition)}"
         bubble_axes = figure.add_axes((0.075, 0.12, WIDTH, HEIGHT))
         _draw_bubbles(bubble_axes, counts)
         _draw_totals(figure.add_axes((0.075, 0.71, WIDTH, 0.11), sharex=bubble_axes), counts)

@@ -46,15 +46,15 @@ LABEL_HEIGHT = 0.29
 """Height of a two-line label in inches."""
 
 
-def save_comparison(results: Results, folder: Path, summary: Summary | None = None) -> list[Path]:
-    """Write `time_to_accuracy.png` and `time_to_accuracy.pdf` to `folder` and return their paths.
+def save_comparison(results: Results, out_dir: Path, summary: Summary | None = None) -> list[Path]:
+    """Write `time_to_accuracy.png` and `time_to_accuracy.pdf` to `out_dir` and return their paths.
 
     Pass `summary` to avoid recomputing it.
 
     Raises:
         ValueError: If no model was evaluated or the runs cannot be summarised.
     """
-    return save_figure(plot_time_to_accuracy(results, summary), folder, "time_to_accuracy")
+    return save_figure(plot_time_to_accuracy(results, summary), out_dir, "time_to_accuracy")
 
 
 register_fallback_fonts()  # must run before any text is created
@@ -66,8 +66,8 @@ REPRODUCIBLE_METADATA = {
 """Metadata overrides that make output files reproducible."""
 
 
-def save_figure(figure: Figure, folder: Path, name: str, vector: str = "pdf") -> list[Path]:
-    """Save a figure as PNG and as PDF or SVG, creating `folder` if necessary. Return both paths."""
+def save_figure(figure: Figure, out_dir: Path, name: str, vector: str = "pdf") -> list[Path]:
+    """Save a figure as PNG and as PDF or SVG, creating `out_dir` if necessary. Return both paths."""
     sanitise_figure(figure)
     png, vector_data = BytesIO(), BytesIO()
     figure.savefig(png, format="png", dpi=200, metadata={"Software": None})
@@ -75,7 +75,7 @@ def save_figure(figure: Figure, folder: Path, name: str, vector: str = "pdf") ->
     with matplotlib.rc_context({"pdf.fonttype": 42, "svg.hashsalt": name}):
         figure.savefig(vector_data, format=vector, metadata=REPRODUCIBLE_METADATA[vector])
     buffers = {"png": png, vector: vector_data}
-    return [write_atomically(folder / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]
+    return [write_atomically(out_dir / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]
 
 
 def plot_time_to_accuracy(results: Results, summary: Summary | None = None) -> Figure:
@@ -89,9 +89,8 @@ def plot_time_to_accuracy(results: Results, summary: Summary | None = None) -> F
     total_height = TOP_MARGIN + panel_height + BOTTOM_MARGIN
     # The footer already warns about excluded runs and undelivered models.
     title = format_headline(replace(summary.with_display_names(), excluded=(), delivery_warning=""))
-    fig = create_screen_figure(
-        results, title, total_height, list(filter(None, [describe_replica_scores(results)])), WIDTH, FONT_SCALE
-    )
+    notes = [describe_replica_scores(results)]
+    fig = create_screen_figure(results, title, total_height, notes, WIDTH, FONT_SCALE)
     fig.figure.set_layout_engine("none")  # line labels depend on fixed panel positions
     styles = get_styles(results)
     bottom, height = BOTTOM_MARGIN / total_height, panel_height / total_height
@@ -259,7 +258,7 @@ def spread_labels(positions: dict[str, float], gap: float) -> dict[str, float]:
     blocks: list[list[str]] = []
     gap = min(gap, 1 / max(1, len(positions) - 1))
 
-    def centre(block: list[str]) -> float:
+    def get_centre(block: list[str]) -> float:
         half = gap * (len(block) - 1) / 2
         return min(max(sum(positions[label] for label in block) / len(block), half), 1 - half)
 
@@ -267,11 +266,11 @@ def spread_labels(positions: dict[str, float], gap: float) -> dict[str, float]:
         blocks.append([label])
         while len(blocks) > 1:
             below, above = blocks[-2:]
-            if centre(above) - centre(below) >= gap * (len(below) + len(above)) / 2 - SCORE_TOLERANCE:
+            if get_centre(above) - get_centre(below) >= gap * (len(below) + len(above)) / 2 - SCORE_TOLERANCE:
                 break
             blocks[-2:] = [below + above]
     return {
-        label: centre(block) + gap * (index - (len(block) - 1) / 2)
+        label: get_centre(block) + gap * (index - (len(block) - 1) / 2)
         for block in blocks
         for index, label in enumerate(block)
     }

@@ -8,13 +8,7 @@ from pathlib import Path
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.metric_axis import set_score_axis
-from testbed.analysis.figures.metric_vs_time import (
-    draw_curves,
-    draw_target,
-    make_handles,
-    make_target_handle,
-    place_markers,
-)
+from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_handles, place_markers
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, FigureLike, PaperFigure
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import get_styles
@@ -28,19 +22,19 @@ from testbed.record.results import Results
 FILE_STEM = "energy_to_accuracy"
 
 
-def save_energy_figure(results: Results, folder: Path, summary: Summary | None = None) -> list[Path]:
-    """Write the screen figure to `folder` as PNG and PDF and return their paths.
+def save_energy_figure(results: Results, out_dir: Path, summary: Summary | None = None) -> list[Path]:
+    """Write the screen figure to `out_dir` as PNG and PDF and return their paths.
 
     Without a power model, remove any stale files instead.
     """
     if not results.power or results.metrics.empty:
         for suffix in ("png", "pdf"):
-            (folder / f"{FILE_STEM}.{suffix}").unlink(missing_ok=True)
+            (out_dir / f"{FILE_STEM}.{suffix}").unlink(missing_ok=True)
         return []
     summary = summary or summarise(results)
     fig = create_screen_figure(results, _format_title(summary), 2.7, [describe_power(results)])
     _draw_panel(fig, results, summary)
-    return save_figure(fig.figure, folder, FILE_STEM)
+    return save_figure(fig.figure, out_dir, FILE_STEM)
 
 
 def plot_energy_to_accuracy(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
@@ -57,9 +51,8 @@ def plot_energy_to_accuracy(results: Results, width: float = PAGE_WIDTH) -> Pape
 
 
 def _format_title(summary: Summary) -> str:
-    return (
-        format_energy_headline(summary.with_display_names()).removesuffix(".") or f"No algorithm reaches {summary.goal}"
-    )
+    headline = format_energy_headline(summary.with_display_names())
+    return headline.removesuffix(".") or f"No algorithm reaches {summary.goal}"
 
 
 def _draw_panel(fig: FigureLike, results: Results, summary: Summary) -> None:
@@ -74,9 +67,9 @@ def _draw_panel(fig: FigureLike, results: Results, summary: Summary) -> None:
     axes.set_xlabel(f"total device energy ({unit})", fontsize=LABEL_SIZE)
     axes.set_ylabel(summary.metric.label, fontsize=LABEL_SIZE)
     medians = {result.algorithm: result.energy.to_target.value for result in summary.algorithms if result.energy}
-    handles = make_handles(styles)
-    for handle, (label, style) in zip(handles, styles.items(), strict=True):
+    handles = make_handles(styles, summary.short_goal)
+    for handle, (label, style) in zip(handles[:-1], styles.items(), strict=True):
         if math.isfinite(energy := medians.get(label, math.inf)):
             axes.plot(energy / size, summary.target, "o", ms=5, mfc="white", mec=style.colour, mew=1.4, zorder=4)
             handle.set_label(f"{style.name}: {format_joules(energy)}")
-    paper.add_legend(fig, [*handles, make_target_handle(summary.short_goal)])
+    paper.add_legend(fig, handles)

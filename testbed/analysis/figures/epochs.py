@@ -50,9 +50,7 @@ def plot_epochs(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | No
 def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: list[dict[int, float]]) -> str:
     """Name the algorithms with the lowest median time per epoch and the fewest epochs to target."""
     times = {row.algorithm: compute_estimate([*row.epochs.values()]).value for row in ranked}
-    counts = {
-        row.algorithm: compute_estimate([*runs.values()]).value for row, runs in zip(ranked, num_epochs, strict=True)
-    }
+    counts = {label: compute_estimate([*runs.values()]).value for label, runs in zip(times, num_epochs, strict=True)}
     fastest, fewest = min(times, key=times.__getitem__), min(counts, key=counts.__getitem__)
     prefix = f"{summary.display_names[fastest]} has the shortest epochs ({format_number(times[fastest])} s)"
     if math.isinf(counts[fewest]):

@@ -52,9 +52,8 @@ def label_hline(
         if any(left - MARKER_RADIUS * scale < x < left + box.width + MARKER_RADIUS * scale for x in centres):
             continue
         x_range = left - PADDING * scale, left + box.width + PADDING * scale
-        if not any(
-            _intersects(path, x_range, low - PADDING * scale, low + box.height + PADDING * scale) for path in paths
-        ):
+        y_range = low - PADDING * scale, low + box.height + PADDING * scale
+        if not any(_intersects(path, x_range, *y_range) for path in paths):
             text.xy = (pos * slack / frame.width, y)
             text.set_position((X_OFFSET, side))
             break

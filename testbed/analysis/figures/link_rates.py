@@ -44,15 +44,15 @@ class PortRate:
 
 def get_port_rates(run: Results, spec: RunSpec) -> dict[str, PortRate]:
     """Return the bandwidth of each rate-limited port, keyed by names such as "site1>hub"."""
-    changed = dict(iter(run.changes.groupby("port")))
+    changes = dict(iter(run.changes.groupby("port")))
     by_port = {}
     for link in spec.network.links:
         for port, channel in link.ports.items():
             if channel.rate is None:
                 continue
             times, rates = [0.0], [channel.rate]
-            if port in changed:
-                steps = changed[port].sort_values("time", kind="stable")
+            if port in changes:
+                steps = changes[port].sort_values("time", kind="stable")
                 times += list(steps["time"])
                 rates += list(steps["rate"].where(steps["loss"] < 1, 0.0).fillna(channel.rate))
             by_port[port] = PortRate(np.array(times), np.array(rates))
@@ -64,9 +64,9 @@ def split_periods(run: Results, horizon: float, max_count: int, default_count: i
 
     Return `default_count` equal periods if no link changes or there would be more than `max_count` periods.
     """
-    changed = np.unique(run.changes["time"].round(1))
-    changed = changed[(changed > 0.01 * horizon) & (changed < 0.99 * horizon)]
-    inner = changed if 0 < len(changed) < max_count else np.linspace(0, horizon, default_count + 1)[1:-1]
+    times = np.unique(run.changes["time"].round(1))
+    times = times[(times > 0.01 * horizon) & (times < 0.99 * horizon)]
+    inner = times if 0 < len(times) < max_count else np.linspace(0, horizon, default_count + 1)[1:-1]
     return list(itertools.pairwise([0.0, *map(float, inner), horizon]))
 
 
@@ -82,15 +82,15 @@ def find_altered_ports(run: Results, spec: RunSpec, start: float, end: float) ->
     Each port maps to a slowdown of 1.0, because its bandwidth may be unchanged.
     """
     altered = {}
-    changed = dict(iter(run.changes.groupby("port")))
+    changes = dict(iter(run.changes.groupby("port")))
     for link in spec.network.links:
         for port, channel in link.ports.items():
-            if port not in changed:
+            if port not in changes:
                 continue
-            steps = changed[port].sort_values("time", kind="stable")
+            steps = changes[port].sort_values("time", kind="stable")
             times = np.clip(np.append(steps["time"], np.inf), start, end)
-            as_configured = np.isclose(steps["delay"], channel.delay) & np.isclose(steps["loss"], channel.loss)
-            if np.diff(times)[~as_configured].sum() >= 0.1 * (end - start):
+            unchanged = np.isclose(steps["delay"], channel.delay) & np.isclose(steps["loss"], channel.loss)
+            if np.diff(times)[~unchanged].sum() >= 0.1 * (end - start):
                 altered[port] = 1.0
     return altered
 

@@ -39,11 +39,8 @@ def plot_bandwidth_screen(sweep: SweepSummary, example: Results) -> Figure:
 @escape_text
 def plot_bandwidth(sweep: SweepSummary, example: Results, width: float = PAGE_WIDTH) -> PaperFigure:
     """Plot the publication figure, with a panel for each combination of the other matrix axes."""
-    columns, rows = (
-        _get_grid_shape(sweep.bandwidth_curves)
-        if width == PAGE_WIDTH
-        else (1, len(_list_panels(sweep.bandwidth_curves)))
-    )
+    curves = sweep.bandwidth_curves
+    columns, rows = _get_grid_shape(curves) if width == PAGE_WIDTH else (1, len(_list_panels(curves)))
     fig = paper.create_figure(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
     _draw_panels(fig, sweep, columns)
     return fig

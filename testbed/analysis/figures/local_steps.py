@@ -39,8 +39,8 @@ def plot_local_steps(results: Results, width: float = PAGE_WIDTH) -> PaperFigure
         return None
     seeds = sorted({int(results.done[results.done["algorithm"] == label]["seed"].iloc[0]) for label in tables})
     notes = f"Seed {', '.join(map(str, seeds))}. Per-worker medians are on the right."
-    hypers = {styles[label].name: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
-    if fixed := [f"{name} {hyper[STEPS_PARAM]}" for name, hyper in hypers.items() if STEPS_PARAM in hyper]:
+    hparams = {styles[label].name: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
+    if fixed := [f"{name} {params[STEPS_PARAM]}" for name, params in hparams.items() if STEPS_PARAM in params]:
         notes += f" Configured local steps: {', '.join(fixed)}"
     num_workers = max(len(steps) for steps in tables.values())
     title = _format_title({styles[label].name: steps for label, steps in tables.items()})
@@ -59,9 +59,8 @@ def plot_local_steps(results: Results, width: float = PAGE_WIDTH) -> PaperFigure
             transform = axes.get_yaxis_transform()
             axes.text(1.01, row, f"{median:g}", transform=transform, fontsize=SMALL_SIZE, color=BLACK, va="center")
     grid[-1].set_xlabel("round", fontsize=LABEL_SIZE)
-    paper.add_colour_bar(fig, grid, norm, FuncFormatter(lambda steps, _: f"{steps:g}")).set_label(
-        "local steps", fontsize=LABEL_SIZE
-    )
+    colour_bar = paper.add_colour_bar(fig, grid, norm, FuncFormatter(lambda steps, _: f"{steps:g}"))
+    colour_bar.set_label("local steps", fontsize=LABEL_SIZE)
     return fig
 
 

@@ -8,13 +8,7 @@ import pandas as pd
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.metric_axis import describe_off_scale, set_score_axis
-from testbed.analysis.figures.metric_vs_time import (
-    draw_curves,
-    draw_target,
-    make_handles,
-    make_target_handle,
-    place_markers,
-)
+from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_handles, place_markers
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.curves import add_progress, compute_target_scores
@@ -52,7 +46,7 @@ def plot_metric_vs_rounds(results: Results, width: float = PAGE_WIDTH) -> PaperF
         fig.caption += f" {off_scale}."
     fig.supylabel(metric.label, fontsize=LABEL_SIZE)
     visible = {label: styles[label] for label in results.algorithms if label in set(steps["algorithm"])}
-    paper.add_legend(fig, [*make_handles(visible), make_target_handle(metric.format_value(horizon.target))])
+    paper.add_legend(fig, make_handles(visible, metric.format_value(horizon.target)))
     return fig
 
 
@@ -68,5 +62,5 @@ def _format_title(results: Results, goal: str) -> str:
     if costs.empty:
         return f"Rounds and samples: no algorithm reaches {goal}"
     costs = costs.rename(index=get_display_names(results))
-    fewest = [f"{costs[column].min():,.0f} {column} ({costs[column].idxmin()})" for column in X_LABELS]
-    return f"Minimum to reach {goal}: {fewest[0]}, {fewest[1]}"
+    minima = [f"{costs[column].min():,.0f} {column} ({costs[column].idxmin()})" for column in X_LABELS]
+    return f"Minimum to reach {goal}: {minima[0]}, {minima[1]}"

@@ -57,9 +57,7 @@ def plot_metric_vs_time(results: Results, width: float = PAGE_WIDTH) -> PaperFig
     if off_scale := describe_off_scale(steps, grid[0].get_ylim(), summary.metric, summary.display_names):
         fig.caption += f" {off_scale}."
     labels = [result.algorithm for result in summary.algorithms if result.algorithm in set(steps["algorithm"])]
-    paper.add_legend(
-        fig, [*make_handles({label: styles[label] for label in labels}), make_target_handle(summary.short_goal)]
-    )
+    paper.add_legend(fig, make_handles({label: styles[label] for label in labels}, summary.short_goal))
     return fig
 
 
@@ -96,7 +94,7 @@ def draw_curve(axes: Axes, label: str, curve: pd.DataFrame, column: str, style: 
 def place_markers(axes: Axes, styles: dict[str, Style]) -> None:
     """Space out the markers of each curve and omit those that the frame would clip.
 
-    Markers are staggered so that nearby curves do not hide each other's. The axis limits must be final.
+    Markers are staggered so that they do not overlap on nearby curves. The axis limits must be final.
     """
     for line in axes.get_lines():
         if style := styles.get(str(line.get_label())):
@@ -117,9 +115,10 @@ def draw_target(axes: Axes, target: float) -> None:
     axes.grid(axis="y", color="#e6e6e6", linewidth=0.6)
 
 
-def make_handles(styles: dict[str, Style]) -> list[Line2D]:
-    """Return a legend handle for each algorithm."""
-    return [Line2D([], [], label=style.name, **style.line) for style in styles.values()]
+def make_handles(styles: dict[str, Style], target: str = "") -> list[Line2D]:
+    """Return a legend handle for each algorithm, followed by one for the target line if `target` is given."""
+    handles = [Line2D([], [], label=style.name, **style.line) for style in styles.values()]
+    return [*handles, make_target_handle(target)] if target else handles
 
 
 def make_target_handle(goal: str) -> Line2D:

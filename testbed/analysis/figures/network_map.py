@@ -44,9 +44,9 @@ MAX_KAMADA_SITES = 100
 UNKNOWN_COLOUR = "#9a9a9a"
 
 
-def save_network_map(topology: Topology, folder: Path) -> list[Path]:
-    """Write `<name>.png` and `<name>.svg` to `folder` and return their paths."""
-    return save_figure(plot_network(topology), folder, re.sub(r"[^\w.-]", "-", topology.network.name), vector="svg")
+def save_network_map(topology: Topology, out_dir: Path) -> list[Path]:
+    """Write `<name>.png` and `<name>.svg` to `out_dir` and return their paths."""
+    return save_figure(plot_network(topology), out_dir, re.sub(r"[^\w.-]", "-", topology.network.name), vector="svg")
 
 
 @escape_text
@@ -121,8 +121,8 @@ def _draw_links(axes: Axes, network: Network, points: Points) -> None:
 def _label_links(axes: Axes, network: Network, points: Points) -> None:
     """Label each direction of a link with its bandwidth, using a single label for symmetric links."""
     for link in network.links:
-        equal = link.forward.rate == link.backward.rate
-        labels = [(link.forward.rate, 0.5)] if equal else [(link.forward.rate, 0.36), (link.backward.rate, 0.6)]
+        symmetric = link.forward.rate == link.backward.rate
+        labels = [(link.forward.rate, 0.5)] if symmetric else [(link.forward.rate, 0.36), (link.backward.rate, 0.6)]
         for rate, offset in labels:
             if rate is not None:
                 x, y = (1 - offset) * np.array(points[link.a]) + offset * np.array(points[link.b])

@@ -31,14 +31,14 @@ LABEL_SIZE, SMALL_SIZE = 8, 7
 """Font sizes in points."""
 CHAR_WIDTH = 0.6
 """Mean character width as a fraction of the font size."""
-TITLE_GID, NOTE_GID = "name", "more"
+TITLE_GID, NOTE_GID = "title", "note"
 """Artist IDs of the left and right parts of a panel title."""
 FigureLike: TypeAlias = Figure | SubFigure
 """Container of panels."""
 PHASE_COLOURS = dict(zip(PHASES, ("#004488", "#DDAA33", "#E3E3E3"), strict=True))
 """Blue and yellow from Paul Tol's greyscale-safe high-contrast scheme, and light grey for waiting."""
 
-CMAP: Colormap = LinearSegmentedColormap.from_list("amounts", colormaps["Blues"](np.linspace(0.07, 1, 256)))
+CMAP: Colormap = LinearSegmentedColormap.from_list("blues", colormaps["Blues"](np.linspace(0.07, 1, 256)))
 """Sequential colour map that is colour-blind-safe and greyscale-safe. White is reserved for missing values."""
 
 

@@ -62,9 +62,8 @@ def plot_peer_selection(
     notes += " Red outline: the path from that peer crosses a slow link." if any(map(np.any, slow)) else ""
     rows = -(-len(spans) // (pairs if has_policy else columns))
     fig = paper.create_figure(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
-    grid = paper.add_panels(
-        fig, len(cells), -(-len(spans) // rows) * len(cells) // len(spans), sharex=True, sharey=True
-    )
+    panels_per_row = -(-len(spans) // rows) * len(cells) // len(spans)
+    grid = paper.add_panels(fig, len(cells), panels_per_row, sharex=True, sharey=True)
     norm = Normalize(0, max(float(np.nanmax(matrix, initial=0.01)) for _, matrix, _ in cells))
     for axes, (title, matrix, mask) in zip(grid, cells, strict=True):
         axes.imshow(matrix, cmap=CMAP, norm=norm)
@@ -99,15 +98,15 @@ def compute_mean_policy(run: Results, workers: list[str], start: float, end: flo
 
     The diagonal is the probability of not pulling. Workers choose uniformly until their first policy update.
     """
-    size, plans = len(workers), run.notes[run.notes["name"] == POLICY_NOTE]
-    planned = np.empty((size, size))
+    size, policies = len(workers), run.notes[run.notes["name"] == POLICY_NOTE]
+    mean_policy = np.empty((size, size))
     for row, (peers, worker) in enumerate(zip(1 - np.eye(size), workers, strict=True)):
         # Simultaneous policy updates have no defined order, so average them.
-        updates = plans[plans["node"] == worker].pivot_table(index="time", columns="peer", values="value")
+        updates = policies[policies["node"] == worker].pivot_table(index="time", columns="peer", values="value")
         rows = np.vstack([peers / max(1, size - 1), updates.reindex(columns=workers).to_numpy(float)])
         times = np.clip([0.0, *updates.index, np.inf], start, end)
-        planned[row] = np.diff(times) @ rows / (end - start)
-    return planned
+        mean_policy[row] = np.diff(times) @ rows / (end - start)
+    return mean_policy
 
 
 def _mask_slow_paths(run: Results, workers: list[str], slow: set[str]) -> npt.NDArray[np.bool_]:

@@ -49,23 +49,23 @@ WIDTHS = {"": PAGE_WIDTH, "column": COLUMN_WIDTH}
 """Figure width for each output subdirectory."""
 
 
-def render_figures(results: Results, folder: Path) -> list[Path]:
+def render_figures(results: Results, out_dir: Path) -> list[Path]:
     """Write every figure for which data was recorded, and return the paths."""
     labels = list(dict.fromkeys(results.done["algorithm"]))
     plots: dict[str, PlotFunction] = {stem: partial(plot, results) for stem, plot in EXPERIMENT_PLOTS.items()}
     for stem, plot in RUN_PLOTS.items():
         plots |= {f"{stem}-{label}": partial(plot, results, label) for label in labels}
-    return write_figures(plots, folder)
+    return write_figures(plots, out_dir)
 
 
-def write_figures(plots: Mapping[str, PlotFunction], folder: Path) -> list[Path]:
+def write_figures(plots: Mapping[str, PlotFunction], out_dir: Path) -> list[Path]:
     """Write each figure as PNG and PDF with a caption file, plus a `figures.tex` that includes them all.
 
-    Page-width figures go to `folder`, and column-width figures to its `column` subdirectory.
+    Page-width figures go to `out_dir`, and column-width figures to its `column` subdirectory.
     """
     paths = []
     for subdir, width in WIDTHS.items():
-        directory, environments = folder / subdir, []
+        directory, environments = out_dir / subdir, []
         for name, plot in plots.items():
             figure = plot(width=width)
             if figure is None:

@@ -37,10 +37,10 @@ def create_screen_figure(
     The header contains `title`, `notes` and the experimental setup, and the footer any warnings. `height` is the height
     of the subfigure in inches. `font_scale` applies to the header and the footer.
     """
-    without_models = replace(results, metrics=results.metrics.iloc[:0])  # omits the note on replica scoring
+    setup = replace(results, metrics=results.metrics.iloc[:0])  # omits the note on replica scoring
     large, small = font_scale * TITLE_SIZE, font_scale * SMALL_SIZE
     heading = _wrap([title], width, BOLD_CPI / large)
-    caption = _wrap([*notes, *format_subtitle(without_models)], width, REGULAR_CPI / small)
+    caption = _wrap([*notes, *format_subtitle(setup)], width, REGULAR_CPI / small)
     alerts = _wrap(list_warnings(results), width, REGULAR_CPI / small)
     top_height = 0.14 + _get_height(heading, large) + _get_height(caption, small)
     bottom_height = 0.06 + _get_height(alerts, small)

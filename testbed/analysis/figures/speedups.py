@@ -40,19 +40,17 @@ def plot_speedups(results: Results, baseline: str = "", width: float = PAGE_WIDT
         return None
     base = baseline or str(medians[np.isfinite(medians)].idxmax())
     times = _get_times(results, base).sort_values("median", kind="stable")
+    medians = times["median"]
     horizon, styles = results.horizon, get_styles(results)
     others = [str(label) for label in times.index if label != base]
     limits = get_time_limits(results, horizon.time)
-    factors = {
-        label: compare_times(times["median"][label], times["median"][base], (limits[label], limits[base]))
-        for label in others
-    }
+    factors = {label: compare_times(medians[label], medians[base], (limits[label], limits[base])) for label in others}
     goal = METRICS[horizon.metric].format_target(horizon.target)
-    seeds = int(times["seeds"].max())
-    notes = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "Single seed."
+    num_seeds = int(times["seeds"].max())
+    notes = f"Whiskers show {RATIO_INTERVAL_NAME}." if num_seeds > 1 else "Single seed."
     if any(speedup is not None and speedup.bound for speedup in factors.values()):
         notes += " Arrows mark bounds: the algorithm or the baseline missed the target."
-    if seeds > 1 and times.loc[others, ["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
+    if num_seeds > 1 and times.loc[others, ["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         notes += " Whiskers without a cap are unbounded."
     title = _format_title(styles[times.index[0]].name, factors.get(times.index[0]), styles[base].name, goal)
     fig = paper.create_figure(results, title, 0.45 + 0.2 * len(others), width, [notes])
@@ -66,14 +64,8 @@ def plot_speedups(results: Results, baseline: str = "", width: float = PAGE_WIDT
             _draw_bar(axes, row, factor, styles[label].colour)
             if times["seeds"][label] > 1 and not factor.bound:
                 _draw_whisker(axes, row, times["factor_low"][label], times["factor_high"][label])
-        axes.text(
-            1.02,
-            row,
-            format_short_speedup(factor),
-            transform=axes.get_yaxis_transform(),
-            va="center",
-            fontsize=SMALL_SIZE,
-        )
+        text = format_short_speedup(factor)
+        axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL_SIZE)
     axes.axvline(1, color=BLACK, linewidth=1)
     axes.set_ylim(len(others) - 0.5, -0.5)
     axes.set_yticks(range(len(others)), [styles[label].name for label in others])

@@ -36,13 +36,13 @@ MAX_HEIGHT = 8.5
 def plot_sweep_screen(summary: SweepSummary, example: Results) -> Figure:
     """Plot the screen figure of a sweep. The matrix axis with the most values becomes the x-axis.
 
-    `example` holds the results of one combination and supplies the setup for the caption.
+    `example` holds the results of one configuration and supplies the setup for the caption.
     """
     if summary.bandwidth_curves:
         return plot_bandwidth_screen(summary, example)
     setup, title, notes = _describe_sweep(summary, example)
-    inches = get_grid_height(summary) if summary.winners_only else 0.3 + 2.1 * -(-_count_panels(summary) // COLUMNS)
-    fig = create_screen_figure(setup, title, inches, notes)
+    height = get_grid_height(summary) if summary.winners_only else 0.3 + 2.1 * -(-_count_panels(summary) // COLUMNS)
+    fig = create_screen_figure(setup, title, height, notes)
     _draw_panels(fig, summary, COLUMNS)
     return fig.figure
 
@@ -54,12 +54,9 @@ def plot_sweep(summary: SweepSummary, example: Results, width: float = PAGE_WIDT
         return plot_bandwidth(summary, example, width)
     setup, title, notes = _describe_sweep(summary, example)
     columns = COLUMNS if width == PAGE_WIDTH else 1
-    inches = (
-        get_grid_height(summary)
-        if summary.winners_only
-        else min(0.3 + 1.8 * -(-_count_panels(summary) // columns), MAX_HEIGHT)
-    )
-    fig = paper.create_figure(setup, title, inches, width, notes)
+    rows = -(-_count_panels(summary) // columns)
+    height = get_grid_height(summary) if summary.winners_only else min(0.3 + 1.8 * rows, MAX_HEIGHT)
+    fig = paper.create_figure(setup, title, height, width, notes)
     _draw_panels(fig, summary, columns)
     return fig
 
@@ -72,15 +69,15 @@ def _count_panels(summary: SweepSummary) -> int:
 
 def _describe_sweep(summary: SweepSummary, example: Results) -> tuple[Results, str, list[str]]:
     """Return the results that the caption describes, the title and the caption notes."""
-    seeds = max(result.seeds for _, part in summary.parts for result in part.algorithms)
-    notes = [f"Whiskers show {describe_interval(seeds)}. Hollow markers at the top: target not reached."]
-    if any(len(part.algorithms) < len(summary.algorithms) for _, part in summary.parts):
+    num_seeds = max(result.seeds for _, config in summary.parts for result in config.algorithms)
+    notes = [f"Whiskers show {describe_interval(num_seeds)}. Hollow markers at the top: target not reached."]
+    if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.parts):
         notes.append("Missing markers: no finished run.")
     if summary.winners_only:
         notes = ["Cells show the algorithm with the shortest time to target; white cells have no clear winner."]
     if any(rates != summary.learning_rates[0] for rates in summary.learning_rates):
         notes.append("Learning rates are those of the first combination; see sweep.csv for the others.")
-    if any(part.ignored_settings != summary.parts[0][1].ignored_settings for _, part in summary.parts):
+    if any(config.ignored_settings != summary.parts[0][1].ignored_settings for _, config in summary.parts):
         notes.append(f"{summary.sim_caveat}, though not in every combination.")
     setup = replace(example, experiment=f"{summary.name}, first combination")
     return setup, format_sweep_headline(summary.with_display_names()), notes

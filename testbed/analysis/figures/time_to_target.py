@@ -37,9 +37,8 @@ def plot_time_to_target(results: Results, width: float = PAGE_WIDTH) -> PaperFig
     if limits:
         suffix = f"within {max(limits):g} s" if len(limits) == 1 else "before they ended"
         notes.append(f"Hollow triangles mark runs that did not reach the target {suffix}")
-    fig = paper.create_figure(
-        results, format_headline(summary.with_display_names()), 0.5 + 0.18 * len(summary.algorithms), width, notes
-    )
+    title = format_headline(summary.with_display_names())
+    fig = paper.create_figure(results, title, 0.5 + 0.18 * len(summary.algorithms), width, notes)
     (axes,) = paper.add_panels(fig, 1, 1)
     times = [time for result in summary.algorithms for time in result.times.values() if math.isfinite(time)]
     end = max(times + list(limits))

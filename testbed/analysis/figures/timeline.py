@@ -71,9 +71,8 @@ def timeline(
     digits = max(0, 1 - math.floor(math.log10(end - start)))
     title = f"Timeline of {format_run(run)}, {start:.{digits}f} s to {end:.{digits}f} s"
     changes = _get_change_times(run, start, end)
-    fig = paper.create_figure(
-        run, title, 0.55 + 0.2 * len(nodes), width, [notes, *_describe_links(run, start, end, changes)]
-    )
+    link_notes = _describe_links(run, start, end, changes)
+    fig = paper.create_figure(run, title, 0.55 + 0.2 * len(nodes), width, [notes, *link_notes])
     (axes,) = paper.add_panels(fig, 1, 1)
     axes.set_xlim(start, end)
     axes.set_ylim(len(nodes) - 0.5, -0.5)
@@ -101,10 +100,8 @@ def _draw_bars(axes: Axes, row: int, node: str, busy: dict[str, Intervals]) -> N
 def _draw_binned(axes: Axes, row: int, node: str, busy: dict[str, Intervals]) -> None:
     """Draw a node's fraction of time per bin, stacked from the bottom as compute, transfer and wait."""
     edges, floor = np.linspace(*axes.get_xlim(), NUM_BINS + 1), row + 0.3
-    coverage = {"wait": np.ones(NUM_BINS)} | {
-        phase: compute_bin_coverage(times, edges) for phase, times in busy.items()
-    }
-    for phase, fraction in coverage.items():
+    coverage = {phase: compute_bin_coverage(times, edges) for phase, times in busy.items()}
+    for phase, fraction in {"wait": np.ones(NUM_BINS), **coverage}.items():
         top = floor - 0.6 * fraction
         axes.stairs(top, edges, baseline=floor, fill=True, color=PHASE_COLOURS[phase], label=f"{node} {phase}")
 
@@ -123,14 +120,13 @@ def _describe_lines(window: WindowActivity) -> str:
 def _draw_messages(axes: Axes, messages: pd.DataFrame, nodes: list[str]) -> None:
     """Draw a line per message from the sender's bar to the receiver's bar."""
     rows = {node: row for row, node in enumerate(nodes)}
-    known = messages[messages["target"].isin(nodes)]
-    source, target = (known[end].map(rows).to_numpy(float) for end in ("source", "target"))
+    visible = messages[messages["target"].isin(nodes)]
+    source, target = (visible[end].map(rows).to_numpy(float) for end in ("source", "target"))
     edge = 0.3 * np.sign(target - source)
-    ends = np.stack([known["start"], source + edge, known["end"], target - edge], axis=1).reshape(-1, 2, 2)
-    alpha = float(np.clip(200 / max(1, len(known)), 0.2, 0.8))
-    axes.add_collection(
-        LineCollection(list(ends), colors=BLACK, linewidths=0.8, alpha=alpha, zorder=3, label="messages")
-    )
+    ends = np.stack([visible["start"], source + edge, visible["end"], target - edge], axis=1).reshape(-1, 2, 2)
+    alpha = float(np.clip(200 / max(1, len(visible)), 0.2, 0.8))
+    lines = LineCollection(list(ends), colors=BLACK, linewidths=0.8, alpha=alpha, zorder=3, label="messages")
+    axes.add_collection(lines)
 
 
 def _get_change_times(run: Results, start: float, end: float) -> list[float]:

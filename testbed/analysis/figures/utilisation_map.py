@@ -65,15 +65,15 @@ def plot_utilisation_map(
     periods = split_periods(run, spec.horizon.time, MAX_PANELS, DEFAULT_PANELS)
     means = [average_utilisation(usage, *period) for period in periods]
     notes = "Each half of a link shows the egress utilisation of the adjacent site. The layout is schematic."
-    altered = [find_altered_ports(run, spec, *period) | find_slow_ports(rates, *period) for period in periods]
-    notes += " Red outlines: links changed by events." if any(altered) else ""
+    impaired = [find_altered_ports(run, spec, *period) | find_slow_ports(rates, *period) for period in periods]
+    notes += " Red outlines: links changed by events." if any(impaired) else ""
     rows = -(-len(periods) // (COLUMNS if width == PAGE_WIDTH else NARROW_COLUMNS))
     fig = paper.create_figure(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])
     grid = paper.add_panels(fig, len(periods), -(-len(periods) // rows))
     points = _normalise(compute_layout(network))
     maximum = float(np.nanmax(means)) or 1.0
     titles = _format_periods(periods)
-    for axes, title, mean, ports in zip(grid, titles, means, altered, strict=True):
+    for axes, title, mean, ports in zip(grid, titles, means, impaired, strict=True):
         axes.set(xlim=(-1.35, 1.35), ylim=(-1.25, 1.25))
         axes.set_axis_off()
         _draw_links(axes, network, points, dict(mean.dropna() / maximum), set(ports))
@@ -125,7 +125,7 @@ def _normalise(points: Points) -> Points:
     return {site: (float(x), float(y)) for site, (x, y) in zip(points, scaled, strict=True)}
 
 
-def _draw_links(axes: Axes, network: Network, points: Points, loads: dict[str, float], altered: set[str]) -> None:
+def _draw_links(axes: Axes, network: Network, points: Points, loads: dict[str, float], impaired: set[str]) -> None:
     """Draw both halves of each link, with busier links on top and changed links topmost with a red outline."""
     halves: dict[str, tuple[Position, Position]] = {}
     for link in network.links:
@@ -133,10 +133,10 @@ def _draw_links(axes: Axes, network: Network, points: Points, loads: dict[str, f
         halves |= {port: (end, (a + b) / 2) for port, end in zip(link.ports, (a, b), strict=True)}
     scale = 0.6 if len(network.links) > MAX_THICK_LINKS else 1.0
     lines = []
-    for port in sorted(halves, key=lambda port: (port in altered, loads.get(port, 0.0))):
+    for port in sorted(halves, key=lambda port: (port in impaired, loads.get(port, 0.0))):
         load = loads.get(port, 0.0)
         width = scale * (0.8 + 4 * load)
-        lines += [(halves[port], to_rgba(RED), width + 2)] if port in altered else []
+        lines += [(halves[port], to_rgba(RED), width + 2)] if port in impaired else []
         lines += [(halves[port], CMAP(0.1 + 0.9 * load), width)]
     segments, colours, widths = zip(*lines, strict=True)
     axes.add_collection(LineCollection(segments, colors=colours, linewidths=widths, capstyle="butt", zorder=1))

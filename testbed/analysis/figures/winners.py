@@ -1,4 +1,4 @@
-"""Grid of the fastest algorithm and its margin per combination, for sweeps with many algorithms."""
+"""Grid of the fastest algorithm and its margin per configuration, for sweeps with many algorithms."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from testbed.analysis.figures.paper_layout import CHAR_WIDTH, CMAP, LABEL_SIZE, 
 from testbed.analysis.figures.styles import BLACK, GREY
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import SweepSummary, find_leaders
+from testbed.analysis.text.formatting import format_label
 from testbed.analysis.text.sweep import describe_lead, format_fastest
 
 ROW_HEIGHT = 0.42
@@ -34,21 +35,20 @@ def get_grid_height(sweep: SweepSummary) -> float:
 
 
 def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
-    """Draw a cell per combination, shaded by the winner's margin if it is significant."""
+    """Draw a cell per configuration, shaded by the winner's margin if it is significant."""
     rows, columns = _get_labels(sweep)
-    inches = fig.figure.get_figwidth()
-    names = [fill(row, int(LABEL_CHARS_PER_INCH * inches), break_long_words=False) for row in rows]
+    fig_width = fig.figure.get_figwidth()
+    names = [fill(format_label(row), int(LABEL_CHARS_PER_INCH * fig_width), break_long_words=False) for row in rows]
     longest = max(len(line) for name in names for line in name.splitlines())
-    width = (72 * inches - CHAR_WIDTH * LABEL_SIZE * (longest + 2)) / len(columns)
+    width = (72 * fig_width - CHAR_WIDTH * LABEL_SIZE * (longest + 2)) / len(columns)
     axes: Axes = fig.subplots()
     axes.set_xlim(0, len(columns))
     axes.set_ylim(len(rows), 0)
     for values, summary in sweep.parts:
         row, column = _locate_cell(sweep, values)
         _draw_cell(axes, columns.index(column), rows.index(row), summary, width)
-    headers = [
-        fill(column, max(1, int(width / (CHAR_WIDTH * LABEL_SIZE))), break_long_words=False) for column in columns
-    ]
+    max_chars = max(1, int(width / (CHAR_WIDTH * LABEL_SIZE)))
+    headers = [fill(format_label(column), max_chars, break_long_words=False) for column in columns]
     axes.set_xticks([index + 0.5 for index in range(len(columns))], headers, fontsize=LABEL_SIZE, color=BLACK)
     axes.set_yticks([index + 0.5 for index in range(len(rows))], names, fontsize=LABEL_SIZE, color=BLACK)
     axes.xaxis.tick_top()
@@ -83,7 +83,7 @@ def _get_labels(sweep: SweepSummary) -> tuple[list[str], list[str]]:
 
 
 def _locate_cell(sweep: SweepSummary, values: Mapping[str, str]) -> tuple[str, str]:
-    """Return the row and the column of a combination."""
+    """Return the row and the column of a configuration."""
     row_axes, column_axis = _split_axes(sweep)
     return ", ".join(values[axis] for axis in row_axes), values.get(column_axis, "")
 

@@ -12,7 +12,7 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import SweepSummary, find_leaders, group_by_leader
 from testbed.analysis.text.caption import describe_compute, describe_network
 from testbed.analysis.text.events import describe_events
-from testbed.analysis.text.formatting import capitalise, format_count, format_markdown_table, join_names
+from testbed.analysis.text.formatting import capitalise, format_count, format_label, format_markdown_table, join_names
 from testbed.analysis.text.headline import MISSING, format_time_to_target
 from testbed.analysis.text.sweep import format_fastest, format_time_ratio
 from testbed.analysis.text.workload import describe_task
@@ -45,23 +45,24 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
         limits: Markdown describing the limitations of this suite.
     """
     axis, *others = sweep.axes
+    values = sweep.axes[axis]
     yield f"{fill(_describe_method(sweep, suite.first), WIDTH)}\n\nTo reproduce: `{command}`\n"
     yield f"## Limits\n\n{fill(LIMITS, WIDTH)}\n"
     if limits.strip():
         yield f"{limits.strip()}\n"
     yield "## Overview\n"
     if others:
-        rows = [(value, _describe_common(_describe_links, suite, axis, value)) for value in sweep.axes[axis]]
-        yield format_markdown_table((capitalise(axis), "Links"), rows)
+        links = {format_label(value): _describe_common(_describe_links, suite, axis, value) for value in values}
+        yield format_markdown_table((capitalise(axis), "Links"), links.items())
         yield from _list_workloads(suite, others)
     legend = "Darker cells mean a larger lead. White cells have no clear winner.\n" * sweep.winners_only
     yield f"![Fastest algorithm by network]({figure})\n\n{legend}"
     if sweep.winners_only:
         yield _format_leaderboard(sweep, axis, [choice.label for choice in suite.first.algorithms])
     yield f"## Results\n\n{fill(LEGEND, WIDTH)}\n"
-    for value in sweep.axes[axis] if others else [""]:
+    for value in values if others else [""]:
         if others:
-            yield f"### {capitalise(value)}\n"
+            yield f"### {capitalise(format_label(value))}\n"
             yield f"{fill(_describe_common(_describe_setup, suite, axis, value), WIDTH)}\n"
         yield _format_results(sweep, others or [axis], {axis: value} if others else {})
 
@@ -69,8 +70,8 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
 def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     """Describe the experimental method."""
     count, tune = len(experiment.algorithms), experiment.tune
-    seeds = max(result.seeds for _, summary in sweep.parts for result in summary.algorithms)
-    setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(seeds, 'seed')}"
+    num_seeds = max(result.seeds for _, summary in sweep.parts for result in summary.algorithms)
+    setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(num_seeds, 'seed')}"
     text = f"{count} algorithms ran on {setup} in each combination."
     if tune is not None:
         rates = [f"{rate:g}" for rate in sorted(tune.lr)]
@@ -79,31 +80,33 @@ def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
         text = f"{count} algorithms were tuned over {grid} in each combination. {finalists} then ran on {setup}."
         if rates[1:] and (num_wins := _count_wins_at_lr(sweep, max(tune.lr))):
             text += f" In {num_wins} of {len(sweep.parts)}, the fastest used {rates[-1]}; a higher rate may be better."
-    if seeds > 1:
-        text += f" Times are medians, with {describe_interval(seeds)}."
+    if num_seeds > 1:
+        text += f" Times are medians, with {describe_interval(num_seeds)}."
     if experiment.workload.payload:
         text += " The models are small, but use the payload size of a larger model."
     return text + "".join(f" {line}." for line in sweep.caveats)
 
 
 def _count_wins_at_lr(sweep: SweepSummary, rate: float) -> int:
-    """Count the combinations whose fastest algorithm uses the learning rate `rate`."""
-    parts = zip(sweep.parts, sweep.learning_rates, strict=True)
-    return sum(rates.get(best.algorithm) == rate for (_, summary), rates in parts for best in find_leaders(summary)[:1])
+    """Count the configurations whose fastest algorithm uses the learning rate `rate`."""
+    configs = zip(sweep.parts, sweep.learning_rates, strict=True)
+    return sum(
+        rates.get(best.algorithm) == rate for (_, summary), rates in configs for best in find_leaders(summary)[:1]
+    )
 
 
 def _list_workloads(suite: Sweep, axes: Sequence[str]) -> Iterator[str]:
     """Yield a list item for each axis value that identifies a workload, such as "convex"."""
     for axis in axes:
-        for value in dict.fromkeys(part.values[axis] for part in suite.parts):
+        for value in dict.fromkeys(config.values[axis] for config in suite.parts):
             if text := _describe_common(_describe_training, suite, axis, value):
-                yield fill(f"* **{value}:** {text}", WIDTH, subsequent_indent="  ")
+                yield fill(f"* **{format_label(value)}:** {text}", WIDTH, subsequent_indent="  ")
     yield ""
 
 
 def _describe_common(describe: Callable[[Experiment], str], suite: Sweep, axis: str, value: str) -> str:
     """Return the description shared by all experiments with an axis value, or "" if they differ."""
-    descriptions = {describe(part.experiment) for part in suite.parts if part.values[axis] == value}
+    descriptions = {describe(config.experiment) for config in suite.parts if config.values[axis] == value}
     return descriptions.pop() if len(descriptions) == 1 else ""
 
 
@@ -130,23 +133,23 @@ def _describe_setup(experiment: Experiment) -> str:
 
 def _format_leaderboard(sweep: SweepSummary, axis: str, labels: Sequence[str]) -> str:
     """Format the section that lists where each algorithm is fastest or tied."""
-    leading = group_by_leader(sweep)
+    leaders = group_by_leader(sweep)
     rows = [
-        (label, str(len(wins)), "; ".join(dict.fromkeys(values[axis] for values in wins)))
-        for label, wins in leading.items()
+        (label, str(len(wins)), "; ".join(dict.fromkeys(format_label(values[axis]) for values in wins)))
+        for label, wins in leaders.items()
     ]
     header = ("Algorithm", f"Fastest or tied (of {len(sweep.parts)})", capitalise(axis))
-    losers = ", ".join(label for label in labels if label not in leading)
+    losers = ", ".join(label for label in labels if label not in leaders)
     note = fill(f"Always slower, or eliminated during tuning: {losers}.", WIDTH) if losers else ""
     return "\n".join([f"## All {len(labels)} algorithms\n", format_markdown_table(header, rows), note, ""])
 
 
 def _format_results(sweep: SweepSummary, axes: Sequence[str], selection: Mapping[str, str]) -> str:
-    """Format a table of the combinations that match `selection`, labelled by their values on `axes`."""
+    """Format a table of the configurations that match `selection`, labelled by their values on `axes`."""
     rows = []
     for values, summary in sweep.parts:
         if selection.items() <= values.items():
-            label = ", ".join(values[name] for name in axes)
+            label = ", ".join(format_label(values[name]) for name in axes)
             time = format_time_to_target(summary.algorithms[0])
             rows.append((label, format_fastest(summary), time, _format_runners_up(summary), _explain_gap(summary)))
     header = (capitalise(", ".join(axes)), "Fastest", f"Time to {sweep.goal}", "Others", "Cause")
@@ -155,27 +158,24 @@ def _format_results(sweep: SweepSummary, axes: Sequence[str], selection: Mapping
 
 def _format_runners_up(summary: Summary) -> str:
     """Format the runners-up, such as "ssgd 1.1x?, fedavg 1.3x; hop misses the target"."""
-    if not (leading := find_leaders(summary)):
+    if not (leaders := find_leaders(summary)):
         return MISSING
     first, *others = summary.ranked
     reached = [result for result in others if isfinite(result.time.value)]
     factors = ", ".join(
-        f"{result.algorithm} {format_time_ratio(first, result)}{'?' * (result in leading)}".rstrip()
+        f"{result.algorithm} {format_time_ratio(first, result)}{'?' * (result in leaders)}".rstrip()
         for result in reached[:MAX_RUNNERS_UP]
     )
     missing = [result.algorithm for result in others if result not in reached]
-    missed = (
-        f"{', '.join(missing)} miss{'es' * (len(missing) == 1)} the target"
-        if 0 < len(missing) <= MAX_RUNNERS_UP
-        else ""
-    )
+    verb = "misses" if len(missing) == 1 else "miss"
+    missed = f"{', '.join(missing)} {verb} the target" if 0 < len(missing) <= MAX_RUNNERS_UP else ""
     return "; ".join(filter(None, [factors, missed])) or "others miss the target"
 
 
 def _explain_gap(summary: Summary) -> str:
     """Compare the throughput and sample count of the first significantly slower algorithm with the fastest."""
-    first, leading = summary.algorithms[0], find_leaders(summary)
-    slower = [result for result in summary.ranked if isfinite(result.time.value) and result not in leading]
+    first, leaders = summary.algorithms[0], find_leaders(summary)
+    slower = [result for result in summary.ranked if isfinite(result.time.value) and result not in leaders]
     if not slower or not first.samples or not slower[0].samples or not first.time.value:
         return MISSING
     time_ratio, sample_ratio = slower[0].time.value / first.time.value, slower[0].samples / first.samples

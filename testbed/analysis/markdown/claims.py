@@ -63,11 +63,9 @@ class Finding:
         return self._classify(self.epoch, significant=self.epoch is not None and self.epoch.factor > 1)
 
     def _classify(self, measured: Speedup | None, significant: bool) -> str:
-        if (
-            measured is None
-            or measured.bound == "<"
-            or not (measured.interval[0] > 1 if measured.interval else significant)
-        ):
+        if measured and measured.interval:
+            significant = measured.interval[0] > 1
+        if measured is None or measured.bound == "<" or not significant:
             return "not reproduced"
         return "reproduced" if measured.factor >= MIN_SPEEDUP_FRACTION * self.claimed[0] else "partly reproduced"
 
@@ -99,29 +97,23 @@ class StudySummary:
 def evaluate_claim(claim: Claim, summary: Summary) -> list[Finding]:
     """Evaluate a claim against each of its baselines, all of which must have finished runs."""
     results = {result.algorithm: result for result in summary.algorithms}
-    subject = results[claim.algorithm]
-    return [
-        Finding(
-            label,
-            claimed,
-            compute_speedup(subject, results[label]),
-            is_significantly_faster(subject, results[label], summary.resolution),
-            compute_epoch_speedup(subject, results[label]),
-        )
-        for label, claimed in claim.faster_than.items()
-    ]
+    result, findings = results[claim.algorithm], []
+    for label, claimed in claim.faster_than.items():
+        speedup, per_epoch = compute_speedup(result, results[label]), compute_epoch_speedup(result, results[label])
+        significant = is_significantly_faster(result, results[label], summary.resolution)
+        findings.append(Finding(label, claimed, speedup, significant, per_epoch))
+    return findings
 
 
 def render_overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Finding]]]) -> Iterator[str]:
     """Yield the summary and one table per group of consecutive claims that share baselines."""
     yield from _render_paragraph(summary)
     tables: list[dict[str, dict[str, Finding]]] = []
-    for claim, measured in outcomes:
-        if not tables or not {item.baseline for item in measured} & {
-            other for row in tables[-1].values() for other in row
-        }:
+    for claim, findings in outcomes:
+        by_baseline = {finding.baseline: finding for finding in findings}
+        if not tables or all(by_baseline.keys().isdisjoint(row) for row in tables[-1].values()):
             tables.append({})
-        tables[-1][claim.claim] = {item.baseline: item for item in measured}
+        tables[-1][claim.claim] = by_baseline
     for rows in tables:
         baselines = list(dict.fromkeys(other for row in rows.values() for other in row))
         cells = [
@@ -148,7 +140,7 @@ def _format_claimed(finding: Finding) -> str:
     return f"{low:g}x" if low == high else f"{low:g} to {high:g}x"
 
 
-def render_claim(claim: Claim, measured: Sequence[Finding], summary: Summary) -> Iterator[str]:
+def render_claim(claim: Claim, findings: Sequence[Finding], summary: Summary) -> Iterator[str]:
     """Yield the section on a speedup claim: source, measurements and discussion."""
     values = ", ".join(f"{axis} {value}" for axis, value in claim.where.items())
     setting = f" Setting: {values}." if values else ""
@@ -156,24 +148,17 @@ def render_claim(claim: Claim, measured: Sequence[Finding], summary: Summary) ->
     times = {row.algorithm: format_seconds(row.time.value, row.limit) for row in summary.algorithms}
     rows = [
         [row.baseline, _format_claimed(row), format_speedup(row.speedup), times[row.baseline], row.verdict]
-        for row in measured
+        for row in findings
     ]
-    yield format_markdown_table(
-        [f"{claim.algorithm} vs", "claimed", "measured", f"baseline time to {summary.goal}", "verdict"], rows
-    )
-    epoch_times = _format_epochs(summary)
-    if with_epochs := [finding for finding in measured if finding.epoch]:
-        rows = [
-            [row.baseline, format_speedup(row.epoch), epoch_times[row.baseline], row.epoch_verdict]
-            for row in with_epochs
-        ]
-        yield format_markdown_table(
-            [f"{claim.algorithm} vs", "speedup per epoch", "baseline time per epoch", "verdict"], rows
-        )
-    utilisation = [
-        f"{row.algorithm} {row.phase_fractions['compute']:.0%}" for row in summary.algorithms if row.phase_fractions
-    ]
-    per_epoch = f", and {epoch_times[claim.algorithm]} per epoch" if claim.algorithm in epoch_times else ""
+    heading = f"{claim.algorithm} vs"
+    yield format_markdown_table([heading, "claimed", "measured", f"baseline time to {summary.goal}", "verdict"], rows)
+    epochs = _format_epochs(summary)
+    if timed := [finding for finding in findings if finding.epoch]:
+        rows = [[row.baseline, format_speedup(row.epoch), epochs[row.baseline], row.epoch_verdict] for row in timed]
+        yield format_markdown_table([heading, "speedup per epoch", "baseline time per epoch", "verdict"], rows)
+    phases = {row.algorithm: row.phase_fractions for row in summary.algorithms}
+    utilisation = [f"{label} {fractions['compute']:.0%}" for label, fractions in phases.items() if fractions]
+    per_epoch = f", and {epochs[claim.algorithm]} per epoch" if claim.algorithm in epochs else ""
     yield f"{claim.algorithm} takes {times[claim.algorithm]}{per_epoch}."
     yield f"Compute utilisation:\n{', '.join(utilisation)}.\n"
     yield from _render_paragraph(claim.why)
@@ -211,7 +196,8 @@ def render_experiments(studies: Sequence[StudySummary], tabulated: Collection[st
     for study in studies:
         yield f"### {study.sweep.name}\n"
         if study.sweep.name not in tabulated:
-            yield f"{format_sweep_headline(study.sweep)} Numbers in bold are clear winners.\n\n{_format_times(study.sweep)}"
+            yield f"{format_sweep_headline(study.sweep)} Numbers in bold are clear winners.\n"
+            yield _format_times(study.sweep)
         if study.sweep.sim_caveat:
             yield f"{study.sweep.sim_caveat}.\n"
         yield from (f"{line}.\n" for line in study.sweep.caveats)
@@ -238,20 +224,19 @@ def render_rank_agreement(pairs: Sequence[tuple[StudySummary, StudySummary]]) ->
 
 
 def _format_times(sweep: SweepSummary) -> str:
-    """Format tables of time to target and, if recorded, time per epoch, with one row per combination."""
+    """Format tables of time to target and, if recorded, time per epoch, with one row per configuration."""
     rows, epoch_rows = [], []
     for values, summary in sweep.parts:
         times = {result.algorithm: format_seconds(result.time.value, result.limit) for result in summary.algorithms}
-        first = find_winner(summary)
-        cells = [f"**{times[label]}**" if label == first else times.get(label, MISSING) for label in sweep.algorithms]
+        winner = find_winner(summary)
+        cells = [f"**{times[label]}**" if label == winner else times.get(label, MISSING) for label in sweep.algorithms]
         rows.append([*values.values(), *cells])
         per_epoch = _format_epochs(summary)
         epoch_rows.append([*values.values(), *(per_epoch.get(label, MISSING) for label in sweep.algorithms)])
     header = [*sweep.axes, *sweep.algorithms]
     has_epochs = any(result.epoch for _, summary in sweep.parts for result in summary.algorithms)
-    return format_markdown_table(header, rows) + (
-        f"\nTime per epoch:\n\n{format_markdown_table(header, epoch_rows)}" if has_epochs else ""
-    )
+    epoch_table = f"\nTime per epoch:\n\n{format_markdown_table(header, epoch_rows)}" if has_epochs else ""
+    return format_markdown_table(header, rows) + epoch_table
 
 
 def _render_tuning(summary: StudySummary) -> Iterator[str]:
@@ -260,7 +245,7 @@ def _render_tuning(summary: StudySummary) -> Iterator[str]:
         return
     sweep, grid, seeds = summary.sweep, ", ".join(f"{rate:g}" for rate in tune.lr), ", ".join(map(str, tune.seeds))
     yield f"Learning rates were tuned over {grid} with seed {seeds} on the {tune.engine} engine, per algorithm and"
-    yield "combination. The rate with the shortest time to target was selected or, failing that, the best final score."
+    yield "sweep configuration. The criterion was time to target, or the final score if no rate reached the target."
     yield f"{describe_validation(tune)}\n"
     rows = [
         [*values.values(), *(f"{rates[label]:g}" if label in rates else MISSING for label in sweep.algorithms)]

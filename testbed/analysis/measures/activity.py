@@ -35,9 +35,9 @@ class WindowActivity(NamedTuple):
 def extract_window(run: Results, start: float, end: float, max_messages: int) -> WindowActivity:
     """Extract a single run's activity from `start` to `end` seconds, sampling at most `max_messages` messages."""
     messages = select_window(run.messages.rename(columns={"sent": "start", "arrived": "end"}), start, end)
-    computing = select_window(run.spans[run.spans["phase"] == "compute"], start, end)
+    compute_spans = select_window(run.spans[run.spans["phase"] == "compute"], start, end)
     nodes = sort_nodes(run, {*run.spans["node"], *run.messages["source"], *run.messages["target"]})
-    busy = {node: find_busy_intervals(node, messages, computing) for node in nodes}
+    busy = {node: find_busy_intervals(node, messages, compute_spans) for node in nodes}
     dense = any(len(starts) > MAX_BARS for phases in busy.values() for starts, _ in phases.values())
     data_messages = drop_control_messages(messages)
     stride = -(-len(data_messages) // max_messages) or 1
@@ -56,10 +56,10 @@ def find_default_window(spans: pd.DataFrame, messages: pd.DataFrame, horizon: fl
     Every worker computes and sends a model at least once per round, so the less frequent of these events marks rounds.
     """
     messages = drop_control_messages(messages)
-    computing = spans[spans["phase"] == "compute"]
-    num_workers = max(1, computing["node"].nunique())
-    sent = messages["sent"][messages["source"].isin(computing["node"].unique())]
-    events = [np.sort(times.to_numpy(float)) for times in (computing["start"], sent) if len(times)]
+    compute_spans = spans[spans["phase"] == "compute"]
+    num_workers = max(1, compute_spans["node"].nunique())
+    sent = messages["sent"][messages["source"].isin(compute_spans["node"].unique())]
+    events = [np.sort(times.to_numpy(float)) for times in (compute_spans["start"], sent) if len(times)]
     if not events:
         return 0.0, horizon
     round_times = min(events, key=lambda times: times.size)
@@ -81,10 +81,10 @@ def drop_control_messages(messages: pd.DataFrame) -> pd.DataFrame:
     return selected
 
 
-def find_busy_intervals(node: str, messages: pd.DataFrame, computing: pd.DataFrame) -> dict[str, Intervals]:
+def find_busy_intervals(node: str, messages: pd.DataFrame, compute_spans: pd.DataFrame) -> dict[str, Intervals]:
     """Return a node's busy intervals by phase. The "transfer" intervals include the "compute" intervals."""
     transfers = messages[(messages["source"] == node) | (messages["target"] == node)]
-    spans = computing[computing["node"] == node]
+    spans = compute_spans[compute_spans["node"] == node]
     combined = pd.concat([transfers[["start", "end"]], spans[["start", "end"]]])
     return {
         "transfer": merge_intervals(combined["start"], combined["end"]),

@@ -19,6 +19,8 @@ from testbed.record.run_dir import RunFolder
 from testbed.spec.horizon import Horizon
 from testbed.spec.metric import METRICS
 
+_NodeTimes = dict[str, list[float]]
+
 
 def compare_engines(experiment: Sequence[Results], probes: Sequence[Results], seed: int) -> Calibration:
     """Compare an experiment and its probes across engines. Each is given as a (sim, virtual) pair of results.
@@ -60,8 +62,8 @@ def compare_probes(sim: Results, virtual: Results, seed: int) -> list[EventTimin
         pair = [results.of_run(label, seed) for results in (sim, virtual)]
         if any(run.done.empty for run in pair):
             continue
-        arrived = [_group_times(run.notes[run.notes["name"] == "arrived"], "peer", "time") for run in pair]
-        rows += _pair_times("probe", label, *arrived)
+        arrivals = [_group_times(run.notes[run.notes["name"] == "arrived"], "peer", "time") for run in pair]
+        rows += _pair_times("probe", label, *arrivals)
     return rows
 
 
@@ -72,14 +74,12 @@ def _get_time_to_target(run: Results, horizon: Horizon) -> float | None:
     return float(times["time"].iloc[0]) if bool(times["reached"].iloc[0]) else None
 
 
-def _group_times(rows: pd.DataFrame, key: str, column: str) -> dict[str, list[float]]:
+def _group_times(rows: pd.DataFrame, key: str, column: str) -> _NodeTimes:
     """Return the sorted values of `column`, grouped by `key`."""
     return {str(name): sorted(float(t) for t in group[column]) for name, group in rows.groupby(key, sort=False)}
 
 
-def _pair_times(
-    kind: str, label: str, sim: dict[str, list[float]], virtual: dict[str, list[float]]
-) -> list[EventTiming]:
+def _pair_times(kind: str, label: str, sim: _NodeTimes, virtual: _NodeTimes) -> list[EventTiming]:
     rows = []
     for node in dict.fromkeys([*virtual, *sim]):
         count = min(len(times.get(node, [])) for times in (sim, virtual))

@@ -25,7 +25,7 @@ Statistic = Callable[[FloatArray], FloatArray]
 
 
 def describe_interval(num_seeds: int) -> str:
-    """Describe what `interval` returns for samples of at most `seeds` values."""
+    """Describe the interval that `compute_interval` returns for up to `num_seeds` values."""
     if num_seeds <= MAX_RANGE_SEEDS:
         return "the range over seeds"
     return f"the 95% confidence interval (the range for up to {MAX_RANGE_SEEDS} seeds)"

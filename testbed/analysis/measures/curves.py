@@ -66,13 +66,12 @@ def _score_run(run: pd.DataFrame, score: str = CONSENSUS) -> pd.DataFrame:
     # If a node has two snapshots at the same time, keep the later version.
     last = ordered.drop_duplicates(["time", "node"], keep="last")
     later, initial = last[last["version"] > 0], last[last["version"] == 0]
-    if last["node"].nunique() == 1 or (
-        later["node"].nunique() == 1 and len(initial) == 1 and initial["time"].iloc[0] < later["time"].min()
-    ):  # fast path for a single publishing node
+    has_one_trainer = later["node"].nunique() == 1 == len(initial) and initial["time"].iloc[0] < later["time"].min()
+    if last["node"].nunique() == 1 or has_one_trainer:  # fast path for a single publishing node
         return last[["time", "score"]].reset_index(drop=True)
     by_node = last.pivot(index="time", columns="node", values="score").sort_index().ffill()
-    newest = last.groupby("node")["version"].max()
-    trained = [node for node in by_node.columns if newest[node] > 0]
+    max_version = last.groupby("node")["version"].max()
+    trained = [node for node in by_node.columns if max_version[node] > 0]
     for node in by_node.columns.difference(trained) if trained else ():
         by_node = by_node[trained].apply(lambda column, start=by_node[node]: column.fillna(start))
     return pd.DataFrame({"time": by_node.index.to_numpy(), "score": by_node.mean(axis=1).to_numpy()})
@@ -88,8 +87,9 @@ def reject_harder_targets(results: Results, targets: Sequence[float]) -> None:
         metric, original = METRICS[run.horizon.metric], run.horizon.target
         for target in targets:
             if run.ends_at_target and target != original and metric.meets_target(target, original, 0.0):
-                cause = f"{results.experiment}: runs stopped at {metric.format_target(original)}, before {metric.format_target(target)}"
-                raise ValueError(f"{cause}; rerun without until_target")
+                easier, harder = metric.format_target(original), metric.format_target(target)
+                cause = f"runs stopped at {easier}, before {harder}"
+                raise ValueError(f"{results.experiment}: {cause}; rerun without until_target")
 
 
 def compute_time_to_target(
@@ -142,10 +142,10 @@ def compute_mean_curve(steps: pd.DataFrame, grid: FloatArray | None = None, over
     Args:
         steps: Score curves of the individual runs.
         grid: Points at which to sample the curves. Defaults to all points at which any of them changes.
-        over: Name of the x-axis column.
+        x: Name of the x-axis column.
 
     Returns:
-        Columns algorithm, `over`, mean, low, high and seeds, from the first point at which every seed has a score.
+        Columns algorithm, `x`, mean, low, high and seeds, from the first point at which every seed has a score.
     """
     frames = []
     for label, runs in steps.groupby("algorithm", sort=False):
@@ -159,9 +159,9 @@ def compute_mean_curve(steps: pd.DataFrame, grid: FloatArray | None = None, over
     return pd.concat(frames, ignore_index=True)[columns] if frames else pd.DataFrame(columns=columns)
 
 
-def _resample(run: pd.DataFrame, points: FloatArray, over: str) -> FloatArray:
+def _resample(run: pd.DataFrame, points: FloatArray, x: str) -> FloatArray:
     """Sample a run's score at `points` with forward fill. Points before the first evaluation are NaN."""
-    ordered = run.sort_values(over, kind="stable")
+    ordered = run.sort_values(x, kind="stable")
     values = np.concatenate([[np.nan], ordered["score"].to_numpy(dtype=float)])
-    sampled: FloatArray = values[np.searchsorted(ordered[over].to_numpy(float), points, "right")]
+    sampled: FloatArray = values[np.searchsorted(ordered[x].to_numpy(float), points, "right")]
     return sampled

@@ -38,12 +38,12 @@ def compute_host_energy(results: Results, label: str, seed: int, times: npt.Arra
     rows = []
     for host, power in results.power.items():
         uptime = np.minimum(ends, _get_failure_time(run, host))
-        computing = _sum_durations(compute_spans[host], uptime) if host in compute_spans else np.zeros_like(uptime)
+        busy = _sum_durations(compute_spans[host], uptime) if host in compute_spans else np.zeros_like(uptime)
         tx = count_bytes_sent(sent.get(host, transfers.iloc[:0]), ends)
         rx = count_bytes_sent(received.get(host, transfers.iloc[:0]), ends, "arrived")
-        waiting = uptime - computing
-        joules = computing * power.computing + waiting * power.waiting + tx * power.sent + rx * power.received
-        rows.append(pd.DataFrame(dict(zip(COLUMNS, (host, ends, computing, waiting, tx, rx, joules), strict=True))))
+        idle = uptime - busy
+        joules = busy * power.computing + idle * power.waiting + tx * power.sent + rx * power.received
+        rows.append(pd.DataFrame(dict(zip(COLUMNS, (host, ends, busy, idle, tx, rx, joules), strict=True))))
     return pd.concat(rows, ignore_index=True) if rows else pd.DataFrame(columns=list(COLUMNS))
 
 

@@ -16,14 +16,14 @@ from testbed.analysis.measures.summary import Estimate
 from testbed.analysis.measures.sweep import AxisValues, SweepSummary, get_axis_column
 
 ReferenceTimes: TypeAlias = dict[tuple[tuple[str, str], ...], dict[str, Estimate]]
-"""Time to target, keyed by matrix combination and then by algorithm."""
+"""Time to target, keyed by configuration and then by algorithm."""
 NOT_REACHED = Estimate(math.inf, math.inf, math.inf)
 _TIME_COLUMNS = ["time", "low", "high"]
 
 
 @dataclass(frozen=True)
 class Standing:
-    """Rank of an algorithm in one combination of a sweep."""
+    """Rank of an algorithm in one sweep configuration."""
 
     values: AxisValues
     time: float
@@ -38,21 +38,21 @@ class Standing:
     """Fastest other algorithm. Empty if none reached the target."""
     rival_time: float
     significant: bool
-    """Whether the difference from `rival` is statistically significant."""
+    """Whether the difference from `baseline` is statistically significant."""
 
 
-def read_reference_times(path: Path, combinations: Iterable[AxisValues]) -> ReferenceTimes:
-    """Read the times to target of `combinations` from a `sweep.csv` file.
+def read_reference_times(path: Path, configs: Iterable[AxisValues]) -> ReferenceTimes:
+    """Read the times to target of `configs` from a `sweep.csv` file.
 
     Raises:
-        ValueError: If the file is invalid or lacks a column or combination. The caller prefixes the file name.
+        ValueError: If the file is invalid or lacks a column or configuration. The caller prefixes the file name.
     """
     try:
         frame = pd.read_csv(path, dtype=str, keep_default_na=False)
     except ValueError:  # empty or binary file
         raise ValueError("is not a valid CSV file") from None
     reference: ReferenceTimes = {}
-    for values in combinations:
+    for values in configs:
         columns = {get_axis_column(axis): value for axis, value in values.items()}
         if missing := [column for column in (*columns, "algorithm", *_TIME_COLUMNS) if column not in frame]:
             raise ValueError(f"has no column {missing[0]}")
@@ -85,20 +85,20 @@ def _is_significant(estimate: Estimate, other: Estimate, resolution: float) -> b
 def compute_standings(sweep: SweepSummary, reference: ReferenceTimes) -> list[Standing]:
     """Rank the single algorithm of `sweep` against the reference times.
 
-    A combination without a finished run counts as missing the target.
+    A configuration without a finished run counts as missing the target.
     """
     (label,) = sweep.algorithms
     summaries = {tuple(values.items()): summary for values, summary in sweep.parts}
     rows = []
-    for combination, times in reference.items():
-        summary, others = summaries.get(combination), {other: time for other, time in times.items() if other != label}
+    for config, times in reference.items():
+        summary, others = summaries.get(config), {other: time for other, time in times.items() if other != label}
         result, limit, resolution = NOT_REACHED, math.inf, 0.0
         if summary:
             result, limit, resolution = summary.algorithms[0].time, summary.algorithms[0].limit, summary.resolution
-        rival = min(others, key=lambda other: others[other].value, default="")
-        best = others.get(rival, NOT_REACHED)
+        baseline = min(others, key=lambda other: others[other].value, default="")
+        best = others.get(baseline, NOT_REACHED)
         rank = 1 + sum(time.value < result.value for time in others.values())
         differs = _is_significant(result, best, resolution) and abs(result.value - best.value) > resolution
-        name = rival if math.isfinite(best.value) else ""
-        rows.append(Standing(dict(combination), result.value, limit, rank, len(others), name, best.value, differs))
+        name = baseline if math.isfinite(best.value) else ""
+        rows.append(Standing(dict(config), result.value, limit, rank, len(others), name, best.value, differs))
     return rows

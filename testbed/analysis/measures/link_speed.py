@@ -28,7 +28,7 @@ AxisValues = Mapping[str, str]
 
 
 class RoundStats(NamedTuple):
-    """Cost of a round, averaged over workers and rounds."""
+    """Cost of a round, averaged over workers and rounds. The field names are CSV column names."""
 
     computing: float
     """Compute time in seconds."""
@@ -79,30 +79,26 @@ class BandwidthCurve:
         The result is infinite if the highest measured bandwidth is insufficient, and 0 if the lowest is sufficient.
         """
         max_ratio = (1 - utilisation) / utilisation
-        blocked = [point.stats.blocked / point.stats.computing for point in self.points]
-        too_slow = [index for index, ratio in enumerate(blocked) if ratio > max_ratio]
+        idle_ratios = [point.stats.blocked / point.stats.computing for point in self.points]
+        too_slow = [index for index, ratio in enumerate(idle_ratios) if ratio > max_ratio]
         if not too_slow:
             return 0.0
         last = too_slow[-1]
-        if last == len(blocked) - 1:
+        if last == len(idle_ratios) - 1:
             return math.inf
         slower, faster = (1 / point.rate for point in self.points[last : last + 2])
-        weight = (blocked[last] - max_ratio) / (blocked[last] - blocked[last + 1])
+        weight = (idle_ratios[last] - max_ratio) / (idle_ratios[last] - idle_ratios[last + 1])
         return 1 / (slower + weight * (faster - slower))
 
     def bandwidth_interval(self, utilisation: float) -> tuple[float, float]:
         """Return the interval of the required bandwidth over the seeds that ran at every bandwidth."""
         seeds = [seed for seed in self.points[0].by_seed if all(seed in point.by_seed for point in self.points)]
-        return (
-            compute_interval([self._select_seed(seed).required_bandwidth(utilisation) for seed in seeds])
-            if seeds
-            else (0.0, math.inf)
-        )
+        rates = [self._select_seed(seed).required_bandwidth(utilisation) for seed in seeds]
+        return compute_interval(rates) if rates else (0.0, math.inf)
 
     def _select_seed(self, seed: Hashable) -> BandwidthCurve:
-        return replace(
-            self, points=tuple(BandwidthPoint(point.rate, {seed: point.by_seed[seed]}) for point in self.points)
-        )
+        points = tuple(BandwidthPoint(point.rate, {seed: point.by_seed[seed]}) for point in self.points)
+        return replace(self, points=points)
 
     def interpolate(self, rate: float) -> float:
         """Interpolate the utilisation at a bandwidth within the measured range.
@@ -111,8 +107,8 @@ class BandwidthCurve:
         latency.
         """
         seconds_per_bit = [1 / point.rate for point in reversed(self.points)]
-        blocked = [point.stats.blocked / point.stats.computing for point in reversed(self.points)]
-        return 1 / (1 + float(np.interp(1 / rate, seconds_per_bit, blocked)))
+        idle_ratios = [point.stats.blocked / point.stats.computing for point in reversed(self.points)]
+        return 1 / (1 + float(np.interp(1 / rate, seconds_per_bit, idle_ratios)))
 
     def ideal_bandwidth(self, utilisation: float) -> float:
         """Return the required bandwidth in bit/s on an ideal link without latency or packet loss."""
@@ -125,17 +121,17 @@ class BandwidthCurve:
         return stats.computing / (stats.computing + 8 * stats.sent / rate)
 
 
-def build_bandwidth_curves(parts: Sequence[tuple[AxisValues, Results]]) -> tuple[BandwidthCurve, ...]:
+def build_bandwidth_curves(configs: Sequence[tuple[AxisValues, Results]]) -> tuple[BandwidthCurve, ...]:
     """Build a curve for each algorithm and combination of the non-bandwidth axes.
 
     The result is empty unless one axis varies the bandwidth and the runs have a fixed number of rounds.
     """
-    rates = [_get_min_bandwidth(results) for _, results in parts]
-    axis = _find_bandwidth_axis([values for values, _ in parts], rates)
+    rates = [_get_min_bandwidth(results) for _, results in configs]
+    axis = _find_bandwidth_axis([values for values, _ in configs], rates)
     if not axis:
         return ()
     grouped: dict[tuple[str, tuple[tuple[str, str], ...]], list[BandwidthPoint]] = {}
-    for (values, results), rate in zip(parts, rates, strict=True):
+    for (values, results), rate in zip(configs, rates, strict=True):
         fixed = tuple((name, value) for name, value in values.items() if name != axis)
         for label, by_seed in _measure_runs(results).items():
             grouped.setdefault((label, fixed), []).append(BandwidthPoint(rate, by_seed))
@@ -177,19 +173,17 @@ def _measure_runs(results: Results) -> dict[str, dict[Hashable, RoundStats]]:
     Workers that did not start the last round are excluded, because their window would include a warm-up round. If
     workers are more than one round apart, they are asynchronous and all are included.
     """
-    computing = results.spans[results.spans["phase"] == "compute"]
+    compute_spans = results.spans[results.spans["phase"] == "compute"]
     sent = get_network_messages(results)
     by_run = dict(iter(sent.groupby(RUN_KEY)))
     grouped: dict[str, dict[Hashable, RoundStats]] = {}
-    for (label, seed), spans in computing.groupby(RUN_KEY, sort=False):
+    for (label, seed), spans in compute_spans.groupby(RUN_KEY, sort=False):
         messages = by_run.get((label, seed), sent.iloc[:0])
         workers = dict(iter(spans.groupby("node")))
         min_rounds, max_rounds = min(map(len, workers.values())), max(map(len, workers.values()))
         cutoff = max_rounds if max_rounds - min_rounds <= 1 else 2
         if max_rounds > 1:
-            stats = [
-                _measure_worker(str(name), rows, messages) for name, rows in workers.items() if len(rows) >= cutoff
-            ]
+            stats = [_measure_worker(str(key), rows, messages) for key, rows in workers.items() if len(rows) >= cutoff]
             grouped.setdefault(str(label), {})[seed] = RoundStats(*np.mean(stats, axis=0).tolist())
     return grouped
 
@@ -201,14 +195,14 @@ def _measure_worker(worker: str, spans: pd.DataFrame, messages: pd.DataFrame) ->
     rounds = len(starts) - 1
     first = rounds // 2
     begin, end, count = starts[first], starts[-1], rounds - first
-    computing = float((spans["end"] - spans["start"]).iloc[first:-1].sum())
+    compute_time = float((spans["end"] - spans["start"]).iloc[first:-1].sum())
     window = messages[(messages["sent"] >= begin) & (messages["sent"] < end)]
     sent = max(float(window["bytes"][window[side] == worker].sum()) for side in ("source", "target"))
-    return RoundStats(computing / count, (end - begin - computing) / count, sent / count)
+    return RoundStats(compute_time / count, (end - begin - compute_time) / count, sent / count)
 
 
 def build_bandwidth_frame(curves: Sequence[BandwidthCurve]) -> pd.DataFrame:
-    """Return a frame with one row per algorithm, combination and bandwidth.
+    """Return a frame with one row per algorithm, configuration and bandwidth.
 
     `rate` is in bit/s. `computing` and `blocked` are seconds per round, and `sent` is bytes per round. `share` is the
     compute utilisation, `low` and `high` its interval over seeds, and `by_formula` the utilisation on an ideal link.

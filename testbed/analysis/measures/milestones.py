@@ -58,9 +58,8 @@ def milestones(results: Results, targets: Sequence[float] = (), steps: pd.DataFr
     steps = compute_target_scores(results) if steps is None else steps
     epoch_times, evaluations = compute_epoch_times(results), dict(iter(results.metrics.groupby(RUN_KEY)))
     messages = get_network_messages(results)
-    sent = dict.fromkeys(results.messages.groupby(RUN_KEY).groups, messages.iloc[:0]) | dict(
-        iter(messages.groupby(RUN_KEY))
-    )
+    sent = dict.fromkeys(results.messages.groupby(RUN_KEY).groups, messages.iloc[:0])
+    sent |= dict(iter(messages.groupby(RUN_KEY)))
     rows = []
     for target in targets or [horizon.target]:
         times = compute_run_times(results, steps, target, horizon.time, metric)
@@ -79,9 +78,8 @@ def compute_run_times(
 ) -> pd.DataFrame:
     """Return the time to target of every finished run, including runs without any evaluation."""
     sustain = results.horizon.sustain if results.specs else 1
-    times = results.done[RUN_KEY].merge(
-        compute_time_to_target(steps, target, horizon, metric, sustain), on=RUN_KEY, how="left"
-    )
+    times = compute_time_to_target(steps, target, horizon, metric, sustain)
+    times = results.done[RUN_KEY].merge(times, on=RUN_KEY, how="left")
     return times.assign(time=times["time"].fillna(horizon), reached=times["reached"].eq(True))
 
 

@@ -31,14 +31,14 @@ def compute_worker_phases(
     """
     by_run = dict(iter(messages.groupby(RUN_KEY)))
     rows = []
-    for (*run, worker), computing in spans[spans["phase"] == "compute"].groupby([*RUN_KEY, "node"]):
+    for (*run, worker), steps in spans[spans["phase"] == "compute"].groupby([*RUN_KEY, "node"]):
         end = ends.get((str(run[0]), int(str(run[1]))), horizon)
-        sent = by_run.get(tuple(run), messages.iloc[:0])
-        transfers = sent[(sent["source"] == worker) | (sent["target"] == worker)]
-        starts, stops = computing["start"], computing["end"].fillna(end).clip(upper=end)
-        arrived = transfers["arrived"].fillna(end).clip(upper=end)
+        run_messages = by_run.get(tuple(run), messages.iloc[:0])
+        transfers = run_messages[(run_messages["source"] == worker) | (run_messages["target"] == worker)]
+        starts, stops = steps["start"], steps["end"].fillna(end).clip(upper=end)
+        arrivals = transfers["arrived"].fillna(end).clip(upper=end)
         compute = union_length(starts, stops)
-        busy = union_length(pd.concat([starts, transfers["sent"]]), pd.concat([stops, arrived]))
+        busy = union_length(pd.concat([starts, transfers["sent"]]), pd.concat([stops, arrivals]))
         seconds = (compute, max(0.0, busy - compute), max(0.0, end - busy))  # clamp rounding errors
         rows.append([*run, worker, *(duration / end for duration in seconds)])
     return pd.DataFrame(rows, columns=[*RUN_KEY, "node", *PHASES])

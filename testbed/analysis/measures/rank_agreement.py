@@ -16,16 +16,16 @@ class Agreement:
     """Agreement of the simulator with the reference engine, counting only significant reference results."""
 
     num_winners: int
-    """Number of combinations with a clear winner on the reference engine."""
+    """Number of configurations with a clear winner on the reference engine."""
     same_winner: int
     """Number of reference winners that also rank first in the simulator."""
     num_pairs: int
-    """Number of algorithm pairs that differ significantly within a combination."""
+    """Number of algorithm pairs that differ significantly within a configuration."""
     same_order: int
 
 
 def compute_agreement(reference: SweepSummary, model: SweepSummary) -> Agreement:
-    """Compare the rankings in the combinations common to both sweeps."""
+    """Compare the rankings in the configurations common to both sweeps."""
     modelled = {tuple(values.items()): summary for values, summary in model.parts}
     common = [(ref, modelled[key]) for values, ref in reference.parts if (key := tuple(values.items())) in modelled]
     winners = [(find_winner(ref), _get_fastest(other)) for ref, other in common if find_winner(ref)]
@@ -42,8 +42,6 @@ def _get_fastest(summary: Summary) -> str:
 def _compare_pairs(ref: Summary, other: Summary) -> Iterator[bool]:
     """Yield, for each significantly ordered pair in `ref`, whether `other` has the same order."""
     times = {result.algorithm: result.time.value for result in other.algorithms}
-    for first, second in permutations(ref.ranked, 2):
-        if {first.algorithm, second.algorithm} <= times.keys() and is_significantly_faster(
-            first, second, ref.resolution
-        ):
+    for first, second in permutations([result for result in ref.ranked if result.algorithm in times], 2):
+        if is_significantly_faster(first, second, ref.resolution):
             yield times[first.algorithm] < times[second.algorithm]

@@ -53,9 +53,8 @@ def format_delivery_warning(results: Results) -> str:
     if not size:
         return text
     seconds = _estimate_transfer_time(run, size)
-    return f"{text}: " + (
-        f"one transfer takes at least {format_duration(seconds)}" if seconds >= 1 else "rounds take longer"
-    )
+    cause = f"one transfer takes at least {format_duration(seconds)}" if seconds >= 1 else "rounds take longer"
+    return f"{text}: {cause}"
 
 
 def _get_model_size(results: Results) -> float:

@@ -17,7 +17,7 @@ def format_signed_percent(error: float) -> str:
     return f"{error:+.1%}"
 
 
-def read_ignored_settings(run: RunSpec, folder: Path) -> list[str]:
+def read_ignored_settings(run: RunSpec, run_dir: Path) -> list[str]:
     """Return the network settings that the simulator ignored in a run, such as ["jitter", "red"].
 
     The list is read from the run directory. Results without it come from a simulator that ignored all such settings.
@@ -25,7 +25,7 @@ def read_ignored_settings(run: RunSpec, folder: Path) -> list[str]:
     if ENGINES[run.engine].emulated:
         return []
     try:
-        return list(json.loads((folder / "env.json").read_text())[UNSUPPORTED_KEY])
+        return list(json.loads((run_dir / "env.json").read_text())[UNSUPPORTED_KEY])
     except (OSError, ValueError, KeyError, TypeError):
         return list_packet_level_settings(run)
 
@@ -33,7 +33,7 @@ def read_ignored_settings(run: RunSpec, folder: Path) -> list[str]:
 def list_ignored_settings(results: Results) -> tuple[str, ...]:
     """Return the settings that the simulator ignored in at least one finished run."""
     runs = [(results.specs[str(run.algorithm), int(str(run.seed))], str(run.path)) for run in results.done.itertuples()]
-    ignored = [read_ignored_settings(run, Path(folder)) for run, folder in runs]
+    ignored = [read_ignored_settings(run, Path(run_dir)) for run, run_dir in runs]
     return tuple(dict.fromkeys(setting for settings in ignored for setting in settings))
 
 
@@ -46,9 +46,8 @@ def format_sim_caveat(results: Results) -> str:
     """Describe the calibration error and ignored settings, or return an empty string if no run was simulated."""
     if all(ENGINES[run.engine].emulated for run in results.specs.values()):
         return ""
-    return "; ".join(
-        filter(None, (_describe_calibration(results), format_ignored_settings(list_ignored_settings(results))))
-    )
+    ignored = format_ignored_settings(list_ignored_settings(results))
+    return "; ".join(filter(None, (_describe_calibration(results), ignored)))
 
 
 def _describe_calibration(results: Results) -> str:

@@ -91,25 +91,25 @@ def _attribute_waits(spans: pd.DataFrame, messages: pd.DataFrame) -> pd.Series[f
 
 def find_blocking_messages(spans: pd.DataFrame, messages: pd.DataFrame) -> pd.DataFrame:
     """Return the message that completed each blocking round, with columns source, target, sent and arrived."""
-    arrived = _sort_arrivals(messages)
-    rounds = _find_blocking_rounds(spans, arrived)
+    arrivals = _sort_arrivals(messages)
+    rounds = _find_blocking_rounds(spans, arrivals)
     rounds = rounds.loc[rounds["straggler"] != DEADLINE, ["waiter", "until", "straggler"]]
-    matches = _join_latest(rounds, "until", ["straggler", "waiter"], arrived, "arrived", ["source", "target"])
+    matches = _join_latest(rounds, "until", ["straggler", "waiter"], arrivals, "arrived", ["source", "target"])
     return matches[["source", "target", "sent", "arrived"]].dropna().drop_duplicates()
 
 
-def _find_blocking_rounds(spans: pd.DataFrame, arrived: pd.DataFrame) -> pd.DataFrame:
+def _find_blocking_rounds(spans: pd.DataFrame, arrivals: pd.DataFrame) -> pd.DataFrame:
     """Return the rows of `_classify_waits` that blocked a worker, with the idle period's `start` added."""
-    computing = spans[spans["phase"] == "compute"]
-    workers = computing["node"].unique()
+    compute_spans = spans[spans["phase"] == "compute"]
+    workers = compute_spans["node"].unique()
     # Find the message that ended each idle period, and the gathering node: the server or the worker itself.
-    idle = _join_latest(_find_idle_periods(computing), "end", ["node"], arrived, "arrived", ["target"])
+    idle = _join_latest(_find_idle_periods(compute_spans), "end", ["node"], arrivals, "arrived", ["target"])
     idle = idle[idle["arrived"] >= idle["start"]]
     from_peer = idle["source"].isin(workers)
     idle = idle[["node", "start", "end"]].assign(
         gatherer=idle["node"].where(from_peer, idle["source"]), at=idle["end"].where(from_peer, idle["sent"])
     )
-    wait_ends = _classify_waits(spans[spans["phase"] == "recv"], arrived)
+    wait_ends = _classify_waits(spans[spans["phase"] == "recv"], arrivals)
     idle = _join_latest(idle, "at", ["gatherer"], wait_ends, "until", ["waiter"])
     idle = idle[idle["straggler"].notna() & (idle["straggler"] != idle["node"]) & (idle["until"] >= idle["start"])]
     # One message may unblock several workers; use the earliest start.
@@ -118,9 +118,9 @@ def _find_blocking_rounds(spans: pd.DataFrame, arrived: pd.DataFrame) -> pd.Data
     return rounds
 
 
-def _find_idle_periods(computing: pd.DataFrame) -> pd.DataFrame:
+def _find_idle_periods(compute_spans: pd.DataFrame) -> pd.DataFrame:
     """Return the idle period before each step, with columns node, start and end."""
-    steps = computing.sort_values(["node", "start"], kind="stable")
+    steps = compute_spans.sort_values(["node", "start"], kind="stable")
     before = steps.groupby("node")["end"].shift(fill_value=0.0)
     periods = pd.DataFrame({"node": steps["node"], "start": before, "end": steps["start"]})
     return periods[periods["end"] > periods["start"]]
@@ -131,29 +131,29 @@ def _sort_arrivals(messages: pd.DataFrame) -> pd.DataFrame:
 
     A round is the set of messages with the same tag and version that one node receives from different senders.
     """
-    arrived = messages[messages["arrived"].notna()].sort_values("arrived", kind="stable")
+    arrivals = messages[messages["arrived"].notna()].sort_values("arrived", kind="stable")
     columns = ["source", "target", "tag", "version", "sent", "arrived"]
-    arrived = arrived[columns].astype({"source": "str", "target": "str"})
-    rounds = arrived.groupby(["target", "tag", "version"], observed=True, sort=False)
-    return arrived.assign(before=rounds["arrived"].shift().where(rounds["source"].shift() != arrived["source"]))
+    arrivals = arrivals[columns].astype({"source": "str", "target": "str"})
+    rounds = arrivals.groupby(["target", "tag", "version"], observed=True, sort=False)
+    return arrivals.assign(before=rounds["arrived"].shift().where(rounds["source"].shift() != arrivals["source"]))
 
 
-def _classify_waits(waiting: pd.DataFrame, arrived: pd.DataFrame) -> pd.DataFrame:
+def _classify_waits(recvs: pd.DataFrame, arrivals: pd.DataFrame) -> pd.DataFrame:
     """Determine what ended each receive span. Return columns waiter, since, until and straggler.
 
     `straggler` sent the only message outstanding after `since`. It is `DEADLINE` if the wait timed out, and NaN if the
     message was not part of a round.
     """
-    latest = arrived[["target", "arrived"]].rename(columns={"arrived": "latest"})
-    waiting = _join_latest(waiting[["node", "peer", "start", "end"]], "end", ["node"], latest, "latest", ["target"])
-    waiting, has_peer = waiting.drop(columns="target"), waiting["peer"] != ""
-    any_sender = _join_latest(waiting[~has_peer], "end", ["node"], arrived, "arrived", ["target"])
-    one_sender = _join_latest(waiting[has_peer], "end", ["node", "peer"], arrived, "arrived", ["target", "source"])
-    ended = pd.concat([any_sender, one_sender])
-    in_time = (ended["arrived"] >= ended["start"]) & (ended["arrived"] >= ended["end"] - MAX_WAKEUP_LATENCY)
-    straggler = ended["source"].where(ended["before"].notna()).where(in_time, DEADLINE)
-    since = ended["before"].where(in_time, ended["latest"])
-    return pd.DataFrame({"waiter": ended["node"], "since": since, "until": ended["end"], "straggler": straggler})
+    latest = arrivals[["target", "arrived"]].rename(columns={"arrived": "latest"})
+    recvs = _join_latest(recvs[["node", "peer", "start", "end"]], "end", ["node"], latest, "latest", ["target"])
+    recvs, has_peer = recvs.drop(columns="target"), recvs["peer"] != ""
+    any_sender = _join_latest(recvs[~has_peer], "end", ["node"], arrivals, "arrived", ["target"])
+    one_sender = _join_latest(recvs[has_peer], "end", ["node", "peer"], arrivals, "arrived", ["target", "source"])
+    waits = pd.concat([any_sender, one_sender])
+    in_time = (waits["arrived"] >= waits["start"]) & (waits["arrived"] >= waits["end"] - MAX_WAKEUP_LATENCY)
+    straggler = waits["source"].where(waits["before"].notna()).where(in_time, DEADLINE)
+    since = waits["before"].where(in_time, waits["latest"])
+    return pd.DataFrame({"waiter": waits["node"], "since": since, "until": waits["end"], "straggler": straggler})
 
 
 def _join_latest(

@@ -14,13 +14,7 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.measures.confidence_intervals import (
-    compute_interval,
-    compute_ratio_interval,
-    mean,
-    median,
-    sample_median,
-)
+from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.curves import RUN_KEY, compute_target_scores, reject_harder_targets
 from testbed.analysis.measures.energy import compute_energy
 from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
@@ -42,7 +36,7 @@ from testbed.spec.metric import METRICS, Metric
 
 @dataclass(frozen=True)
 class Estimate:
-    """A median or mean over seeds with its range or confidence interval (see `interval`). Infinite if censored."""
+    """Median or mean over seeds, with its range or confidence interval. Infinite if censored."""
 
     value: float
     low: float
@@ -236,7 +230,7 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         end_times=_get_end_times(results),
         completion_times=_compute_completion_times(results),
         sim_caveat=format_sim_caveat(results),
-        version_warnings=results.unlike,
+        version_warnings=results.warnings,
         scale_errors=collect_scale_errors(results),
         payload_warnings=tuple(list_payload_warnings(results)),
         degraded_counts=count_degraded(results),
@@ -254,11 +248,9 @@ def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup
     Runs are paired if both algorithms have the same seeds.
     """
     speedup = compare_times(result.time.value, base.time.value, (result.limit, base.limit))
-    return (
-        speedup
-        if speedup is None or speedup.bound
-        else replace(speedup, interval=compute_speedup_interval(result, base))
-    )
+    if speedup is None or speedup.bound:
+        return speedup
+    return replace(speedup, interval=compute_speedup_interval(result, base))
 
 
 def compute_speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
@@ -294,7 +286,7 @@ def _compute_ci(
         return 1.0, 1.0
     samples = [[by_seed[seed] for seed in sorted(by_seed)] for by_seed in (values, others)]
     paired = values.keys() == others.keys()
-    return compute_ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
+    return stats.compute_ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
 
 
 def _get_end_times(results: Results) -> dict[str, float]:
@@ -308,10 +300,8 @@ def _get_end_times(results: Results) -> dict[str, float]:
 def get_time_limits(results: Results, horizon: float) -> dict[str, float]:
     """Return each algorithm's time limit in seconds: the horizon, or the end of its last run if that is earlier."""
     ends = _get_end_times(results)
-    return {
-        label: float(f"{ends[label]:.3g}") if ends.get(label, horizon) < horizon else horizon
-        for label in results.algorithms
-    }
+    early_ends = {label: float(f"{end:.3g}") for label, end in ends.items() if end < horizon}
+    return {label: early_ends.get(label, horizon) for label in results.algorithms}
 
 
 def get_time_resolution(results: Results, label: str) -> float:
@@ -323,21 +313,21 @@ def get_time_resolution(results: Results, label: str) -> float:
 def get_censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> float:
     """Return the earliest end, in seconds, among the `runs` (rows of `milestones`) that missed the target."""
     missed = runs[runs["time"] == math.inf][RUN_KEY].itertuples(index=False, name=None)
-    unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # a crossing may have begun by then
+    unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # too late to sustain the target
     return max(0.0, min([horizon, *(results.ends.get(run, horizon) for run in missed)]) - unconfirmed)
 
 
 def _compute_completion_times(results: Results) -> dict[str, float]:
     """Return the median exit time of the last program for each label, in ascending order."""
     exit_times = results.notes[results.notes["name"] == EXIT_CODE].groupby(RUN_KEY)["time"].max()
-    medians = {str(label): sample_median(times) for label, times in exit_times.groupby("algorithm")}
+    medians = {str(label): stats.sample_median(times) for label, times in exit_times.groupby("algorithm")}
     return dict(sorted(medians.items(), key=lambda item: item[1]))
 
 
 def compute_estimate(values: Sequence[float], kind: str = "median") -> Estimate:
     """Compute the median or mean of `values` and its interval."""
-    statistic = mean if kind == "mean" else median
-    return Estimate(float(statistic(np.array([values], np.float64))[0]), *compute_interval(values, statistic))
+    statistic = stats.mean if kind == "mean" else stats.median
+    return Estimate(float(statistic(np.array([values], np.float64))[0]), *stats.compute_interval(values, statistic))
 
 
 def _get_common_horizon(results: Results) -> Horizon:
@@ -361,8 +351,8 @@ def _summarise_algorithm(
     horizon, metric = results.horizon.time, METRICS[results.horizon.metric]
     times = dict(zip(per_run["seed"], per_run["time"], strict=True))
     final = steps[steps["algorithm"] == label].groupby("seed")["score"].last()
-    evaluated = results.metrics[(results.metrics["algorithm"] == label) & (results.metrics["time"] <= horizon)]
-    messages = results.messages[results.messages["algorithm"] == label]
+    metrics = results.metrics[(results.metrics["algorithm"] == label) & (results.metrics["time"] <= horizon)]
+    spans, messages = (frame[frame["algorithm"] == label] for frame in (results.spans, results.messages))
     total = sent[sent["algorithm"] == label].groupby("seed")["bytes"].sum().reindex(per_run["seed"], fill_value=0)
     epochs = per_run.set_index("seed")[EPOCH] if EPOCH in per_run else pd.Series(dtype=np.float64)
     epochs = epochs[np.isfinite(epochs)]
@@ -378,16 +368,14 @@ def _summarise_algorithm(
         rounds=_finite_median(per_run["rounds"]),
         samples=_finite_median(per_run["samples"]),
         final=None if final.empty else compute_estimate([float(value) for value in final], "mean"),
-        replicas=summarise_replicas(evaluated, metric),
-        phase_fractions=compute_mean_phases(
-            results.spans[results.spans["algorithm"] == label], messages, horizon, results.ends
-        ),
+        replicas=summarise_replicas(metrics, metric),
+        phase_fractions=compute_mean_phases(spans, messages, horizon, results.ends),
         energy=_summarise_energy(results, label, per_run, horizon),
         epoch=None if epochs.empty else compute_estimate(epochs.tolist()),
         epochs=epochs.to_dict(),
         limit=limit,
         control=label in results.controls,
-        scores=compare_scores(evaluated, results.horizon),
+        scores=compare_scores(metrics, results.horizon),
         censored_at=get_censoring_time(results, per_run, horizon),
         resolution=get_time_resolution(results, label),
     )
@@ -395,7 +383,7 @@ def _summarise_algorithm(
 
 def _finite_median(values: pd.Series[float]) -> float | None:
     """Return the median over seeds, or None if at least half of the values are censored."""
-    value = sample_median(values)
+    value = stats.sample_median(values)
     return value if math.isfinite(value) else None
 
 
@@ -407,9 +395,8 @@ def _summarise_energy(results: Results, label: str, per_run: pd.DataFrame, horiz
     ends = results.ends
     totals = [float(compute_energy(results, label, seed, [ends.get((label, seed), horizon)])[0]) for seed in by_seed]
     to_target = compute_estimate([*by_seed.values()])
-    resolution = scale_resolution(
-        get_time_resolution(results, label), compute_estimate([*per_run["time"]]).value, to_target.value
-    )
+    time = stats.sample_median(per_run["time"])
+    resolution = scale_resolution(get_time_resolution(results, label), time, to_target.value)
     return EnergyUsage(to_target, by_seed, compute_estimate(totals).value, resolution)
 
 

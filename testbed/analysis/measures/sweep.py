@@ -1,4 +1,4 @@
-"""Sweep summaries: each algorithm's time to target for every combination of matrix values."""
+"""Sweep summaries: each algorithm's time to target for every configuration."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ MAX_ALGORITHMS_SHOWN = 10
 
 @dataclass(frozen=True)
 class SweepSummary:
-    """Summaries of the combinations of a sweep, in matrix order."""
+    """Summaries of all configurations of a sweep, in matrix order."""
 
     name: str
     parts: tuple[tuple[AxisValues, Summary], ...]
-    """Axis values and summary of each combination that has a finished run."""
+    """Axis values and summary of each configuration that has a finished run."""
     learning_rates: tuple[Mapping[str, float], ...] = ()
-    """Learning rate of each algorithm, per combination."""
+    """Learning rate of each algorithm, per configuration."""
     bandwidth_curves: tuple[BandwidthCurve, ...] = ()
     """Compute utilisation curves. Empty unless this is a bandwidth sweep over a fixed number of rounds."""
 
@@ -61,13 +61,13 @@ class SweepSummary:
         return {label: name for _, summary in self.parts for label, name in summary.display_names.items()}
 
     def with_display_names(self) -> SweepSummary:
-        """Return a copy for titles and captions, with labels replaced by display names in `parts` and `speeds`."""
+        """Return a copy for titles and captions, with algorithm labels replaced by display names."""
         names = self.display_names
-        parts = [(values, replace(summary, display_names=names).with_display_names()) for values, summary in self.parts]
-        curves = [
-            replace(curve, algorithm=names.get(curve.algorithm, curve.algorithm)) for curve in self.bandwidth_curves
+        configs = [
+            (values, replace(summary, display_names=names).with_display_names()) for values, summary in self.parts
         ]
-        return replace(self, parts=tuple(parts), bandwidth_curves=tuple(curves))
+        curves = [replace(item, algorithm=names.get(item.algorithm, item.algorithm)) for item in self.bandwidth_curves]
+        return replace(self, parts=tuple(configs), bandwidth_curves=tuple(curves))
 
     @property
     def axes(self) -> dict[str, list[str]]:
@@ -76,13 +76,15 @@ class SweepSummary:
 
     @property
     def goal(self) -> str:
-        """The formatted target, or "the target" if it differs between combinations."""
+        """The formatted target, or "the target" if it differs between configurations."""
         goals = {summary.goal for _, summary in self.parts}
         return goals.pop() if len(goals) == 1 else "the target"
 
     @property
     def winners_only(self) -> bool:
-        """Whether there are too many algorithms to show, or tuning selected a different subset for each combination."""
+        """Whether there are too many algorithms to show, or tuning selected a different subset for each
+        configuration.
+        """
         count = len(self.algorithms)
         return count > MAX_ALGORITHMS_SHOWN or all(len(summary.algorithms) < count for _, summary in self.parts)
 
@@ -102,14 +104,12 @@ class SweepSummary:
     def sim_caveat(self) -> str:
         """Note on the limitations of the simulation. Empty if no run was simulated."""
         settings = dict.fromkeys(setting for _, summary in self.parts for setting in summary.ignored_settings)
-        simulated = any(summary.sim_caveat for _, summary in self.parts)
-        return (
-            "; ".join(filter(None, ["Simulated times", format_ignored_settings(list(settings))])) if simulated else ""
-        )
+        notes = filter(None, ["Simulated times", format_ignored_settings(list(settings))])
+        return "; ".join(notes) if any(summary.sim_caveat for _, summary in self.parts) else ""
 
     @property
     def caveats(self) -> list[str]:
-        """Warnings about degraded runs and the error of scaling, over all combinations."""
+        """Warnings about degraded runs and the error of scaling, over all configurations."""
         degraded, errors = [], {}
         for values, summary in self.parts:
             prefix = "".join(f"{axis}={value}, " for axis, value in values.items())
@@ -119,7 +119,7 @@ class SweepSummary:
         return [*format_caveats(degraded, errors), *payload]
 
     def to_frame(self) -> pd.DataFrame:
-        """Return a frame with one row per combination and algorithm.
+        """Return a frame with one row per configuration and algorithm.
 
         `time` is the median time to target in seconds (infinite if censored), `faster` the speedup over the best other
         algorithm, `left_out` the network settings that the simulator ignored, and `epoch` the seconds per epoch. With a
@@ -176,7 +176,7 @@ def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
 
 
 def group_by_leader(sweep: SweepSummary) -> dict[str, list[AxisValues]]:
-    """Map each algorithm to the combinations in which it is a leader, sorted by descending count."""
+    """Map each algorithm to the configurations in which it is a leader, sorted by descending count."""
     leads: dict[str, list[AxisValues]] = {}
     for values, summary in sweep.parts:
         for result in find_leaders(summary):
@@ -195,13 +195,13 @@ def _finite_ratio(time: float, other: float) -> float:
     return compute_ratio(time, other) if math.isfinite(time) and math.isfinite(other) else math.nan
 
 
-def summarise_sweep(name: str, parts: Iterable[tuple[AxisValues, Results]]) -> SweepSummary:
-    """Summarise the combinations of a sweep, each of which has a finished run."""
-    return build_sweep_summary(name, [(values, results, summarise(results)) for values, results in parts])
+def summarise_sweep(name: str, configs: Iterable[tuple[AxisValues, Results]]) -> SweepSummary:
+    """Summarise the configurations of a sweep, each of which has a finished run."""
+    return build_sweep_summary(name, [(values, results, summarise(results)) for values, results in configs])
 
 
-def build_sweep_summary(name: str, parts: Sequence[tuple[AxisValues, Results, Summary]]) -> SweepSummary:
-    """Combine existing summaries into a sweep. A single experiment is a sweep with one combination."""
-    rates = [{label: run.workload.lr for (label, _), run in results.specs.items()} for _, results, _ in parts]
-    speeds = build_bandwidth_curves([(values, results) for values, results, _ in parts])
-    return SweepSummary(name, tuple((values, summary) for values, _, summary in parts), tuple(rates), speeds)
+def build_sweep_summary(name: str, configs: Sequence[tuple[AxisValues, Results, Summary]]) -> SweepSummary:
+    """Combine existing summaries into a sweep. A single experiment is a sweep with one configuration."""
+    rates = [{label: run.workload.lr for (label, _), run in results.specs.items()} for _, results, _ in configs]
+    curves = build_bandwidth_curves([(values, results) for values, results, _ in configs])
+    return SweepSummary(name, tuple((values, summary) for values, _, summary in configs), tuple(rates), curves)

@@ -38,9 +38,9 @@ def plot_speedups(results: Results, summary: Summary) -> Chart | None:
         yaxis={"automargin": True, "autorange": "reversed", "ticksuffix": " "},
         shapes=[{"type": "line", "yref": "paper", "y0": 0, "y1": 1, "x0": 1, "x1": 1, "line": {"width": 1}}],
     )  # fmt: skip
-    seeds = max(result.seeds for result in summary.algorithms)
-    note = f"Whiskers show {RATIO_INTERVAL_NAME}." if seeds > 1 else "One seed, so the spread is unknown."
-    if seeds > 1 and rows[["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
+    num_seeds = max(result.seeds for result in summary.algorithms)
+    note = f"Whiskers show {RATIO_INTERVAL_NAME}." if num_seeds > 1 else "One seed, so the spread is unknown."
+    if num_seeds > 1 and rows[["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         note += " A whisker that reaches the edge is unbounded."
     if omitted := [names[result.algorithm] for result in summary.ranked if result.algorithm not in order]:
         note += f" Not shown, as most seeds miss {summary.goal} within {summary.horizon:g} s: {', '.join(omitted)}."
@@ -74,15 +74,14 @@ def plot_time_breakdown(fractions: pd.DataFrame, results: Results, summary: Summ
         thickness = 0.8 / len(rows)
         positions = [group - 0.4 + thickness * (rank + 0.5) for rank in range(len(rows))]
         names = [escape(str(name)) for name in rows["node"]]
+        colour, _ = get_line_styles(results)[label]
         for phase in PHASES:
-            traces.append(
-                go.Bar(
-                    x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
-                    orientation="h", marker={"color": get_line_styles(results)[label][0], "opacity": PHASE_OPACITY[phase]},
-                    customdata=names, legendgroup=label, name=titles[label],
-                    hovertemplate=f"%{{customdata}}: {phase} %{{x:.1%}}",
-                )
+            bar = go.Bar(
+                x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
+                orientation="h", marker={"color": colour, "opacity": PHASE_OPACITY[phase]}, customdata=names,
+                legendgroup=label, name=titles[label], hovertemplate=f"%{{customdata}}: {phase} %{{x:.1%}}",
             )  # fmt: skip
+            traces.append(bar)
     axis = {"tickvals": list(range(len(order))), "ticktext": [f"{titles[label]} " for label in order]}
     figure = build_figure(
         traces, 60 + len(order) * min(64, max(26, 6 * max_workers)), barmode="stack",

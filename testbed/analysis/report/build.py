@@ -47,7 +47,7 @@ from testbed.record.results import Results
 
 
 def write_report(
-    results: Results, path: Path, summary: Summary | None = None, purposes: Mapping[str, str] = MappingProxyType({})
+    results: Results, path: Path, summary: Summary | None = None, descriptions: Mapping[str, str] = MappingProxyType({})
 ) -> Path:
     """Write a self-contained HTML report and return its path.
 
@@ -57,7 +57,7 @@ def write_report(
         results: Runs to compare.
         path: Output file.
         summary: Summary of `results`, if already computed.
-        purposes: One-line description of each algorithm, by label.
+        descriptions: One-line description of each algorithm, by label.
 
     Raises:
         ValueError: If the runs cannot be compared; see `summarise`.
@@ -65,15 +65,10 @@ def write_report(
     package = files(__package__)
     assets = {kind: Markup((package / f"page.{kind}").read_text("utf-8")) for kind in ("css", "js")}
     loader = PackageLoader(str(__package__), "")
-    templates = Environment(
-        loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
-    )
-    context = _build_provenance(results) | (
-        _build_comparison(results, summary) if results.specs else _build_placeholders(results)
-    )
-    text = templates.get_template("page.html.j2").render(
-        **context, **assets, purposes=purposes, plotly=_compress_plotly()
-    )
+    env = Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
+    context = _build_provenance(results) | assets
+    context |= _build_comparison(results, summary) if results.specs else _build_placeholders(results)
+    text = env.get_template("page.html.j2").render(context, descriptions=descriptions, plotly=_compress_plotly())
     return write_atomically(path, text)
 
 
@@ -130,12 +125,8 @@ def _build_comparison(results: Results, summary: Summary | None) -> dict[str, An
 def _build_placeholders(results: Results) -> dict[str, Any]:
     """Return placeholder template variables for an experiment without a readable spec."""
     empty: dict[str, Any] = dict.fromkeys(("interval", "table", "speedup", "time", "classes", "breakdown", "map"))
-    defaults = {
-        "headline": f"No run of {results.experiment} has finished.",
-        "has_heatmaps": False,
-        "figures": Markup("{}"),
-    }
-    return {**empty, **defaults, "scores": [], "legend": [], "timelines": {}}
+    empty |= {"scores": [], "legend": [], "timelines": {}, "has_heatmaps": False, "figures": Markup("{}")}
+    return {**empty, "headline": f"No run of {results.experiment} has finished."}
 
 
 def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
@@ -152,9 +143,8 @@ def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
         MISSING if result.final is None else format_interval(astuple(result.final), format_value, MISSING)
         for result in summary.algorithms
     ]
-    table[f"seeds that reach {summary.short_goal}"] = [
-        f"{result.reached} of {result.seeds}" for result in summary.algorithms
-    ]
+    counts = [f"{result.reached} of {result.seeds}" for result in summary.algorithms]
+    table[f"seeds that reach {summary.short_goal}"] = counts
     return table.map(_split_cell).reset_index()
 
 
@@ -168,7 +158,7 @@ def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame
     """Return the template variables that explain the speedups and each algorithm's waiting time."""
     labels = [result.algorithm for result in summary.algorithms]
     others = dict.fromkeys([*(result.algorithm for result in summary.ranked[1:2]), summary.baseline])
-    computing = {str(label): float(share) for label, share in fractions.groupby("algorithm")["compute"].mean().items()}
+    busy = {str(label): float(mean) for label, mean in fractions.groupby("algorithm")["compute"].mean().items()}
     wait_times: dict[str, StragglerStats] = {}
     speedups = [text for other in others if other != labels[0] and (text := explain_speedup(results, labels[0], other))]
     rows = []
@@ -183,7 +173,7 @@ def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame
         phases += "." if messages.empty else f", transfer {transfer} and wait {wait}."
         rows.append({"algorithm": label, "phases": phases, "waits": describe_stragglers(wait_times[label])})
     baseline_waits = wait_times.get(summary.baseline, StragglerStats({}))
-    lead = explain_utilisation(labels[0], summary.baseline, computing, baseline_waits) if summary.ranked else ""
+    lead = explain_utilisation(labels[0], summary.baseline, busy, baseline_waits) if summary.ranked else ""
     return {"speedups": speedups, "rows": rows, "lead": lead}
 
 
@@ -196,19 +186,17 @@ def _build_provenance(results: Results) -> dict[str, Any]:
     if run and run.compute.measured:
         caveats.append("Compute times were measured on this machine, so these runs are not reproducible.")
     errors = read_network_errors(results)
-    hyper = {label: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
+    hparams = {label: spec.algorithm.hyper.items() for (label, _), spec in results.specs.items()}
+    subtitle = [line for line in format_subtitle(results) if line not in (*caveats, sim_error)]
     return {
         "experiment": results.experiment,
-        "subtitle": [line for line in format_subtitle(results) if line not in (*caveats, sim_error)]
-        + describe_zero_costs(results),
+        "subtitle": subtitle + describe_zero_costs(results),
         "warnings": [*filter(None, caveats), *list_warnings(results)],
         "reasons": describe_excluded_runs(results) + describe_degraded_runs(results),
         "fidelity": describe_fidelity(results, errors),
-        "measured": errors,
+        "network_errors": errors,
         "versions": provenance.collect_versions(results),
         "command": provenance.read_rerun_command(results),
         "spec": provenance.read_example_spec(results),
-        "hyper": {
-            label: ", ".join(f"{key} {value}" for key, value in values.items()) for label, values in hyper.items()
-        },
+        "hparams": {label: ", ".join(f"{key} {value}" for key, value in items) for label, items in hparams.items()},
     }

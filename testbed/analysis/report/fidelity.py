@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from testbed.analysis.text.formatting import format_count
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
@@ -55,14 +56,14 @@ def read_network_errors(results: Results) -> list[NetworkErrors]:
 
 
 def _compute_errors(run: str, pings: list[dict[str, Any]], flows: list[dict[str, Any]]) -> NetworkErrors:
-    answered, comparable = _extract_pairs(pings), _extract_pairs(flows)
+    rtts, goodputs = _extract_pairs(pings), _extract_pairs(flows)
     return NetworkErrors(
         run,
-        round_trip=_max_or_nan(abs(measured - expected) for measured, expected in answered),
+        round_trip=_max_or_nan(abs(measured - expected) for measured, expected in rtts),
         jitter_error=max((float(entry.get("uncertainty") or 0.0) for entry in pings), default=0.0),
-        unanswered=len(pings) - len(answered),
-        transfer=_max_or_nan(abs(measured / expected - 1) for measured, expected in comparable if expected),
-        not_compared=len(flows) - len(comparable),
+        unanswered=len(pings) - len(rtts),
+        transfer=_max_or_nan(abs(measured / expected - 1) for measured, expected in goodputs if expected),
+        not_compared=len(flows) - len(goodputs),
     )
 
 
@@ -82,27 +83,25 @@ def describe_fidelity(results: Results, errors: list[NetworkErrors]) -> str:
         simulated = any(ENGINES[run.engine].simulated for run in results.specs.values())
         return "Simulated runs have no network to measure." if simulated else "No run measured its network."
     tolerance = next(iter(results.specs.values())).fidelity
-    measured = f"Before training, {len(errors)} of {len(results.done)} runs measured their network."
-    return " ".join(
-        [measured, _describe_rtt_errors(errors, tolerance), _describe_goodput_errors(errors, tolerance)]
-    ).strip()
+    intro = f"Before training, {len(errors)} of {len(results.done)} runs measured their network."
+    return f"{intro} {_describe_rtt_errors(errors, tolerance)} {_describe_goodput_errors(errors, tolerance)}".strip()
 
 
 def _describe_rtt_errors(errors: list[NetworkErrors], tolerance: Fidelity) -> str:
     worst = _max_or_nan(entry.round_trip for entry in errors if not math.isnan(entry.round_trip))
-    unanswered = sum(entry.unanswered for entry in errors)
-    lost = f" {unanswered} probes got no reply." if unanswered else ""
+    num_lost = sum(entry.unanswered for entry in errors)
+    loss_note = f" {format_count(num_lost, 'probe')} got no reply." if num_lost else ""
     if math.isnan(worst):
-        return f"No RTT could be measured.{lost}" if lost else ""
+        return f"No RTT could be measured.{loss_note}" if loss_note else ""
     margin = ", plus sampling error from jitter" if any(entry.jitter_error for entry in errors) else ""
     error = f"{1e3 * worst:.2g} ms ({1e3 * tolerance.round_trip:g} ms allowed{margin})"
-    return f"The maximum RTT error was {error}.{lost}"
+    return f"The maximum RTT error was {error}.{loss_note}"
 
 
 def _describe_goodput_errors(errors: list[NetworkErrors], tolerance: Fidelity) -> str:
     worst = _max_or_nan(entry.transfer for entry in errors if not math.isnan(entry.transfer))
-    not_compared = sum(entry.not_compared for entry in errors)
+    num_skipped = sum(entry.not_compared for entry in errors)
     if math.isnan(worst):
-        return f"Bulk transfers were not compared, {SKIP_REASON}." if not_compared else ""
-    note = f"; {not_compared} more were not compared, {SKIP_REASON}" if not_compared else ""
+        return f"Bulk transfers were not compared, {SKIP_REASON}." if num_skipped else ""
+    note = f"; {num_skipped} more could not be compared, {SKIP_REASON}" if num_skipped else ""
     return f"The maximum goodput error was {100 * worst:.2g}% ({100 * tolerance.goodput:g}% allowed){note}."

@@ -32,8 +32,8 @@ def plot_traffic_matrix(results: Results, label: str) -> go.Figure | None:
     messages = messages[messages["algorithm"] == label]
     if messages.empty:
         return None
-    seeds = (results.done["algorithm"] == label).sum()
-    sent = messages.groupby(["source", "target"], observed=True)["bytes"].sum() / 1e6 / seeds
+    num_seeds = (results.done["algorithm"] == label).sum()
+    sent = messages.groupby(["source", "target"], observed=True)["bytes"].sum() / 1e6 / num_seeds
     if set.intersection(*(set(pair) for pair in sent.index)):
         return None
     senders, receivers = (sent.groupby(end, observed=True).sum() for end in ("source", "target"))
@@ -78,9 +78,8 @@ def plot_class_counts(results: Results) -> Chart | None:
     label, seed = rows[["algorithm", "seed"]].iloc[0]
     rows = rows[(rows["algorithm"] == label) & (rows["seed"] == seed)]
     run = results.specs[label, seed]
-    table = (
-        rows.pivot(index="label", columns="node", values="samples").reindex(columns=list(run.network.workers)).fillna(0)
-    )
+    table = rows.pivot(index="label", columns="node", values="samples")
+    table = table.reindex(columns=list(run.network.workers)).fillna(0)
     skew = describe_skew(table, run.workload.partition)
     if len(table) > MAX_ROWS:
         table = table.loc[table.sum(axis=1).nlargest(MAX_ROWS).index].sort_index()

@@ -93,9 +93,8 @@ def build_network_map(network: Network, utilisation: Sequence[pd.DataFrame]) -> 
     ticks = 1e-3 * np.asarray(MaxNLocator(3, steps=[1, 2, 5, 10]).tick_values(0, 1e3 * max_rtt))
     rings = [_build_ring(rtt, max_rtt) for rtt in ticks if 0 < rtt < 1.001 * max_rtt]
     markers = [_build_marker(sites[name], point, rtts[name], name in labelled) for name, point in points.items()]
-    return NetworkMap(
-        _label_site(centre), rings, markers, [_draw_links(network, points, mean, max_load) for mean in means]
-    )
+    loads = [_draw_links(network, points, mean, max_load) for mean in means]
+    return NetworkMap(_label_site(centre), rings, markers, loads)
 
 
 def _find_centre(network: Network, host_sites: Sequence[Site]) -> Site:
@@ -148,9 +147,8 @@ def _build_marker(site: Site, point: tuple[float, float], rtt: float, labelled: 
     horizontal = abs(x) > 0.2 * math.hypot(x, y)
     side = ("right" if x > 0 else "left") if horizontal else ("below" if y >= 0 else "above")
     label = f"{format_range([1e3 * rtt])} ms" if rtt else ""
-    return SiteMarker(
-        round(100 * point[0] / WIDTH, 1), round(100 * point[1] / HEIGHT, 1), _label_site(site), label, side, labelled
-    )
+    left, top = round(100 * point[0] / WIDTH, 1), round(100 * point[1] / HEIGHT, 1)
+    return SiteMarker(left, top, _label_site(site), label, side, labelled)
 
 
 def _draw_links(

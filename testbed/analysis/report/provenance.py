@@ -31,13 +31,13 @@ def _extract_versions(environment: dict[str, Any]) -> dict[str, Any]:
 def read_rerun_command(results: Results) -> str:
     """Return the recorded command that reruns the experiment in another directory, or "" if there is none.
 
-    For one combination of a sweep, the command runs the whole sweep.
+    For one configuration of a sweep, the command runs the whole sweep.
     """
     if not results.specs:
         return ""
     run = next(iter(results.specs.values()))
-    folder = Path(results.runs["path"].iloc[0]).parents[1]
-    return read_command(folder.parent if "/" in run.experiment else folder)
+    directory = Path(results.runs["path"].iloc[0]).parents[1]
+    return read_command(directory.parent if "/" in run.experiment else directory)
 
 
 def read_example_spec(results: Results) -> tuple[str, str]:

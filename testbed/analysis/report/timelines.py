@@ -71,9 +71,8 @@ def build_timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
     runs = {label: run for label, run in runs.items() if len(run.spans)}
     ends = {label: get_run_spec(run).horizon.time for label, run in runs.items()}
     defaults = {label: find_default_window(run.spans, run.messages, ends[label]) for label, run in runs.items()}
-    return {
-        label: _build_timeline(label, runs[label], window) for label, window in align_windows(defaults, ends).items()
-    }
+    windows = align_windows(defaults, ends)
+    return {label: _build_timeline(label, runs[label], window) for label, window in windows.items()}
 
 
 def align_windows(defaults: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str, Window]:
@@ -172,6 +171,6 @@ def _draw_messages(messages: pd.DataFrame, centres: Mapping[str, float], row: in
         if source == target or source not in centres or target not in centres:
             continue
         edge = 0.4 * row * (1 if centres[target] > centres[source] else -1)
-        (x1, x2) = (WIDTH * (time - start) / (end - start) for time in (sent, arrived))
+        x1, x2 = (WIDTH * (time - start) / (end - start) for time in (sent, arrived))
         parts.append(f"M{x1:.1f} {centres[source] + edge:.1f}L{x2:.1f} {centres[target] - edge:.1f}")
     return "".join(parts)

@@ -164,15 +164,15 @@ def format_subtitle(results: Results) -> list[str]:
     setup = f"{results.experiment}: {describe_network(network, ignored)}{f', {events}' if events else ''}"
     engine = f"{ENGINE_CAPTIONS.get(run.engine, run.engine)} ({tcp}), {describe_compute(run.compute)}"
     gpu = "gradients from a GPU: repeated runs may differ in the last digits" if run.torch.device != "cpu" else ""
-    stopping = "runs stop at the target" if run.ends_at_target else ""
+    stop_note = "runs stop at the target" if run.ends_at_target else ""
     if run.horizon.sustain > 1:
-        suffix = "; runs then stop" if stopping else ""
-        stopping = f"the target must hold for {run.horizon.sustain} consecutive evaluations{suffix}"
+        suffix = "; runs then stop" if stop_note else ""
+        stop_note = f"the target must hold for {run.horizon.sustain} consecutive evaluations{suffix}"
     rounds = f"runs end after round {run.last_round}" if run.last_round else ""
     notes = (describe_payload(run.workload), describe_tuning(results), describe_replica_scores(results))
     containers = "each worker runs in a container" if run.container and not results.done["degraded"].any() else ""
     samples = f"runs end after {run.last_sample:,} samples" if run.last_sample else ""
-    optional = (*notes, gpu, containers, stopping, rounds, samples, format_sim_caveat(results))
+    optional = (*notes, gpu, containers, stop_note, rounds, samples, format_sim_caveat(results))
     return [f"{setup}; {training}{format_seeds(results.done['seed'])}", engine, *filter(None, optional)]
 
 
@@ -207,8 +207,8 @@ def list_warnings(results: Results) -> list[str]:
         lines.append(f"Degraded, but shown: {join_truncated(degraded)}")
     if scaling := format_scale_warning(collect_scale_errors(results)):
         lines.append(scaling)
-    lines += [line for line in list_payload_warnings(results) if line not in results.unlike]
-    return [*lines, *results.unlike]
+    lines += [line for line in list_payload_warnings(results) if line not in results.warnings]
+    return [*lines, *results.warnings]
 
 
 def format_paper_caption(results: Results, finding: str, notes: Iterable[str] = ()) -> str:
@@ -216,7 +216,7 @@ def format_paper_caption(results: Results, finding: str, notes: Iterable[str] = 
 
     Figures that show a score must explain in `notes` how replicas are evaluated.
     """
-    without_models = replace(results, metrics=results.metrics.iloc[:0])
-    setup = "; ".join(line.rstrip(".") for line in format_subtitle(without_models))
+    without_metrics = replace(results, metrics=results.metrics.iloc[:0])
+    setup = "; ".join(line.rstrip(".") for line in format_subtitle(without_metrics))
     sentences = [finding, *notes, f"Experiment {setup}", *list_warnings(results)]
     return " ".join(f"{sentence.strip().rstrip('.')}." for sentence in sentences if sentence.strip())

@@ -30,11 +30,8 @@ def explain_utilisation(leader: str, other: str, fractions: Mapping[str, float],
         return ""
     straggler = waits.straggler
     # Blame a straggler only if it accounts for most of the non-compute time.
-    cause = (
-        f", as its rounds wait for {straggler}"
-        if waits.fractions.get(straggler, 0.0) > 0.5 * (1 - other_fraction)
-        else ""
-    )
+    is_dominant = waits.fractions.get(straggler, 0.0) > 0.5 * (1 - other_fraction)
+    cause = f", as its rounds wait for {straggler}" if is_dominant else ""
     return f"{leader}'s workers compute {fraction:.0%} of the time, {other}'s {other_fraction:.0%}{cause}."
 
 

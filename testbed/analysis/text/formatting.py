@@ -1,6 +1,20 @@
-"""Formatting of lists, counts and Markdown tables."""
+"""Formatting of lists, counts, matrix labels and Markdown tables."""
 
 from collections.abc import Iterable, Sequence
+
+_DISPLAY_LABELS = {
+    "unlike data": "non-IID data",
+    "unequal workers": "heterogeneous workers",
+    "equal LAN": "homogeneous LAN",
+    "home lines": "residential links",
+    "a moving slow link": "moving slow link",
+}
+"""Display names of matrix labels in the bundled experiments. The labels name result directories and cannot change."""
+
+
+def format_label(label: str) -> str:
+    """Return the display name of a matrix label, or of a comma-separated list of labels."""
+    return ", ".join(_DISPLAY_LABELS.get(name, name) for name in label.split(", "))
 
 
 def format_count(count: int, noun: str) -> str:

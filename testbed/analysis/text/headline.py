@@ -71,27 +71,25 @@ def format_time_range(result: AlgorithmSummary) -> list[str]:
     """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
     notes = []
     if result.seeds > 1 and result.reached:
-        low, high = (
-            format_seconds(end, result.limit).removesuffix(" s") for end in (result.time.low, result.time.high)
-        )
-        notes.append(f"{low} to {high}")
+        bounds = result.time.low, result.time.high
+        notes.append(" to ".join(format_seconds(bound, result.limit).removesuffix(" s") for bound in bounds))
     if 0 < result.reached < result.seeds:
         notes.append(f"{result.reached} of {result.seeds} seeds")
     return notes
 
 
-def format_score(metric: Metric, final: Estimate | None, seeds: int) -> str:
+def format_score(metric: Metric, final: Estimate | None, num_seeds: int) -> str:
     """Format the mean score and, for multiple seeds, its range: "81.2% (80.9 to 81.6)"."""
     if final is None:
         return MISSING
-    notes = format_score_range(metric, final, seeds)
+    notes = format_score_range(metric, final, num_seeds)
     return metric.format_value(final.value, 1) + (f" ({notes[0]})" if notes else "")
 
 
-def format_score_range(metric: Metric, final: Estimate, seeds: int) -> list[str]:
+def format_score_range(metric: Metric, final: Estimate, num_seeds: int) -> list[str]:
     """Format the range of a score over seeds; empty for a single seed."""
     low, high = (metric.format_value(end, 1).rstrip(" %") for end in (final.low, final.high))
-    return [f"{low} to {high}"] if seeds > 1 else []
+    return [f"{low} to {high}"] if num_seeds > 1 else []
 
 
 def format_headline(summary: Summary) -> str:
@@ -101,13 +99,11 @@ def format_headline(summary: Summary) -> str:
     """
     undelivered = f"{summary.delivery_warning}." if summary.delivery_warning else ""
     ranked = replace(summary, algorithms=summary.ranked)
-    only_controls = summary.algorithms and not summary.ranked
-    ranking = (
-        "Only the control has finished runs, and it is not ranked." if only_controls else _describe_ranking(ranked)
-    )
-    return " ".join(
-        filter(None, (ranking, format_energy_headline(ranked), format_control_warning(summary), undelivered))
-    )
+    ranking = _describe_ranking(ranked)
+    if summary.algorithms and not summary.ranked:
+        ranking = "Only the control has finished runs, and it is not ranked."
+    sentences = ranking, format_energy_headline(ranked), format_control_warning(summary), undelivered
+    return " ".join(filter(None, sentences))
 
 
 def format_control_warning(summary: Summary) -> str:
@@ -116,10 +112,8 @@ def format_control_warning(summary: Summary) -> str:
         if result.control and result.reached:
             time = format_seconds(result.time.value, result.limit)
             time = time if result.reached == result.seeds else f"{result.reached} of {result.seeds} seeds"
-            return (
-                f"The control ({result.algorithm}) reaches {summary.goal} in {time} without communicating, "
-                f"so {CONTROL_WARNING}."
-            )
+            outcome = f"reaches {summary.goal} in {time} without communicating"
+            return f"The control ({result.algorithm}) {outcome}, so {CONTROL_WARNING}."
     return ""
 
 
@@ -136,8 +130,7 @@ def _describe_ranking(summary: Summary) -> str:
         return f"{first.algorithm} reaches {target} in {time}{suffix}."
     tied = [result.algorithm for result in summary.algorithms if result.time.value == first.time.value]
     if len(tied) > 1:
-        names = join_names(tied)
-        return f"{names} reach {target} first, at the same time: {time}{suffix}."
+        return f"{join_names(tied)} reach {target} first, at the same time: {time}{suffix}."
     return f"{first.algorithm} reaches {target} first: {time}, {_describe_lead(summary)}{suffix}."
 
 
@@ -150,10 +143,8 @@ def _describe_missed_target(summary: Summary) -> str:
         counts = join_names([f"{result.algorithm} in {result.reached} of {result.seeds} seeds" for result in partial])
         return f"No algorithm reaches {target} within {limit} in most seeds, only {counts}"
     evaluated = [result for result in summary.algorithms if result.final is not None]
-    if not evaluated and summary.completion_times:
-        ends = [
-            f"{label} after {format_seconds(time, summary.horizon)}" for label, time in summary.completion_times.items()
-        ]
+    if not evaluated and (times := summary.completion_times):
+        ends = [f"{label} after {format_seconds(time, summary.horizon)}" for label, time in times.items()]
         return f"No program reported a metric. Order of completion: {', '.join(ends)}"
     if not evaluated:
         return f"No algorithm has an evaluated model within {limit}"
@@ -168,16 +159,14 @@ def _describe_lead(summary: Summary) -> str:
     """Describe the speedup of the fastest algorithm over the runner-up and the baseline."""
     first, second = summary.algorithms[:2]
     baselines = [result for result in summary.algorithms[2:] if result.algorithm == summary.baseline]
-    rivals = [second, *(result for result in baselines if result.speedup is not None)]
-    speedups = [(rival, compute_speedup(first, rival)) for rival in rivals]
-    sentence = " and ".join(
-        f"{format_speedup(ratio)} faster than {rival.algorithm}" for rival, ratio in speedups if ratio
-    )
+    references = [second, *(result for result in baselines if result.speedup is not None)]
+    speedups = [(other.algorithm, compute_speedup(first, other)) for other in references]
+    sentence = " and ".join(f"{format_speedup(ratio)} faster than {label}" for label, ratio in speedups if ratio)
     if speedups[0][1] is None:
         others = f", and {sentence}" if sentence else ""
         return f"while {second.algorithm} stops short of the target after {second.limit:g} s{others}"
-    if math.isinf(rivals[-1].time.value):
-        sentence += f" (not reached within {rivals[-1].limit:g} s)"
+    if math.isinf(references[-1].time.value):
+        sentence += f" (not reached within {references[-1].limit:g} s)"
     return sentence
 
 
@@ -186,11 +175,7 @@ def format_energy_headline(summary: Summary) -> str:
 
     Returns "" if there is no power model, or if no algorithm reaches the target in most seeds.
     """
-    energy = {
-        result.algorithm: result.energy
-        for result in summary.ranked
-        if result.energy and math.isfinite(result.time.value)
-    }
+    energy = {row.algorithm: row.energy for row in summary.ranked if row.energy and math.isfinite(row.time.value)}
     if not energy:
         return ""
     best, *others = sorted(energy, key=lambda label: energy[label].to_target.value)
@@ -198,9 +183,9 @@ def format_energy_headline(summary: Summary) -> str:
     if not others:
         return f"{best} uses {amount} to reach {summary.goal}."
     fastest = next(iter(energy))
-    rival = others[0] if best == fastest else fastest
-    ratio = compute_energy_ratio(energy[best], energy[rival])
-    saving = f"{format_speedup(ratio)} less than {rival}"
+    baseline = others[0] if best == fastest else fastest
+    ratio = compute_energy_ratio(energy[best], energy[baseline])
+    saving = f"{format_speedup(ratio)} less than {baseline}"
     caveat = " (not significant)" if ratio.interval and ratio.interval[0] <= 1 else ""
     return f"{best} uses the least energy to reach {summary.goal}: {amount}, {saving}{caveat}."
 
@@ -237,9 +222,9 @@ def _format_caveats(summary: Summary) -> str:
     elif single := [result.algorithm for result in summary.algorithms if result.seeds == 1]:
         caveats.append(f"one seed of {join_names(single)}, so the spread is unknown")
     slower = [result for result in summary.algorithms if result.time.value > first.time.value]
-    rivals = [result for result in slower if not is_significantly_faster(first, result, resolution=0)]
-    if rivals and any(result.seeds > 1 for result in (first, *rivals)):
-        names = join_names([result.algorithm for result in rivals])
+    tied = [result for result in slower if not is_significantly_faster(first, result, resolution=0)]
+    if tied and any(result.seeds > 1 for result in (first, *tied)):
+        names = join_names([result.algorithm for result in tied])
         caveats.append(f"the lead over {names} is not significant")
     if slower and slower[0].time.value - first.time.value <= summary.resolution:
         caveats.append(f"the gap is below the {summary.resolution:g} s between evaluations")

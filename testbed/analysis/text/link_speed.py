@@ -49,32 +49,25 @@ def format_combination(curve: BandwidthCurve) -> str:
 
 
 def format_bandwidth_headline(curves: Sequence[BandwidthCurve]) -> str:
-    """Report the bandwidth that the least demanding algorithm requires in each combination."""
-    best = min(
-        curves,
-        key=lambda curve: (curve.required_bandwidth(HEADLINE_UTILISATION), curve.ideal_bandwidth(HEADLINE_UTILISATION)),
-    ).algorithm
-    required = [(curve, curve.required_bandwidth(HEADLINE_UTILISATION)) for curve in curves if curve.algorithm == best]
-    in_range = [
-        f"{_format_bounded(curve, rate)}{_format_suffix(curve)}" for curve, rate in required if 0 < rate < math.inf
-    ]
-    below_range = [
-        f"{format_bandwidth(curve.points[0].rate)}{_format_suffix(curve)}" for curve, rate in required if not rate
-    ]
+    """Report the bandwidth that the least demanding algorithm requires in each configuration."""
+    level = HEADLINE_UTILISATION
+    best = min(curves, key=lambda curve: (curve.required_bandwidth(level), curve.ideal_bandwidth(level))).algorithm
+    required = [(curve, curve.required_bandwidth(level)) for curve in curves if curve.algorithm == best]
+    in_range = [_format_with_axes(rate, curve) for curve, rate in required if 0 < rate < math.inf]
+    below_range = [_format_with_axes(curve.points[0].rate, curve) for curve, rate in required if not rate]
     above_range = [format_combination(curve) or "these links" for curve, rate in required if math.isinf(rate)]
-    goal = f"{HEADLINE_UTILISATION:.0%} compute utilisation"
+    goal = f"{level:.0%} compute utilisation"
     fastest = format_bandwidth(max(point.rate for curve, _ in required for point in curve.points))
     if not in_range and not below_range:
         return f"No algorithm reaches {goal} at up to {fastest}."
     suffix = f"; {fastest} is not enough with {', or '.join(above_range)}" if above_range else ""
-    clauses = [
-        f"{prefix} {', '.join(rates)}" for prefix, rates in (("at", in_range), ("even at", below_range)) if rates
-    ]
+    groups = {"at": in_range, "even at": below_range}
+    clauses = [f"{prefix} {', '.join(rates)}" for prefix, rates in groups.items() if rates]
     return f"{best} reaches {goal} {', and '.join(clauses)}{suffix}."
 
 
-def _format_suffix(curve: BandwidthCurve) -> str:
-    return f" ({format_combination(curve)})" if curve.axis_values else ""
+def _format_with_axes(rate: float, curve: BandwidthCurve) -> str:
+    return format_bandwidth(rate) + (f" ({format_combination(curve)})" if curve.axis_values else "")
 
 
 def build_bandwidth_rows(curves: Sequence[BandwidthCurve]) -> list[list[str]]:
@@ -83,14 +76,8 @@ def build_bandwidth_rows(curves: Sequence[BandwidthCurve]) -> list[list[str]]:
     rows = [["algorithm", *axes, *(f"{fraction:.0%}" for fraction in UTILISATION_LEVELS)]]
     for label in dict.fromkeys(curve.algorithm for curve in curves):
         group = [curve for curve in curves if curve.algorithm == label]
-        rows.append(
-            [
-                label,
-                FORMULA,
-                *[""] * len(axes[1:]),
-                *(format_bandwidth(group[0].ideal_bandwidth(fraction)) for fraction in UTILISATION_LEVELS),
-            ]
-        )
+        ideal = [format_bandwidth(group[0].ideal_bandwidth(fraction)) for fraction in UTILISATION_LEVELS]
+        rows.append([label, FORMULA, *[""] * len(axes[1:]), *ideal])
         for curve in group:
             values = curve.axis_values.values() or [MEASURED]
             rows.append(["", *values, *(_format_required(curve, fraction) for fraction in UTILISATION_LEVELS)])
@@ -100,12 +87,12 @@ def build_bandwidth_rows(curves: Sequence[BandwidthCurve]) -> list[list[str]]:
 def list_bandwidth_notes(curves: Sequence[BandwidthCurve]) -> list[str]:
     """Return the footnotes of the bandwidth table."""
     rates = sorted({point.rate for curve in curves for point in curve.points})
-    seeds = max(len(point.by_seed) for curve in curves for point in curve.points)
+    num_seeds = max(len(point.by_seed) for curve in curves for point in curve.points)
     return [
         f"Measured at {', '.join(map(format_bandwidth, rates))}, and interpolated.",
         f'"{NOT_REACHED}": not reached at the highest bandwidth.',
         "Formula: step time and bytes / bandwidth only, ignoring latency and packet loss.",
-        *[f"In parentheses: {describe_interval(seeds)}."] * (seeds > 1),
+        *[f"In parentheses: {describe_interval(num_seeds)}."] * (num_seeds > 1),
     ]
 
 

@@ -1,4 +1,4 @@
-"""Descriptions of algorithm rankings in a sweep, overall and per combination."""
+"""Descriptions of algorithm rankings in a sweep, overall and per configuration."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MAX_TIED = 2
 def format_sweep_headline(sweep: SweepSummary) -> str:
     """Summarise a sweep, as in "nbsync reaches 80% first in 7 of 12 combinations, fedavg in 3; 2 are undecided."
 
-    With many algorithms, most combinations end in a tie, so ties count as wins.
+    With many algorithms, most configurations end in a tie, so ties count as wins.
     """
     if sweep.bandwidth_curves:
         return format_bandwidth_headline(sweep.bandwidth_curves)
@@ -40,8 +40,8 @@ def format_sweep_headline(sweep: SweepSummary) -> str:
 def _describe_wins(sweep: SweepSummary) -> str:
     wins = Counter(find_winner(summary) for _, summary in sweep.parts)
     undecided, total = wins.pop("", 0), len(sweep.parts)
-    if sweep.winners_only and (leading := group_by_leader(sweep)):
-        counts = [(label, len(combinations)) for label, combinations in leading.items()][:MAX_NAMED]
+    if sweep.winners_only and (leaders := group_by_leader(sweep)):
+        counts = [(label, len(configs)) for label, configs in leaders.items()][:MAX_NAMED]
         rank = "first or ties for first"
         suffix = f". {wins.total() or 'None'} {'has' if wins.total() < 2 else 'have'} a clear winner"
     elif wins:

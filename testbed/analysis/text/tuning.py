@@ -15,11 +15,11 @@ def describe_tuning(results: Results) -> str:
         return ""
     name = next(iter(results.specs.values())).experiment  # `results.experiment` may name a copy or the whole sweep
     root = Path(str(results.runs["path"].iloc[0])).parent.parent
-    for folder in [root, root.parent] if "/" in name else [root]:
-        rates = read_json(folder / RATES_FILE).get(name, {})
+    for directory in [root, root.parent] if "/" in name else [root]:
+        rates = read_json(directory / RATES_FILE).get(name, {})
         if rates and all(rates.get(label) == run.workload.lr for (label, _), run in results.specs.items()):
             # Version 0.1.0 did not record the validation fraction.
-            fraction = read_json(folder / TUNING_FILE).get(name, {}).get("validation", 0.0)
+            fraction = read_json(directory / TUNING_FILE).get(name, {}).get("validation", 0.0)
             if not fraction:
                 return "LEARNING RATES TUNED ON THE TEST SET (version 0.1.0)"
             return f"learning rates tuned on a held-out {100 * fraction:g}% of the training data"

@@ -73,14 +73,16 @@ def _get_host(node: str) -> str:
 
 def _emit_slices(node_spans: pd.DataFrame, pid: int, tids: IntArray) -> Iterator[str]:
     """Yield a node's slices. There may be millions, so the JSON is built from cached prefixes."""
-    heads: dict[tuple[str, str], str] = {}
+    prefixes: dict[tuple[str, str], str] = {}
     columns = (node_spans[name].tolist() for name in ("phase", "peer", "start", "end", "bytes"))
     for phase, peer, start, end, size, tid in zip(*columns, tids.tolist(), strict=True):
-        if (head := heads.get((phase, peer))) is None:
+        if (prefix := prefixes.get((phase, peer))) is None:
             name = json.dumps(phase + (PEER_PREPOSITIONS.get(phase, " ") + peer if peer else ""))
-            head = f'{{"ph":"X","name":{name},"cat":{json.dumps(phase)},"pid":{pid},"args":{{"peer":{json.dumps(peer)}'
-            heads[phase, peer] = head
-        yield f'{head},"bytes":{size}}},"tid":{tid},"ts":{start},"dur":{end - start}}}'
+            prefix = (
+                f'{{"ph":"X","name":{name},"cat":{json.dumps(phase)},"pid":{pid},"args":{{"peer":{json.dumps(peer)}'
+            )
+            prefixes[phase, peer] = prefix
+        yield f'{prefix},"bytes":{size}}},"tid":{tid},"ts":{start},"dur":{end - start}}}'
 
 
 def _emit_flows(messages: pd.DataFrame, sources: Endpoints, targets: Endpoints) -> Iterator[str]:
@@ -94,6 +96,6 @@ def _emit_flows(messages: pd.DataFrame, sources: Endpoints, targets: Endpoints) 
         records = zip(ids, *fields, *ends, strict=True)
         for index, tag, version, size, src_pid, src_tid, sent, dst_pid, dst_tid, arrived in records:
             args = f'{{"version":{version},"bytes":{size}}}'
-            head = f'"name":{json.dumps(tag)},"cat":"message","id":{index},"args":{args}'
-            yield f'{{"ph":"s",{head},"pid":{src_pid},"tid":{src_tid},"ts":{sent}}}'
-            yield f'{{"ph":"f","bp":"e",{head},"pid":{dst_pid},"tid":{dst_tid},"ts":{max(sent, arrived)}}}'
+            prefix = f'"name":{json.dumps(tag)},"cat":"message","id":{index},"args":{args}'
+            yield f'{{"ph":"s",{prefix},"pid":{src_pid},"tid":{src_tid},"ts":{sent}}}'
+            yield f'{{"ph":"f","bp":"e",{prefix},"pid":{dst_pid},"tid":{dst_tid},"ts":{max(sent, arrived)}}}'

@@ -31,7 +31,7 @@ from testbed.spec.spec_yaml import read_spec_yaml
 USEC_PER_SEC = 1e6
 
 
-def write_trace(folder: RunFolder, path: Path) -> int:
+def write_trace(run_dir: RunFolder, path: Path) -> int:
     """Atomically write the trace of a finished run to `path` and return the number of events.
 
     Raises:
@@ -39,15 +39,15 @@ def write_trace(folder: RunFolder, path: Path) -> int:
         SpecError: If the stored spec is invalid.
         OSError: If a file cannot be read or written.
     """
-    spec = folder.path / "spec.yaml"
+    spec = run_dir.path / "spec.yaml"
     run = read_spec_yaml(spec.read_text(), str(spec))
     metadata = {"experiment": run.experiment, "algorithm": run.algorithm.label, "seed": run.seed, "engine": run.engine}
-    if degraded := read_json(folder.path / "fidelity.json").get("degraded"):
+    if degraded := read_json(run_dir.path / "fidelity.json").get("degraded"):
         metadata["degraded"] = degraded
     num_events = 0
     with replace_atomically(path) as temp_path, temp_path.open("w") as file:
         file.write(f'{{"displayTimeUnit":"ms","otherData":{json.dumps(metadata)},"traceEvents":[')
-        for line in _emit_events(folder, run):
+        for line in _emit_events(run_dir, run):
             file.write(",\n" if num_events else "\n")
             file.write(line)
             num_events += 1
@@ -55,11 +55,11 @@ def write_trace(folder: RunFolder, path: Path) -> int:
     return num_events
 
 
-def _emit_events(folder: RunFolder, run: RunSpec) -> Iterator[str]:
+def _emit_events(run_dir: RunFolder, run: RunSpec) -> Iterator[str]:
     """Yield all events. Metadata events come last but apply to the entire trace."""
 
     def load(name: str) -> pd.DataFrame:
-        return _to_microseconds(read_table(folder, name).to_pandas(), run.horizon.time)
+        return _to_microseconds(read_table(run_dir, name).to_pandas(), run.horizon.time)
 
     tracks = Tracks()
     yield from _emit_evaluations(load("metrics"), METRICS[run.horizon.metric], tracks)

@@ -132,7 +132,7 @@ def test_table_fits_in_80_columns(tmp_path: Path) -> None:
     RunFolder(tmp_path / "demo/ssgd/seed=3").fail("out of memory")
     text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
     assert "\x1b" not in text and max(map(len, text.splitlines())) <= 80
-    for part in ("time to 80%", "Speedup over ssgd", "20.0 to 24.0", "2.39x", "of 12.0", "25/1/74%", "91.0 to 93.0"):
+    for part in ("time to 80%", "relative to ssgd", "20.0 to 24.0", "2.39x", "of 12.0", "25/1/74%", "91.0 to 93.0"):
         assert part in text
     assert "Not counted: ssgd seed 3: failed: out of memory" in text
     assert "Degraded: ssgd seed 2: link a-b 12% slow" in text

@@ -177,7 +177,7 @@ LOSSY = {
         (
             LOSSY,
             [
-                "RTT error was 1.2 ms (0.1 ms allowed, plus sampling error from jitter). 1 probes got no reply.",
+                "RTT error was 1.2 ms (0.1 ms allowed, plus sampling error from jitter). 1 probe got no reply.",
                 "goodput error was 1% (1%",
             ],
             "1.2 ms 1%",
