@@ -21,7 +21,7 @@ from itertools import count
 
 import numpy as np
 
-from testbed.api import Activity, Algorithm, Node, NoHyper, Optimiser, Vector
+from testbed.api import Algorithm, Node, NoHyper, Optimiser, Task, Vector
 
 
 class ACCO(Algorithm[NoHyper]):
@@ -45,7 +45,7 @@ class ACCO(Algorithm[NoHyper]):
             if node.rank == 0:  # replicas are identical
                 node.snapshot(model, version)
 
-    async def gradients(self, node: Node, model: Vector, reduction: Activity[Vector] | None) -> Vector:
+    async def gradients(self, node: Node, model: Vector, reduction: Task[Vector] | None) -> Vector:
         """Accumulate at least one gradient, continuing until `reduction` completes.
 
         Returns:
@@ -55,7 +55,7 @@ class ACCO(Algorithm[NoHyper]):
         while total[-1] == 0 or not (reduction is None or reduction.done):
             gradient = await node.gradient(model, raw=True)
             total += np.append(gradient.vector, np.array([node.lr, 1], np.float32))
-        node.note("gradients", total[-1])
+        node.log("gradients", total[-1])
         return total
 
 

@@ -31,7 +31,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Activity, Algorithm, Message, Node, Vector, build_ring
+from testbed.api import Algorithm, Message, Node, Task, Vector, build_ring
 
 
 @dataclass(frozen=True)
@@ -60,18 +60,18 @@ class ADPSGD(Algorithm[Hyper]):
         model, optimiser = node.initial_model(), node.optimiser()
         sent = model
 
-        def give() -> Vector:
+        def get_model() -> Vector:
             nonlocal sent
             sent = model.copy()
             return sent
 
-        def take(message: Message) -> None:
+        def average(message: Message) -> None:
             np.add(model, (message.vector - sent) / 2, out=model)  # x_i <- (x_i + x_j) / 2, preserving local steps
-            node.note("averaged", 1, message.sender)
+            node.log("averaged", 1, message.sender)
 
-        node.on_exchange(give, take, at_once=self.hyper.at_once)
+        node.on_exchange(get_model, average, at_once=self.hyper.at_once)
         neighbours = self.neighbours(node.workers, node.rank) if node.rank % 2 == 1 else []
-        exchange: Activity[Message] | None = None
+        exchange: Task[Message] | None = None
         steps_ahead = 0  # since the current exchange started
         for step in count(1):
             if exchange is not None and (exchange.done or steps_ahead == self.hyper.ahead > 0):

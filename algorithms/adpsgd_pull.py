@@ -20,7 +20,7 @@ from testbed.api import Algorithm, Node, NoHyper
 class ADPSGDPull(Algorithm[NoHyper]):
     """AD-PSGD with one-sided averaging and blocking pulls."""
 
-    reference = "after Lian et al., Asynchronous Decentralized Parallel SGD, 2018, arXiv:1710.06952"
+    reference = "adapted from Lian et al., Asynchronous Decentralized Parallel SGD, 2018, arXiv:1710.06952"
     family = "gossip"
     status = "reconstructed"
 
@@ -32,9 +32,9 @@ class ADPSGDPull(Algorithm[NoHyper]):
             pull_task = node.spawn(node.pull(str(node.rng.choice(peers)))) if peers else None
             gradient = await node.gradient(model)
             if pull_task is not None:
-                pulled = await pull_task
-                model = (model + pulled.vector) / np.float32(2)
-                node.note("averaged", 1, pulled.sender)
+                message = await pull_task
+                model = (model + message.vector) / np.float32(2)
+                node.log("averaged", 1, message.sender)
             optimiser.step(model, gradient.vector, node.lr)  # x_i <- (x_i + x_m) / 2 - lr * g
             node.publish(model, step)
             node.snapshot(model, step)

@@ -73,13 +73,13 @@ class Allreduce(Algorithm[Hyper]):
     async def measured_ring(self, node: Node) -> list[str]:
         """Time a model transfer from each peer in turn, and return the ring order computed by rank 0."""
         node.publish(node.initial_model(), 0, name="probe")
-        seconds = {}
+        times = {}
         for peer in [*node.workers[node.rank + 1 :], *node.workers[: node.rank]]:  # staggered to avoid contention
             await node.pull(peer, name="probe")  # opens the connection
             start = node.now()
             await node.pull(peer, name="probe")
-            seconds[peer] = node.now() - start
-        await node.send(node.workers[0], "seconds", meta=seconds)
+            times[peer] = node.now() - start
+        await node.send(node.workers[0], "seconds", meta=times)
         if node.rank == 0:
             reports = await node.gather("seconds", node.workers)
             order = find_shortest_ring(node.workers, {message.sender: message.meta for message in reports})

@@ -39,15 +39,15 @@ class ASGD(Algorithm[Hyper]):
         lr_scale = 1 / len(node.workers) if self.hyper.step == "shared" else 1.0
         await node.broadcast(node.workers, "model", model, version=version)
         while True:
-            pushed = await node.recv("gradient")
-            node.note("staleness", version - pushed.version, pushed.sender)
-            optimiser.step(model, pushed.vector, lr_scale * node.lr)  # W <- W - lr * g
+            update = await node.recv("gradient")
+            node.log("staleness", version - update.version, update.sender)
+            optimiser.step(model, update.vector, lr_scale * node.lr)  # W <- W - lr * g
             version += 1
             node.snapshot(model, version)
-            node.spawn(node.send(pushed.sender, "model", model, version=version))
+            node.spawn(node.send(update.sender, "model", model, version=version))
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            gradient = await node.gradient(pulled.vector)
-            await node.send(node.server, "gradient", gradient.vector, version=pulled.version)
+            message = await node.recv("model", node.server)
+            gradient = await node.gradient(message.vector)
+            await node.send(node.server, "gradient", gradient.vector, version=message.version)

@@ -67,7 +67,7 @@ class AsyncDiLoCo(Algorithm[Hyper]):
                         updates.append(message)
             for update in updates:
                 outer.step(model, update.vector)
-                node.note("staleness", version - update.version, update.sender)
+                node.log("staleness", version - update.version, update.sender)
                 version += 1
                 speeds[update.sender] = update.meta["speed"]
             node.snapshot(model, version)

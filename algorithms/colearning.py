@@ -49,7 +49,7 @@ class CoLearning(Algorithm[Hyper]):
             for step in range(steps):
                 gradient = await node.gradient(model)
                 optimiser.step(model, gradient.vector, node.lr * hyper.low ** (step / steps))
-            node.note("steps", steps)
+            node.log("steps", steps)
             previous, total = global_model, await node.all_reduce(node.workers, f"models {version}", model)
             global_model = total / np.float32(len(node.workers))
             if np.linalg.norm(global_model - previous) < hyper.settled * np.linalg.norm(previous):

@@ -25,10 +25,10 @@ import numpy.typing as npt
 from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import (
-    Activity,
     Algorithm,
     Message,
     Node,
+    Task,
     Vector,
     build_fragments,
     count_fragment_values,
@@ -76,7 +76,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
     status = "reconstructed"
 
     async def worker(self, node: Node) -> None:
-        def subscribe(name: str, after: int = 0) -> Activity[Message]:
+        def subscribe(name: str, after: int = 0) -> Task[Message]:
             return node.spawn(node.pull(node.server, name=name, after=after))
 
         fragments, bits = self.cuts(node), self.hyper.bits
@@ -87,7 +87,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         while True:
             start = node.now()
             model = await node.train(model, 1, reset=False)
-            seconds = node.now() - start
+            elapsed = node.now() - start
             for p, indices in enumerate(fragments):
                 steps[p] += 1
                 if updates[p].done:
@@ -97,7 +97,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
                 elif requests[p].done:
                     version = (await requests[p]).version
                     requests[p] = subscribe(f"ask {p}", version)
-                    meta = {"steps": steps[p], "samples": steps[p] * node.batch, "seconds": seconds}
+                    meta = {"steps": steps[p], "samples": steps[p] * node.batch, "seconds": elapsed}
                     tag, delta, size = f"change {p}", base[indices] - model[indices], 4 * lengths[p]
                     if bits:
                         delta, size = quantise(delta, bits), count_quantised_bytes(lengths[p], bits)
@@ -110,7 +110,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         self.model, self.velocity = node.initial_model(), np.zeros_like(node.initial_model())
         self.step, self.quorum = 0.0, 0.0  # moving averages of the step time and time to quorum, in seconds
-        fragments, in_flight = self.cuts(node), list[Activity[None]]()
+        fragments, in_flight = self.cuts(node), list[Task[None]]()
         self.lengths = count_fragment_values(node.payload_tensors, len(fragments), "balanced")
         for version in count(1):
             await node.sleep(self.hyper.local_steps * self.step / len(fragments))
@@ -128,12 +128,11 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
             grace=lambda: self.grace(node.now() - start),
         )  # fmt: skip
         for reply in replies:
-            node.note("steps", reply.meta["steps"], reply.sender)
+            node.log("steps", reply.meta["steps"], reply.sender)
             self.step = update_ema(self.step, reply.meta["seconds"])
-        self.model[indices], self.velocity[indices] = outer_step(
-            self.model[indices], self.velocity[indices], self.mean(node, indices, replies),
-            self.hyper.outer_lr, self.hyper.outer_momentum,
-        )  # fmt: skip
+        pseudo_grad, lr, momentum = self.mean(node, indices, replies), self.hyper.outer_lr, self.hyper.outer_momentum
+        fragment, velocity = outer_step(self.model[indices], self.velocity[indices], pseudo_grad, lr, momentum)
+        self.model[indices], self.velocity[indices] = fragment, velocity
         node.publish(self.model[indices], version, name=f"fragment {p}", payload_bytes=4 * self.lengths[p])
         node.snapshot(self.model, version)
 

@@ -21,7 +21,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Activity, Algorithm, Node, Vector
+from testbed.api import Algorithm, Node, Task, Vector
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ class DGA(Algorithm[Hyper]):
     status = "reconstructed"
 
     async def worker(self, node: Node) -> None:
-        model, in_flight = node.initial_model(), deque[tuple[Vector, Activity[Vector]]]()
+        model, in_flight = node.initial_model(), deque[tuple[Vector, Task[Vector]]]()
         for version in count(1):
             trained = await node.train(model, self.hyper.local_steps, reset=False)
             delta, model = trained - model, trained

@@ -29,7 +29,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Activity, Algorithm, Node, Optimiser, Vector, fake_quantise, outer_step
+from testbed.api import Algorithm, Node, Optimiser, Task, Vector, fake_quantise, outer_step
 
 
 @dataclass(frozen=True)
@@ -72,7 +72,7 @@ class DiLoCo(Algorithm[Hyper]):
             if node.rank == 0:
                 node.snapshot(model, version)
         velocity, previous, residual = np.zeros_like(model), np.zeros_like(model), np.zeros_like(model)
-        pending: Activity[Vector] | None = None
+        pending: Task[Vector] | None = None
         for version in count(hyper.synchronous_steps + 1):
             inner_lr = node.lr
             pseudo_grad = model - await self.train_locally(node, model, optimiser) + residual
@@ -86,9 +86,8 @@ class DiLoCo(Algorithm[Hyper]):
                 if pending is not None:
                     mean += await pending / num_workers
                 previous, pending = pseudo_grad, reduction
-            model, velocity = outer_step(
-                model, velocity, mean, hyper.outer_lr, hyper.outer_momentum, nesterov=hyper.nesterov
-            )  # v = m v + D;  x = x - e (D + m v)
+            lr, momentum = hyper.outer_lr, hyper.outer_momentum
+            model, velocity = outer_step(model, velocity, mean, lr, momentum, nesterov=hyper.nesterov)
             if not hyper.nesterov:
                 velocity *= np.float32(node.lr / inner_lr)
             if hyper.eager or node.rank == 0:  # replicas differ only with eager updates

@@ -21,7 +21,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Le
 
-from testbed.api import Activity, Algorithm, Node, Vector
+from testbed.api import Algorithm, Node, Task, Vector
 
 
 @dataclass(frozen=True)
@@ -40,9 +40,7 @@ class DivShare(Algorithm[Hyper]):
     """Asynchronous gossip of model fragments, overlapped with local steps."""
 
     Hyper = Hyper
-    reference = (
-        "Biswas et al., Boosting Asynchronous Decentralized Learning with Model Fragmentation, 2025, arXiv:2410.12918"
-    )
+    reference = "Biswas et al., Boosting Asynchronous Decentralized Learning, 2025, arXiv:2410.12918"
     family = "gossip"
     status = "faithful"
 
@@ -50,7 +48,7 @@ class DivShare(Algorithm[Hyper]):
         model = node.initial_model()
         permutation = np.random.default_rng(0).permutation(len(model))  # identical on all workers
         fragments = np.array_split(permutation, self.hyper.fragments)
-        send_task: Activity[None] | None = None
+        send_task: Task[None] | None = None
         for version in count(1):
             model = await node.train(model, self.hyper.local_steps, reset=False)
             if send_task is not None:

@@ -29,7 +29,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Activity, Algorithm, GraphKind, Node, Vector, build_graph, mixing_weights
+from testbed.api import Algorithm, GraphKind, Node, Task, Vector, build_graph, mixing_weights
 
 
 @dataclass(frozen=True)
@@ -70,9 +70,9 @@ class DPSGD(Algorithm[Hyper]):
         optimiser, x = node.optimiser(), node.initial_model()
         m = c = u = np.zeros_like(x)
         prev_x = prev_mixed = x
-        tracking_task: Activity[Vector] | None = None
+        tracking_task: Task[Vector] | None = None
 
-        def mix(vector: Vector, tag: str = "models") -> Activity[Vector]:
+        def mix(vector: Vector, tag: str = "models") -> Task[Vector]:
             return node.spawn(node.mix(weights, tag, vector, version=step))
 
         for step in count(1):

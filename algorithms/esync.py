@@ -65,8 +65,8 @@ class ESync(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         model = node.initial_model()
         for version in count():
-            pushed = await node.gather("change", node.workers, version=version)
-            delta = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i (w_i - W)
+            messages = await node.gather("change", node.workers, version=version)
+            delta = weighted_mean([message.vector for message in messages])  # (1/N) sum_i (w_i - W)
             model += np.float32(self.hyper.server_lr) * delta
             node.snapshot(model, version + 1)
             await node.broadcast(node.workers, "model", model, version=version + 1)
@@ -100,7 +100,7 @@ class ESync(Algorithm[Hyper]):
         for round in count():
             run_round = self.waiting if self.hyper.query == "waiting" else self.pipelined
             model, num_steps = await run_round(node, base, round)
-            node.note("steps", num_steps)
+            node.log("steps", num_steps)
             await node.send(node.server, "change", model - base, version=round)
             base = (await node.recv("model", node.server)).vector
 

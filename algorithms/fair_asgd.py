@@ -29,15 +29,15 @@ class FairASGD(Algorithm[NoHyper]):
         await node.broadcast(node.workers, "model", model, version=version)
         for iteration in count():
             for _ in node.workers:
-                pushed = await node.recv("gradient", version=iteration)  # later versions remain queued
-                node.note("staleness", version - pushed.meta["model"], pushed.sender)
-                optimiser.step(model, pushed.vector, node.lr / len(node.workers))
+                update = await node.recv("gradient", version=iteration)  # later versions remain queued
+                node.log("staleness", version - update.meta["model"], update.sender)
+                optimiser.step(model, update.vector, node.lr / len(node.workers))
                 version += 1
                 node.snapshot(model, version)
-                node.spawn(node.send(pushed.sender, "model", model, version=version))
+                node.spawn(node.send(update.sender, "model", model, version=version))
 
     async def worker(self, node: Node) -> None:
         for iteration in count():
-            pulled = await node.recv("model", node.server)
-            gradient = await node.gradient(pulled.vector)
-            await node.send(node.server, "gradient", gradient.vector, version=iteration, meta={"model": pulled.version})
+            reply = await node.recv("model", node.server)
+            gradient = await node.gradient(reply.vector)
+            await node.send(node.server, "gradient", gradient.vector, version=iteration, meta={"model": reply.version})

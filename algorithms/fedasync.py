@@ -59,8 +59,8 @@ class FedAsync(Algorithm[Hyper]):
             weight = np.float32(self.hyper.alpha * self.sigma(staleness))
             model += weight * (update.vector - model)  # x_{t+1} = (1 - a) x_t + a x_new
             version += 1
-            node.note("staleness", staleness, update.sender)
-            node.note("weight", float(weight), update.sender)
+            node.log("staleness", staleness, update.sender)
+            node.log("weight", float(weight), update.sender)
             node.snapshot(model, version)
             node.spawn(node.send(update.sender, "model", model, version=version))
 

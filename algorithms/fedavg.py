@@ -59,6 +59,6 @@ class FedAvg(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            trained = await node.train(pulled.vector, self.hyper.local_steps)
-            await node.send(node.server, "trained", trained, version=pulled.version, meta={"samples": node.samples})
+            message = await node.recv("model", node.server)
+            trained = await node.train(message.vector, self.hyper.local_steps)
+            await node.send(node.server, "trained", trained, version=message.version, meta={"samples": node.samples})

@@ -49,7 +49,7 @@ class FedBuff(Algorithm[Hyper]):
         while True:
             update = await node.recv("change")
             staleness = version - update.version
-            node.note("staleness", staleness, update.sender)
+            node.log("staleness", staleness, update.sender)
             buffer += update.vector / np.float32(np.sqrt(1 + staleness))
             num_buffered += 1
             if num_buffered == capacity:
@@ -60,6 +60,6 @@ class FedBuff(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            delta = pulled.vector - await node.train(pulled.vector, self.hyper.local_steps)
-            await node.send(node.server, "change", delta, version=pulled.version)
+            message = await node.recv("model", node.server)
+            delta = message.vector - await node.train(message.vector, self.hyper.local_steps)
+            await node.send(node.server, "change", delta, version=message.version)

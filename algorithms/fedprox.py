@@ -73,14 +73,14 @@ class FedProx(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         rho = np.float32(self.hyper.proximal)
         while True:
-            pulled = await node.recv("model", node.server)
-            start, steps = node.now(), pulled.meta["steps"][node.rank]
-            model, optimiser = pulled.vector.copy(), node.optimiser()
+            message = await node.recv("model", node.server)
+            start, steps = node.now(), message.meta["steps"][node.rank]
+            model, optimiser = message.vector.copy(), node.optimiser()
             probe, probe_optimiser = np.zeros(1, np.float32), node.optimiser()  # measures a_i with unit gradients
             for _ in range(steps):
                 gradient = await node.gradient(model)
-                optimiser.step(model, gradient.vector + rho * (model - pulled.vector), node.lr)
+                optimiser.step(model, gradient.vector + rho * (model - message.vector), node.lr)
                 probe_optimiser.step(probe, 1 + rho * probe, node.lr)
-            node.note("steps", steps)
+            node.log("steps", steps)
             meta = {"samples": node.samples, "speed": steps / (node.now() - start), "way": float(-probe[0])}
-            await node.send(node.server, "trained", model, version=pulled.version, meta=meta)
+            await node.send(node.server, "trained", model, version=message.version, meta=meta)

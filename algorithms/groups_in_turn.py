@@ -47,17 +47,17 @@ class GroupsInTurn(Algorithm[Hyper]):
         for version in count():
             group, next_group = groups[version % len(groups)], groups[(version + 1) % len(groups)]
             node.spawn(node.broadcast(next_group, "turn"))
-            pushed = await node.gather("gradient", group)
-            mean = weighted_mean([message.vector for message in pushed])
+            messages = await node.gather("gradient", group)
+            mean = weighted_mean([message.vector for message in messages])
             optimiser.step(model, mean, node.lr * len(group) / len(workers))
-            for message in pushed:
-                node.note("staleness", version - message.version, message.sender)
+            for message in messages:
+                node.log("staleness", version - message.version, message.sender)
             node.snapshot(model, version + 1)
             node.spawn(node.broadcast(group, "model", model, version=version + 1))
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            gradient = await node.gradient(pulled.vector)
+            message = await node.recv("model", node.server)
+            gradient = await node.gradient(message.vector)
             await node.recv("turn", node.server)
-            await node.send(node.server, "gradient", gradient.vector, version=pulled.version)
+            await node.send(node.server, "gradient", gradient.vector, version=message.version)

@@ -49,7 +49,7 @@ class GSSP(Algorithm[Hyper]):
         groups = [group for group in node.members("group") if group in membership.values()]
         clocks = Clocks([worker for worker, group in membership.items() if group == node.name], self.hyper.bound)
         model, optimiser, version = node.initial_model(), node.optimiser(), 0
-        total, pushes = np.zeros_like(model), 0
+        total, num_pushes = np.zeros_like(model), 0
         while clocks.steps:  # a server with no workers exits
             for worker in clocks.ready():
                 node.spawn(node.send(worker, "model", model, version=version))
@@ -61,18 +61,18 @@ class GSSP(Algorithm[Hyper]):
             if message.sender not in clocks.steps:
                 continue
             clocks.tick(message.sender)
-            total, pushes = total + message.vector, pushes + 1
-            if pushes == len(clocks.steps):
+            total, num_pushes = total + message.vector, num_pushes + 1
+            if num_pushes == len(clocks.steps):
                 node.spawn(node.broadcast([group for group in groups if group != node.name], "gradient", total))
-                total, pushes = np.zeros_like(model), 0
+                total, num_pushes = np.zeros_like(model), 0
 
     async def worker(self, node: Node) -> None:
         group = await self.chosen_group(node)
         await node.broadcast(node.members("group"), "join", meta={"group": group})
         while True:
-            pulled = await node.recv("model", group)
-            gradient = await node.gradient(pulled.vector)
-            await node.send(group, "gradient", gradient.vector, version=pulled.version)
+            message = await node.recv("model", group)
+            gradient = await node.gradient(message.vector)
+            await node.send(group, "gradient", gradient.vector, version=message.version)
 
     async def chosen_group(self, node: Node) -> str:
         """Return the server of this worker's group."""
@@ -80,7 +80,7 @@ class GSSP(Algorithm[Hyper]):
             return node.nearest("group")
         start, servers = node.now(), node.members("group")
         await node.gradient(node.initial_model())
-        seconds = await node.all_gather(node.workers, "seconds", np.array([node.now() - start], np.float32))
-        speed_rank = np.argsort(seconds, kind="stable").tolist().index(node.rank)
+        step_times = await node.all_gather(node.workers, "seconds", np.array([node.now() - start], np.float32))
+        speed_rank = np.argsort(step_times, kind="stable").tolist().index(node.rank)
         parts = split_evenly(len(node.workers), min(self.hyper.groups, len(servers)))
         return next(server for server, part in zip(servers, parts, strict=False) if speed_rank < part.stop)

@@ -62,7 +62,7 @@ class HALoS(Algorithm[Hyper]):
         while True:
             update = await node.recv("progress")
             outer.step(model, update.vector)
-            node.note("staleness", version - update.version, update.sender)
+            node.log("staleness", version - update.version, update.sender)
             version += 1
             node.snapshot(model, version)
             node.spawn(node.send(update.sender, "global", model, version=version))

@@ -53,17 +53,17 @@ class Hermes(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         model, loss, version, times = node.initial_model(), inf, 0, dict[str, float]()
         while True:
-            pushed = await node.recv("model")
-            worker_loss, steps = max(pushed.meta["loss"], 1e-12), pushed.meta["steps"]
-            model, loss = weighted_mean([model, pushed.vector], [1 / loss, 1 / worker_loss]), worker_loss
-            node.note("staleness", version - pushed.version, pushed.sender)
+            update = await node.recv("model")
+            worker_loss, steps = max(update.meta["loss"], 1e-12), update.meta["steps"]
+            model, loss = weighted_mean([model, update.vector], [1 / loss, 1 / worker_loss]), worker_loss
+            node.log("staleness", version - update.version, update.sender)
             version += 1
             node.snapshot(model, version)
-            seconds = times[pushed.sender] = pushed.meta["seconds"]
+            round_time = times[update.sender] = update.meta["seconds"]
             q1, median, q3 = np.percentile(list(times.values()), (25, 50, 75))
-            if not q1 - 1.5 * (q3 - q1) <= seconds <= q3 + 1.5 * (q3 - q1):
-                steps = max(1, round(steps * median / seconds))
-            node.spawn(node.send(pushed.sender, "model", model, version=version, meta={"steps": steps}))
+            if not q1 - 1.5 * (q3 - q1) <= round_time <= q3 + 1.5 * (q3 - q1):
+                steps = max(1, round(steps * median / round_time))
+            node.spawn(node.send(update.sender, "model", model, version=version, meta={"steps": steps}))
 
     async def worker(self, node: Node) -> None:
         model, version, steps = node.initial_model(), 0, self.hyper.local_steps

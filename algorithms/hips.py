@@ -63,17 +63,17 @@ class HiPS(Algorithm[Hyper]):
             await node.send(region, "members", meta={"number": num_workers})
         for version in count(1):
             if self.hyper.asynchronous:
-                pushed = [await node.recv("change")]
+                updates = [await node.recv("change")]
             else:
-                pushed = await node.gather("change", list(members))
+                updates = await node.gather("change", list(members))
             if self.sends_gradients(node):
-                gradient = weighted_mean([message.vector for message in pushed], list(members.values()))
+                gradient = weighted_mean([message.vector for message in updates], list(members.values()))
                 optimiser.step(model, gradient, node.lr, raw=True)
             else:
-                for message in pushed:
+                for message in updates:
                     model += np.float32(members[message.sender] / len(node.workers)) * message.vector  # n / N (x - y)
             node.snapshot(model, version)
-            node.spawn(node.broadcast([message.sender for message in pushed], "model", model, version=version))
+            node.spawn(node.broadcast([message.sender for message in updates], "model", model, version=version))
 
     async def region(self, node: Node) -> None:
         model = global_model = node.initial_model()

@@ -51,23 +51,23 @@ class LBBSP(Algorithm[Hyper]):
         for version in count():
             meta = {"sizes": batch_sizes, "sent": node.now()}
             await node.broadcast(node.workers, "model", model, version=version, meta=meta)
-            pushed = await node.gather("gradient", node.workers, version=version)
-            gradient = weighted_mean([message.vector for message in pushed], batch_sizes)
+            messages = await node.gather("gradient", node.workers, version=version)
+            gradient = weighted_mean([message.vector for message in messages], batch_sizes)
             optimiser.step(model, gradient, node.lr, raw=True)  # x = x - e * sum_i b_i g_i / sum_i b_i
             node.snapshot(model, version + 1)
             decay = self.hyper.memory if version else 0.0
-            speeds = decay * speeds + (1 - decay) * np.array([message.meta["speed"] for message in pushed])
+            speeds = decay * speeds + (1 - decay) * np.array([message.meta["speed"] for message in messages])
             if (version + 1) % self.hyper.every == 0:
                 batch_sizes = apportion(speeds.tolist(), node.batch * num_workers)
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            batch_size, start = pulled.meta["sizes"][node.rank], node.now()
-            gradient = await node.gradient(pulled.vector, batch=batch_size, raw=True)
+            message = await node.recv("model", node.server)
+            batch_size, start = message.meta["sizes"][node.rank], node.now()
+            gradient = await node.gradient(message.vector, batch=batch_size, raw=True)
             seconds = node.now() - start
             if self.hyper.travel:
-                seconds += 2 * (start - pulled.meta["sent"])  # assumes equal upload and download times
-            node.note("batch", batch_size)
+                seconds += 2 * (start - message.meta["sent"])  # assumes equal upload and download times
+            node.log("batch", batch_size)
             meta = {"speed": batch_size / max(seconds, 1e-9)}
-            await node.send(node.server, "gradient", gradient.vector, version=pulled.version, meta=meta)
+            await node.send(node.server, "gradient", gradient.vector, version=message.version, meta=meta)

@@ -1,10 +1,10 @@
-"""Local training without communication: the control of an experiment.
+"""Baseline that trains locally without communication.
 
     worker i:  x_i <- x_i - lr * (gradient of its next mini-batch at x_i)
 
-If this reaches the target, the task does not need a network and cannot rank communication methods. It is scored like a
-decentralised method. Its consensus model is one-shot averaging (Zinkevich, Weimer, Li, Smola: "Parallelized Stochastic
-Gradient Descent", NIPS 2010) with no cost for the average.
+If this baseline reaches the target, the task is too easy to compare communication methods. It is evaluated like a
+decentralised method, so its consensus model corresponds to one-shot averaging at zero communication cost (Zinkevich,
+Weimer, Li, Smola: "Parallelized Stochastic Gradient Descent", NIPS 2010).
 """
 
 from itertools import count
@@ -13,7 +13,7 @@ from testbed.api import Algorithm, Node, NoHyper
 
 
 class Local(Algorithm[NoHyper]):
-    """Control: every worker trains on its own data and sends nothing."""
+    """Baseline: independent local training with no communication."""
 
     reference = "Zinkevich et al., Parallelized Stochastic Gradient Descent, 2010"
     family = "control"

@@ -74,8 +74,8 @@ class NBSync(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         base = node.initial_model()
         model = await node.train(base, 1)
-        pushed = model - base  # portion of model - base that has already been sent
-        self.push(node, pushed, 1, round=0)
+        sent_delta = model - base  # portion of model - base that has already been sent
+        self.push(node, sent_delta, 1, round=0)
         reset = False
         for round in count(1):
             steps, message = 0, None
@@ -86,12 +86,12 @@ class NBSync(Algorithm[Hyper]):
                     model = await node.train(model, 1, reset=reset)
                     steps, reset = steps + 1, False
                     message = node.poll("model", node.server)
-            self.push(node, model - base - pushed, steps, round)
+            self.push(node, model - base - sent_delta, steps, round)
             model = base = message.vector
-            pushed = np.zeros_like(base)
+            sent_delta = np.zeros_like(base)
             reset = self.hyper.momentum == "reset"
 
     def push(self, node: Node, delta: Vector, steps: int, round: int) -> None:
         """Send an update in the background."""
-        node.note("steps", steps)
+        node.log("steps", steps)
         node.spawn(node.send(node.server, "change", delta, version=round, meta={"steps": steps}))

@@ -99,7 +99,7 @@ class NetMax(Algorithm[Hyper]):
                 lr_rho = policy.meta["lr_rho"]
                 probs = policy.meta["chances"] if self.hyper.peers == "planned" else probs
                 for worker, prob in zip(node.workers, probs, strict=True):
-                    node.note("chance", prob, worker)
+                    node.log("chance", prob, worker)
             peer, start_time = self.peer, self.start_time = int(node.rng.choice(size, p=probs)), node.now()
             pull_task = None if peer == node.rank else node.spawn(node.pull(node.workers[peer]))
             gradient = await node.gradient(model)
@@ -107,10 +107,10 @@ class NetMax(Algorithm[Hyper]):
             optimiser.step(model, gradient.vector, node.lr)  # x_half = x_i - lr * g
             if pull_task is not None:
                 node.publish(model, step)  # expose x_half while the pull is in flight
-                pulled, weight = await pull_task, min(0.5, lr_rho / probs[peer])  # the policy's upper bound
-                model -= np.float32(weight) * (model - pulled.vector)  # x_i = x_half - weight * (x_half - x_m)
+                message, weight = await pull_task, min(0.5, lr_rho / probs[peer])  # the policy's upper bound
+                model -= np.float32(weight) * (model - message.vector)  # x_i = x_half - weight * (x_half - x_m)
                 self.learn(node, peer, node.now() - start_time)
-                node.note("weight", weight, pulled.sender)
+                node.log("weight", weight, message.sender)
             node.publish(model, step)
             node.snapshot(model, step)
 
@@ -124,9 +124,9 @@ class NetMax(Algorithm[Hyper]):
         """Report iteration times to the monitor on request, including any pull in flight, and probe idle links."""
         while True:
             request = await node.recv("report")
-            seconds = list(self.seconds)
-            seconds[self.peer] = max(seconds[self.peer], seconds[node.rank], node.now() - self.start_time)
-            await node.send(request.sender, "seconds", meta={"seconds": seconds}, version=request.version)
+            times = list(self.seconds)
+            times[self.peer] = max(times[self.peer], times[node.rank], node.now() - self.start_time)
+            await node.send(request.sender, "seconds", meta={"seconds": times}, version=request.version)
             for peer, last_measured in enumerate(self.measured):
                 idle = node.now() - last_measured > self.hyper.probe * self.hyper.period
                 if idle and self.hyper.probe and peer not in (node.rank, self.peer):
@@ -147,19 +147,18 @@ class NetMax(Algorithm[Hyper]):
             policy_lr = node.lr
             await node.broadcast(node.workers, "report", version=version)
             reports = await node.gather("seconds", node.workers, version=version)
-            seconds = fill_unmeasured(np.array([message.meta["seconds"] for message in reports]))
-            best = (
-                find_best_policy(seconds, self.hyper) if np.diag(seconds).all() else None
-            )  # requires all compute times
-            node.note("planned", 0.0 if best is None else best.cost)
+            times = fill_unmeasured(np.array([message.meta["seconds"] for message in reports]))
+            has_compute_times = np.diag(times).all()
+            best = find_best_policy(times, self.hyper) if has_compute_times else None
+            node.log("planned", 0.0 if best is None else best.cost)
             if best is not None:
                 for worker, probs in zip(node.workers, best.probs.tolist(), strict=True):
                     node.spawn(node.send(worker, "policy", meta={"chances": probs, "lr_rho": best.lr_rho}))
 
 
-def fill_unmeasured(seconds: Matrix) -> Matrix:
+def fill_unmeasured(times: Matrix) -> Matrix:
     """Replace unmeasured iteration times with the worker's compute time."""
-    return np.where(seconds > 0, seconds, np.diag(seconds)[:, None])
+    return np.where(times > 0, times, np.diag(times)[:, None])
 
 
 @dataclass(frozen=True)
@@ -172,14 +171,14 @@ class Policy:
     cost: float
 
 
-def find_best_policy(seconds: Matrix, hyper: Hyper) -> Policy | None:
+def find_best_policy(times: Matrix, hyper: Hyper) -> Policy | None:
     """Return the lowest-cost policy for iteration times T (compute times on the diagonal), or None if infeasible."""
-    seconds = np.maximum(seconds, np.diag(seconds)[:, None])  # values below the compute time are noise
-    link_times, complete = np.maximum(seconds, seconds.T), 1.0 - np.eye(len(seconds))
+    times = np.maximum(times, np.diag(times)[:, None])  # values below the compute time are noise
+    link_times, complete = np.maximum(times, times.T), 1.0 - np.eye(len(times))
     limits = np.unique(link_times[complete > 0])
     is_gap = np.append(limits[1:] > 1.1 * limits[:-1], True)  # prune links of similar speed together
     graphs = [complete * (link_times <= limit) for limit in (limits[is_gap] if hyper.prune else limits[-1:])]
-    policies = [policy for adj in graphs if is_connected(adj) and (policy := search_policy(seconds, adj, hyper))]
+    policies = [policy for adj in graphs if is_connected(adj) and (policy := search_policy(times, adj, hyper))]
     return min(policies, key=lambda policy: policy.cost, default=None)
 
 
@@ -188,12 +187,12 @@ def is_connected(adj: Matrix) -> bool:
     return bool((np.linalg.matrix_power(adj + np.eye(len(adj)), len(adj)) > 0).all())
 
 
-def search_policy(seconds: Matrix, adj: Matrix, hyper: Hyper) -> Policy | None:
+def search_policy(times: Matrix, adj: Matrix, hyper: Hyper) -> Policy | None:
     """Search the feasible ranges of rho and t for the lowest-cost policy on a fixed graph."""
-    size, compute, grid = len(seconds), np.diag(seconds), np.arange(1, hyper.grid + 1) / hyper.grid
-    t_max = (1 + SLACK) * (seconds * adj).max(axis=1).min()
+    size, compute, grid = len(times), np.diag(times), np.arange(1, hyper.grid + 1) / hyper.grid
+    t_max = (1 + SLACK) * (times * adj).max(axis=1).min()
     # With every p_im at its lower bound, the mean iteration time is compute + lr_rho * overhead.
-    overhead = 2 * ((seconds - compute[:, None]) * adj).sum(axis=1)
+    overhead = 2 * ((times - compute[:, None]) * adj).sum(axis=1)
     limits = np.divide(t_max - compute, overhead, out=np.full(size, np.inf), where=overhead > 0)
     max_lr_rho = min(limits.min(), 0.5 / adj.sum(axis=1).max())
     if max_lr_rho <= 0:
@@ -201,7 +200,7 @@ def search_policy(seconds: Matrix, adj: Matrix, hyper: Hyper) -> Policy | None:
     lr_rho = max_lr_rho * np.repeat(grid, hyper.grid)
     min_time = (compute + np.outer(lr_rho, overhead)).max(axis=1)
     means = min_time + np.tile(grid, hyper.grid) * (t_max - min_time)
-    probs, feasible = solve_lp(seconds, adj, lr_rho, means)
+    probs, feasible = solve_lp(times, adj, lr_rho, means)
     lambda_2 = np.linalg.eigvalsh(compute_mixing_matrix(probs, lr_rho, adj))[:, -2]
     feasible &= (lambda_2 > 0) & (lambda_2 < 1)
     costs = np.full(len(means), np.inf)
@@ -211,7 +210,7 @@ def search_policy(seconds: Matrix, adj: Matrix, hyper: Hyper) -> Policy | None:
     return Policy(probs[best], float(lr_rho[best]), adj, float(costs[best])) if feasible[best] else None
 
 
-def solve_lp(seconds: Matrix, adj: Matrix, lr_rho: Matrix, means: Matrix) -> tuple[Matrix, npt.NDArray[np.bool_]]:
+def solve_lp(times: Matrix, adj: Matrix, lr_rho: Matrix, means: Matrix) -> tuple[Matrix, npt.NDArray[np.bool_]]:
     """Solve the linear programme for each pair of lr * rho and mean iteration time.
 
     Rows are independent. p_ii is positive only if assigning all free probability to the fastest link exceeds the mean
@@ -220,35 +219,35 @@ def solve_lp(seconds: Matrix, adj: Matrix, lr_rho: Matrix, means: Matrix) -> tup
     Returns:
         The matrix P for each pair, and a feasibility mask.
     """
-    compute, degree = np.diag(seconds), adj.sum(axis=1)
-    t_min, t_max = np.where(adj > 0, seconds, np.inf).min(axis=1), (seconds * adj).max(axis=1)
+    compute, degree = np.diag(times), adj.sum(axis=1)
+    t_min, t_max = np.where(adj > 0, times, np.inf).min(axis=1), (times * adj).max(axis=1)
     free = np.maximum(1 - 2 * np.outer(lr_rho, degree), 1e-9)  # probability mass above the lower bounds
-    base_time = 2 * np.outer(lr_rho, (seconds * adj).sum(axis=1))
+    base_time = 2 * np.outer(lr_rho, (times * adj).sum(axis=1))
     # Bounds on the mean iteration time of the free mass
     low, high = ((scale * means[:, None] - base_time) / free for scale in (1 - 2 * SLACK, 1.0))
     idle = np.maximum(t_min - high, 0.0) / np.maximum(t_min - compute, 1e-9)
-    target = np.clip((seconds * adj).sum(axis=1) / degree, low, np.maximum(high, t_min))
-    pull_probs = maximise_entropy(seconds, adj, target)
+    target = np.clip((times * adj).sum(axis=1) / degree, low, np.maximum(high, t_min))
+    pull_probs = maximise_entropy(times, adj, target)
     probs = 2 * lr_rho[:, None, None] * adj + (free * (1 - idle))[..., None] * pull_probs
-    probs += (free * idle)[..., None] * np.eye(len(seconds))
+    probs += (free * idle)[..., None] * np.eye(len(times))
     return probs, ((idle <= 1 + 1e-9) & (low <= t_max * (1 + 1e-9))).all(axis=1)
 
 
-def maximise_entropy(seconds: Matrix, adj: Matrix, target: Matrix) -> Matrix:
+def maximise_entropy(times: Matrix, adj: Matrix, target: Matrix) -> Matrix:
     """Return the maximum-entropy distribution over each worker's links with mean iteration time `target`.
 
     The solution is proportional to exp(-tilt * T_im).
     """
-    t_min, t_max = np.where(adj > 0, seconds, np.inf).min(axis=1), (seconds * adj).max(axis=1)
+    t_min, t_max = np.where(adj > 0, times, np.inf).min(axis=1), (times * adj).max(axis=1)
     span = np.where(t_max > t_min, t_max - t_min, 1.0)[:, None]
-    from_min, from_max = adj * (seconds - t_min[:, None]) / span, adj * (t_max[:, None] - seconds) / span
+    from_min, from_max = adj * (times - t_min[:, None]) / span, adj * (t_max[:, None] - times) / span
     low, high = np.full(target.shape, -np.pi / 2), np.full(target.shape, np.pi / 2)
     for _ in range(50):  # bisect on arctan(tilt), which has a bounded range
         angle = (low + high) / 2
         tilt = np.tan(angle)[..., None]
         pull_probs = adj * np.exp(-np.abs(tilt) * np.where(tilt > 0, from_min, from_max))
         pull_probs /= pull_probs.sum(axis=-1, keepdims=True)
-        too_slow = (pull_probs * seconds).sum(axis=-1) > target
+        too_slow = (pull_probs * times).sum(axis=-1) > target
         low, high = np.where(too_slow, angle, low), np.where(too_slow, high, angle)
     return np.asarray(pull_probs)
 

@@ -4,7 +4,7 @@ Kolehmainen et al.: "NoLoCo: No-all-reduce Low Communication Training Method for
 (arXiv:2506.10911).
 
     each round, draw a random matching from a shared seed;  worker i, paired with j:
-        G_i = x_i after H local steps - x_i;  swap x_i and G_i for those of j
+        G_i = x_i after H local steps - x_i;  exchange (x_i, G_i) with peer j
         v_i = m v_i + e (G_i + G_j) / 2 + c ((x_i + x_j) / 2 - x_i)
         x_i = x_i + v_i
 
@@ -48,7 +48,7 @@ class NoLoCo(Algorithm[Hyper]):
 
     async def worker(self, node: Node) -> None:
         lr, momentum = np.float32(self.hyper.outer_lr), np.float32(self.hyper.outer_momentum)
-        attraction = np.float32(self.hyper.attraction)
+        consensus_weight = np.float32(self.hyper.attraction)
         model = node.initial_model()
         velocity = np.zeros_like(model)
         for version in count(1):
@@ -58,7 +58,7 @@ class NoLoCo(Algorithm[Hyper]):
             message = await node.recv("swap", partner, version=version)
             peer_model, peer_delta = np.split(message.vector, 2)
             delta, mean_model = weighted_mean([delta, peer_delta]), weighted_mean([model, peer_model])
-            velocity = momentum * velocity + lr * delta + attraction * (mean_model - model)
+            velocity = momentum * velocity + lr * delta + consensus_weight * (mean_model - model)
             model = model + velocity
             node.snapshot(model, version)
 

@@ -60,7 +60,7 @@ class Prague(Algorithm[Hyper]):
             await node.send(generator, "told", meta={"done": 0, "seconds": node.now() - start})  # request a group
             reply = await node.recv("group", generator)
             group = reply.meta["members"]
-            node.note("group", len(group))
+            node.log("group", len(group))
             if len(group) > 1:
                 total = await node.all_reduce(group, f"P-Reduce {reply.version}", model)
                 model = total / np.float32(len(group))  # x_i <- (1/|G|) sum_{j in G} x_j
@@ -69,7 +69,7 @@ class Prague(Algorithm[Hyper]):
 
     async def generator(self, node: Node) -> None:
         self.buffer: dict[str, dict[int, list[str]]] = {worker: {} for worker in node.workers}
-        self.requests, self.numbers, seconds = dict.fromkeys(node.workers, 0), count(1), dict[str, float]()
+        self.requests, self.numbers, step_times = dict.fromkeys(node.workers, 0), count(1), dict[str, float]()
         while True:
             message = await node.recv("told")
             worker, done = message.sender, message.meta["done"]
@@ -77,8 +77,8 @@ class Prague(Algorithm[Hyper]):
                 del self.buffer[worker][done]
                 continue
             self.requests[worker] += 1
-            seconds[worker] = message.meta["seconds"]
-            if seconds[worker] < 1.5 * min(seconds.values()):
+            step_times[worker] = message.meta["seconds"]
+            if step_times[worker] < 1.5 * min(step_times.values()):
                 self.requests[worker] = max(self.requests.values())
             if not self.buffer[worker]:
                 self.schedule(node, worker)

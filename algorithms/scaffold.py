@@ -50,8 +50,8 @@ class SCAFFOLD(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         size = len(node.initial_model())
         for version in count(1):
-            pushed = await node.gather("own", node.workers, version=version)
-            mean = weighted_mean([message.vector for message in pushed])  # concatenation of x and c
+            messages = await node.gather("own", node.workers, version=version)
+            mean = weighted_mean([message.vector for message in messages])  # concatenation of x and c
             node.snapshot(mean[:size], version)
             await node.broadcast(node.workers, "mean", mean, version=version)
 

@@ -1,8 +1,8 @@
 """Synchronous SGD with sharded parameter servers and bandwidth-aware load balancing.
 
-After Cai, Yang, Sun, Zhang, Yu: "Adaptive Load Balancing for Parameter Servers in Distributed Machine Learning over
-Heterogeneous Networks", ZTE Communications 21(1), 2023 (10.12142/ZTECOM.202301009). Only the abstract was available, so
-the balancing rule is original:
+Adapted from Cai, Yang, Sun, Zhang, Yu: "Adaptive Load Balancing for Parameter Servers in Distributed Machine Learning
+over Heterogeneous Networks", ZTE Communications 21(1), 2023 (10.12142/ZTECOM.202301009). Only the abstract was
+available, so the balancing rule is not taken from the paper:
 
     worker i:        push shard s of g_i to each server s;  pull the averaged shards;  take an optimiser step
     server s:        r_s = minimum throughput over all workers
@@ -39,7 +39,7 @@ class ShardedSSGD(Algorithm[Hyper]):
 
     Hyper = Hyper
     roles = ("server",)
-    reference = "after Cai et al., Adaptive Load Balancing for Parameter Servers, 2023, 10.12142/ZTECOM.202301009"
+    reference = "based on Cai et al., Adaptive Load Balancing for Parameter Servers, 2023, 10.12142/ZTECOM.202301009"
     family = "synchronous"
     status = "reconstructed"
 

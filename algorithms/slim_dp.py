@@ -59,8 +59,8 @@ class SlimDP(Algorithm[Hyper]):
         model = node.initial_model()
         for version in count(1):
             indices = self.choose(model, version)
-            pushed = await node.gather("part", node.workers, version=version)
-            model[indices] = weighted_mean([message.vector for message in pushed])
+            messages = await node.gather("part", node.workers, version=version)
+            model[indices] = weighted_mean([message.vector for message in messages])
             node.snapshot(model, version)
             await node.broadcast(node.workers, "part", model[indices], version=version)
 

@@ -28,13 +28,13 @@ class SSGD(Algorithm[NoHyper]):
         optimiser = node.optimiser()
         for version in count():
             await node.broadcast(node.workers, "model", model, version=version)
-            pushed = await node.gather("gradient", node.workers, version=version)
-            gradient = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i g_i
+            messages = await node.gather("gradient", node.workers, version=version)
+            gradient = weighted_mean([message.vector for message in messages])  # (1/N) sum_i g_i
             optimiser.step(model, gradient, node.lr, raw=True)  # W_{v+1} = W_v - lr * gradient
             node.snapshot(model, version + 1)
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            gradient = await node.gradient(pulled.vector, raw=True)
-            await node.send(node.server, "gradient", gradient.vector, version=pulled.version)
+            message = await node.recv("model", node.server)
+            gradient = await node.gradient(message.vector, raw=True)
+            await node.send(node.server, "gradient", gradient.vector, version=message.version)

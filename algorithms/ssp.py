@@ -58,15 +58,15 @@ class SSP(Algorithm[Hyper]):
             for worker in clocks.ready():
                 meta = {"clock": clocks.steps[worker], "until": clocks.last(worker)}
                 node.spawn(node.send(worker, "model", model, version=version, meta=meta))
-            pushed = await node.recv("gradient")
-            node.note("staleness", version - pushed.version, pushed.sender)
-            optimiser.step(model, pushed.vector, node.lr / len(node.workers))  # W <- W + u, u = -lr * g
+            update = await node.recv("gradient")
+            node.log("staleness", version - update.version, update.sender)
+            optimiser.step(model, update.vector, node.lr / len(node.workers))  # W <- W + u, u = -lr * g
             version += 1
-            clocks.tick(pushed.sender)
+            clocks.tick(update.sender)
             if self.hyper.extra:
-                timings[pushed.sender] = node.now(), node.now() - timings[pushed.sender][0]
-                clocks.allow(pushed.sender, self.more_steps(clocks, timings, pushed.sender))
-            node.note("gap", clocks.gap)
+                timings[update.sender] = node.now(), node.now() - timings[update.sender][0]
+                clocks.allow(update.sender, self.more_steps(clocks, timings, update.sender))
+            node.log("gap", clocks.gap)
             node.snapshot(model, version)
 
     def more_steps(self, clocks: Clocks, timings: Mapping[str, tuple[float, float]], worker: str) -> int:

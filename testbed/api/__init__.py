@@ -9,9 +9,9 @@ vectors passed to it, so they may be modified after the call, even while a spawn
 
 from testbed.api.algorithm import Algorithm, NoHyper
 from testbed.api.datatypes import Gradient, Message, Tensor, Vector
-from testbed.api.errors import ComputeFailed, DeadlinePassed, PeerLost, TestbedError
+from testbed.api.errors import ComputeError, DeadlineExceededError, PeerLostError, TestbedError
 from testbed.api.graphs import Graph, GraphKind, build_graph, build_ring, mixing_weights
-from testbed.api.node import Activity, Node, Optimiser
+from testbed.api.node import Node, Optimiser, Task
 from testbed.api.outer_optimisers import DelayedNesterov, outer_step
 from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
 from testbed.api.sparse import count_sparse_bytes, count_top_k, sparse_mean, sparse_vector, split_sparse, top_k
@@ -20,7 +20,9 @@ from testbed.api.vectors import apportion, build_fragments, count_fragment_value
 
 # isort: split
 # Backward-compatible aliases
+from testbed.api.errors import ComputeFailed, DeadlinePassed, PeerLost
 from testbed.api.graphs import graph_of, ring
+from testbed.api.node import Activity
 from testbed.api.quantisation import count_packed_bytes, packed, rounded, unpacked
 from testbed.api.sparse import count_largest, largest
 from testbed.api.vectors import fragments, parts, shares
@@ -29,7 +31,9 @@ __all__ = [
     "Activity",
     "Algorithm",
     "Clocks",
+    "ComputeError",
     "ComputeFailed",
+    "DeadlineExceededError",
     "DeadlinePassed",
     "DelayedNesterov",
     "Gradient",
@@ -40,6 +44,8 @@ __all__ = [
     "Node",
     "Optimiser",
     "PeerLost",
+    "PeerLostError",
+    "Task",
     "Tensor",
     "TestbedError",
     "Vector",

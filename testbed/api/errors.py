@@ -9,23 +9,29 @@ class TestbedError(Exception):
     __test__ = False  # otherwise pytest collects it as a test class
 
 
-class PeerLost(TestbedError):
+class PeerLostError(TestbedError):
     """A peer has failed or exited permanently.
 
     Args:
         peer: Name of the peer, stored as `peer`.
-        why: Cause of the failure, if known, stored as `why`.
+        why: Cause of the failure, if known, stored as `reason` (alias: `why`).
     """
 
     def __init__(self, peer: str, why: str) -> None:
         super().__init__(f"{peer} is lost: {why}")
         self.peer = peer
-        self.why = why
+        self.reason = self.why = why
 
 
-class DeadlinePassed(TestbedError):
+class DeadlineExceededError(TestbedError):
     """An operation timed out and was cancelled."""
 
 
-class ComputeFailed(TestbedError):
+class ComputeError(TestbedError):
     """The compute service rejected a job because of a shape mismatch or non-finite values."""
+
+
+# Backward-compatible aliases
+PeerLost = PeerLostError
+DeadlinePassed = DeadlineExceededError
+ComputeFailed = ComputeError

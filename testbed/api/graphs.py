@@ -47,8 +47,7 @@ def build_graph(kind: GraphKind, sites: Sequence[Sequence[str]]) -> Graph:
     workers = [worker for site in sites for worker in site]
     if kind == "ring":
         return build_ring(workers)
-    if kind == "exponential":
-        # offsets up to N / 2
+    if kind == "exponential":  # offsets up to N / 2
         return build_ring(workers, [2**power for power in range((len(workers) // 2).bit_length())])
     if kind == "complete":
         return {worker: [peer for peer in workers if peer != worker] for worker in workers}

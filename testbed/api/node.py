@@ -1,8 +1,8 @@
 """Interface through which an algorithm computes and communicates.
 
 Blocking communication takes a `deadline`, which is a timeout in seconds; None blocks until the run ends. It raises
-`DeadlinePassed` on timeout, and `PeerLost` if the peer has failed or does not exist. Nodes that have communicated with
-a peer detect its failure after one message latency; other nodes detect it when they send to it.
+`DeadlineExceededError` on timeout, and `PeerLostError` if the peer has failed or does not exist. Nodes that have
+communicated with a peer detect its failure after one message latency; other nodes detect it when they send to it.
 
 If the workload sets `payload`, message sizes are scaled in proportion to vector length. Compressed sizes are not
 proportional to the model size, so sending operations accept `payload_bytes`: the size of the vector (or of each part)
@@ -22,7 +22,7 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 
-class Activity(Awaitable[T_co], Protocol[T_co]):
+class Task(Awaitable[T_co], Protocol[T_co]):
     """Handle of a concurrent task. Awaiting it returns the task's result or raises its exception.
 
     An exception that is never retrieved fails the run: immediately if the handle is no longer referenced, otherwise at
@@ -32,14 +32,12 @@ class Activity(Awaitable[T_co], Protocol[T_co]):
     @property
     def done(self) -> bool:
         """Whether the task has finished, successfully or not."""
-        ...
 
     def cancel(self) -> None:
         """Cancel the task if it is still running. Messages that it was receiving remain queued.
 
         Awaiting a cancelled task raises `asyncio.CancelledError`, which fails the run unless caught.
         """
-        ...
 
 
 class Optimiser(Protocol):
@@ -48,7 +46,6 @@ class Optimiser(Protocol):
     @property
     def max_norm(self) -> float | None:
         """Gradient clipping threshold (the workload's `clip`), or None if clipping is disabled."""
-        ...
 
     def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
         """Take an optimiser step, which for plain SGD is w <- w - lr g.
@@ -60,7 +57,6 @@ class Optimiser(Protocol):
             raw: Whether to clip and regularise the gradient first. Use it for an average of `node.gradient(...,
                 raw=True)`, to match the order of operations under DistributedDataParallel.
         """
-        ...
 
     def clip(self, gradient: Vector, scale: float = 1.0) -> Vector:
         """Clip a gradient to a norm of at most `scale * max_norm`.
@@ -72,7 +68,6 @@ class Optimiser(Protocol):
         Returns:
             A rescaled copy, or `gradient` itself if it is within the threshold.
         """
-        ...
 
     def regularise(self, model: Vector, gradient: Vector) -> Vector:
         """Add the L2 penalty to a gradient.
@@ -84,7 +79,6 @@ class Optimiser(Protocol):
         Returns:
             `gradient + weight_decay * model`, or `gradient` itself under AdamW.
         """
-        ...
 
     def decay_factor(self, lr: float, *, decouple: bool = False) -> np.float32:
         """Compute the decoupled weight decay factor, for update rules that bypass `step`.
@@ -97,11 +91,9 @@ class Optimiser(Protocol):
             `1 - lr * weight_decay` under AdamW or with `decouple`. Otherwise 1, because gradients already include the
                 L2 penalty.
         """
-        ...
 
     def copy(self) -> Optimiser:
         """Return an independent copy of the optimiser and its state, for example for a speculative step."""
-        ...
 
 
 class Node(Protocol):
@@ -135,7 +127,6 @@ class Node(Protocol):
     @property
     def lr(self) -> float:
         """Current learning rate. The schedule is driven by the total number of samples processed by all workers."""
-        ...
 
     def members(self, role: str) -> Sequence[str]:
         """List the nodes with a given role.
@@ -146,7 +137,6 @@ class Node(Protocol):
         Returns:
             Node names in rank order; empty if the algorithm has no such role.
         """
-        ...
 
     def nearest(self, role: str) -> str:
         """Find the closest node with a given role.
@@ -158,17 +148,14 @@ class Node(Protocol):
             The name of the node in the same site or, failing that, with the lowest latency. An empty string if no node
                 has the role.
         """
-        ...
 
     def optimiser(self) -> Optimiser:
         """Return a new optimiser, for an algorithm that applies gradients itself."""
-        ...
 
     # Time and concurrency
 
     def now(self) -> float:
         """Return the time since the start of training, in seconds."""
-        ...
 
     async def sleep(self, seconds: float) -> None:
         """Suspend the calling task.
@@ -176,9 +163,8 @@ class Node(Protocol):
         Args:
             seconds: Duration on the run's clock.
         """
-        ...
 
-    def spawn(self, activity: Coroutine[Any, Any, T]) -> Activity[T]:
+    def spawn(self, activity: Coroutine[Any, Any, T]) -> Task[T]:
         """Schedule a coroutine as a concurrent task, which starts when the caller next blocks.
 
         Args:
@@ -187,13 +173,11 @@ class Node(Protocol):
         Returns:
             A handle for awaiting or cancelling the task.
         """
-        ...
 
     # Computation
 
     def initial_model(self) -> Vector:
         """Return the initial model, which is the same on every node."""
-        ...
 
     async def gradient(
         self, model: Vector, *, batch: int | None = None, again: bool = False, raw: bool = False, distinct: bool = False
@@ -215,9 +199,8 @@ class Node(Protocol):
             The mean gradient and mean loss.
 
         Raises:
-            ComputeFailed: If the model has the wrong shape or values are not finite.
+            ComputeError: If the model has the wrong shape or values are not finite.
         """
-        ...
 
     async def train(self, model: Vector, steps: int, *, batch: int | None = None, reset: bool = True) -> Vector:
         """Take local steps with the workload's optimiser at the current learning rate.
@@ -232,9 +215,8 @@ class Node(Protocol):
             The updated parameters.
 
         Raises:
-            ComputeFailed: If the model has the wrong shape or values are not finite.
+            ComputeError: If the model has the wrong shape or values are not finite.
         """
-        ...
 
     async def charge_compression(
         self, method: Literal["quantisation", "top_k", "low_rank", "dct"], fraction: float = 1.0
@@ -248,7 +230,6 @@ class Node(Protocol):
             method: Compression method.
             fraction: Fraction of the model that is compressed.
         """
-        ...
 
     def snapshot(self, model: Vector, version: int) -> None:
         """Submit a model for evaluation, which does not count towards training time.
@@ -261,9 +242,8 @@ class Node(Protocol):
             model: Current parameters.
             version: Model version, starting at 1.
         """
-        ...
 
-    def note(self, name: str, value: float, peer: str = "") -> None:
+    def log(self, name: str, value: float, peer: str = "") -> None:
         """Record a custom metric in the `notes` table.
 
         Args:
@@ -271,7 +251,9 @@ class Node(Protocol):
             value: Metric value.
             peer: Node to which the value refers, if any.
         """
-        ...
+
+    def note(self, name: str, value: float, peer: str = "") -> None:
+        """Alias of `log`."""
 
     # Messages
 
@@ -304,10 +286,9 @@ class Node(Protocol):
             A coroutine to await or pass to `spawn`.
 
         Raises:
-            DeadlinePassed: On timeout. The message is dropped; other messages to the peer are unaffected.
-            PeerLost: If the peer has failed or does not exist.
+            DeadlineExceededError: On timeout. The message is dropped; other messages to the peer are unaffected.
+            PeerLostError: If the peer has failed or does not exist.
         """
-        ...
 
     async def recv(
         self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
@@ -324,10 +305,9 @@ class Node(Protocol):
             The oldest matching message.
 
         Raises:
-            DeadlinePassed: On timeout.
-            PeerLost: If the sender has failed or does not exist.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If the sender has failed or does not exist.
         """
-        ...
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
         """Receive a message without blocking.
@@ -341,9 +321,8 @@ class Node(Protocol):
             The oldest matching message, or None if none is queued.
 
         Raises:
-            PeerLost: If no message is queued and the sender has failed or does not exist.
+            PeerLostError: If no message is queued and the sender has failed or does not exist.
         """
-        ...
 
     def broadcast(
         self,
@@ -371,10 +350,9 @@ class Node(Protocol):
             A coroutine to await or pass to `spawn`.
 
         Raises:
-            DeadlinePassed: On timeout. Only the sends that are still pending are dropped.
-            PeerLost: If a peer has failed. The sends to the other peers complete first.
+            DeadlineExceededError: On timeout. Only the sends that are still pending are dropped.
+            PeerLostError: If a peer has failed. The sends to the other peers complete first.
         """
-        ...
 
     async def gather(
         self, tag: str, senders: Sequence[str], *, version: int | None = None, deadline: float | None = None
@@ -391,10 +369,9 @@ class Node(Protocol):
             The messages in the order of `senders`.
 
         Raises:
-            DeadlinePassed: On timeout.
-            PeerLost: If a sender fails before its message arrives.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If a sender fails before its message arrives.
         """
-        ...
 
     async def gather_some(
         self,
@@ -423,10 +400,9 @@ class Node(Protocol):
             At most one message per sender, in the order of `senders`.
 
         Raises:
-            DeadlinePassed: If the quorum is not reached in time. Messages that have arrived remain queued.
-            PeerLost: If too few senders remain for a quorum.
+            DeadlineExceededError: If the quorum is not reached in time. Messages that have arrived remain queued.
+            PeerLostError: If too few senders remain for a quorum.
         """
-        ...
 
     # One-sided communication
 
@@ -439,7 +415,6 @@ class Node(Protocol):
             name: Key under which peers pull it.
             payload_bytes: Size of the vector for a named payload model.
         """
-        ...
 
     async def pull(
         self, peer: str, *, name: str = "model", after: int | None = None, deadline: float | None = None
@@ -456,10 +431,9 @@ class Node(Protocol):
             A message with a copy of the vector.
 
         Raises:
-            DeadlinePassed: On timeout. A late reply is discarded.
-            PeerLost: If the peer has failed or does not exist.
+            DeadlineExceededError: On timeout. A late reply is discarded.
+            PeerLostError: If the peer has failed or does not exist.
         """
-        ...
 
     # Pairwise exchange
 
@@ -481,7 +455,6 @@ class Node(Protocol):
             take: Callback that receives the peer's message.
             at_once: Whether exchanges are full-duplex.
         """
-        ...
 
     async def exchange(self, peer: str, *, deadline: float | None = None) -> Message:
         """Swap vectors with a peer by calling `give` and `take` on both sides.
@@ -505,21 +478,14 @@ class Node(Protocol):
 
         Raises:
             ValueError: If `on_exchange` has not been called, or `peer` is this node.
-            DeadlinePassed: On timeout.
-            PeerLost: If the peer has failed or does not exist.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If the peer has failed or does not exist.
         """
-        ...
 
     # Gossip averaging
 
     async def mix(
-        self,
-        weights: Mapping[str, float],
-        tag: str,
-        vector: Vector,
-        *,
-        version: int = 0,
-        deadline: float | None = None,
+        self, weights: Mapping[str, float], tag: str, vector: Vector, *, version: int = 0, deadline: float | None = None
     ) -> Vector:
         """Average a vector with the neighbours, which must call `mix` with the same tag and version.
 
@@ -534,10 +500,9 @@ class Node(Protocol):
             The weighted mean.
 
         Raises:
-            DeadlinePassed: On timeout.
-            PeerLost: If a neighbour has failed or does not exist.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If a neighbour has failed or does not exist.
         """
-        ...
 
     # Collectives
 
@@ -560,10 +525,9 @@ class Node(Protocol):
 
         Raises:
             ValueError: If `group` omits this node or contains duplicates.
-            DeadlinePassed: On timeout.
-            PeerLost: If a ring neighbour has failed.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If a ring neighbour has failed.
         """
-        ...
 
     async def all_gather(
         self,
@@ -588,10 +552,9 @@ class Node(Protocol):
 
         Raises:
             ValueError: If `group` omits this node or contains duplicates.
-            DeadlinePassed: On timeout.
-            PeerLost: If a ring neighbour has failed.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If a ring neighbour has failed.
         """
-        ...
 
     async def all_to_all(
         self,
@@ -616,10 +579,9 @@ class Node(Protocol):
 
         Raises:
             ValueError: If `group` omits this node or contains duplicates.
-            DeadlinePassed: On timeout.
-            PeerLost: If a member has failed.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If a member has failed.
         """
-        ...
 
     async def all_reduce(
         self,
@@ -651,7 +613,9 @@ class Node(Protocol):
 
         Raises:
             ValueError: If `group` omits this node or contains duplicates.
-            DeadlinePassed: On timeout.
-            PeerLost: If a ring neighbour has failed.
+            DeadlineExceededError: On timeout.
+            PeerLostError: If a ring neighbour has failed.
         """
-        ...
+
+
+Activity = Task  # backward-compatible alias

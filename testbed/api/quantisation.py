@@ -70,11 +70,9 @@ def dequantise(message: Vector, size: int, bits: int, block: int = 1024) -> Vect
         ValueError: If `bits` or `block` is invalid, or the message length does not match the arguments.
     """
     code_words, num_scales = _count_words(size, bits, block)
-    if len(message) != code_words + num_scales:
-        raise ValueError(
-            f"invalid message length for {size} {bits}-bit values in blocks of {block}: "
-            f"expected {code_words + num_scales}, got {len(message)}"
-        )
+    if len(message) != (expected := code_words + num_scales):
+        encoding = f"{size} {bits}-bit values in blocks of {block}"
+        raise ValueError(f"invalid message length for {encoding}: expected {expected}, got {len(message)}")
     stream, offset, levels = message[:code_words].view(np.uint8), code_words, _build_decode_table(bits)
     vector = np.empty(size, np.float32)
     for chunk, width in _iter_chunks(size, block):

@@ -54,13 +54,9 @@ def sparse_vector(indices: Indices, values: Vector, *, bits: int | None = None) 
     indices, values = indices[order], values[order].astype("<f4")
     counts = np.bincount(indices // CHUNK_SIZE)
     header = np.array([2 * len(counts) + (bits == 2)], "<u4")
-    fields = [
-        header,
-        counts.astype("<u2"),
-        _pack_offsets(indices % CHUNK_SIZE),
-        *(_encode_2bit(values) if bits == 2 else [values]),
-    ]
-    message = b"".join(piece.tobytes() for piece in fields)
+    encoded = _encode_2bit(values) if bits == 2 else [values]
+    fields = [header, counts.astype("<u2"), _pack_offsets(indices % CHUNK_SIZE), *encoded]
+    message = b"".join(field.tobytes() for field in fields)
     num_words = -(-len(message) // 4) | 1
     return np.frombuffer(bytearray(message.ljust(4 * num_words, b"\0")), np.float32)
 
@@ -115,9 +111,8 @@ def split_sparse(packed: Vector) -> tuple[npt.NDArray[np.int32], Vector]:
     counts = message[4:end].view("<u2")
     count = int(counts.sum())
     begin, end = end, end + 3 * -(-count // 2)
-    indices = np.repeat(np.arange(num_chunks, dtype=np.int32) * CHUNK_SIZE, counts) + _unpack_offsets(
-        message[begin:end], count
-    )
+    chunk_starts = np.arange(num_chunks, dtype=np.int32) * CHUNK_SIZE
+    indices = np.repeat(chunk_starts, counts) + _unpack_offsets(message[begin:end], count)
     data = message[end:].copy()
     return indices, _decode_2bit(data, count) if quantised else data[: 4 * count].view("<f4")
 

@@ -17,7 +17,7 @@ class ComputeBackend(Protocol):
     samples: int
     """Number of training samples assigned to this node."""
 
-    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         """Start a gradient or training job at `offset` in the worker's sample stream."""
 
     async def wait(self, due: float | None = None) -> None:
@@ -30,7 +30,7 @@ class ComputeBackend(Protocol):
         """Return a copy of the result vector, and the loss.
 
         Raises:
-            ComputeFailed: If the job failed.
+            ComputeError: If the job failed.
         """
 
     @property

@@ -69,7 +69,7 @@ class RunObserver:
         If `final` is true, each replica is also evaluated individually.
 
         Raises:
-            ComputeFailed: If a replica contains non-finite values.
+            ComputeError: If a replica contains non-finite values.
         """
         replicas = [slot for slot in self._slots if slot.integers[Slot.KIND] == Job.REPLICA]
         failed = self._run.failed_hosts(time)
@@ -119,11 +119,11 @@ class SlotBackend:
         self._jobs.slot.integers[Slot.SAMPLES] = 0  # reused as the count of processed samples
         self._start_time = 0.0
 
-    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
         self._jobs.slot.input[:] = model
         self._jobs.slot.integers[Slot.PROCESSED] = self.processed
-        self._jobs.submit(kind, rank=self._rank, offset=offset, steps=steps, batch=batch, reset=reset, lr=lr)
+        self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch=batch_size, reset=reset, lr=lr)
 
     async def wait(self, due: float | None = None) -> None:
         await self._jobs.wait_async()

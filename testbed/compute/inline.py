@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import numpy as np
 
-from testbed.api import ComputeFailed, Vector
+from testbed.api import ComputeError, Vector
 from testbed.compute.shared_memory import Job
 from testbed.compute.snapshot import Snapshot
 from testbed.workload.objective import NonFiniteError, Objective
@@ -34,19 +34,19 @@ class InlineBackend:
         self._result: tuple[Vector, float] | NonFiniteError | None = None
         self.cpu_time = 0.0
 
-    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         start = time.thread_time()
         try:
-            if kind in (Job.GRADIENT, Job.RAW_GRADIENT):
-                compute = self._objective.gradient if kind is Job.GRADIENT else self._objective.raw_gradient
-                gradient, loss = compute(model, self._rank, offset, batch)
+            if job in (Job.GRADIENT, Job.RAW_GRADIENT):
+                compute = self._objective.gradient if job is Job.GRADIENT else self._objective.raw_gradient
+                gradient, loss = compute(model, self._rank, offset, batch_size)
                 self._result = gradient.copy(), loss
             else:
                 if reset:
                     self._optimiser = Optimiser(self._objective.workload)
-                global_batch = batch * len(self._objective.parts)
-                rates = self._objective.workload.scheduled_lrs(steps, self._counter.samples, global_batch) or lr
-                self._result = self._objective.train(model, self._rank, offset, steps, batch, self._optimiser, rates)
+                global_batch = batch_size * len(self._objective.parts)
+                lrs = self._objective.workload.scheduled_lrs(steps, self._counter.samples, global_batch) or lr
+                self._result = self._objective.train(model, self._rank, offset, steps, batch_size, self._optimiser, lrs)
         except NonFiniteError as error:
             self._result = error
         self.cpu_time = time.thread_time() - start
@@ -57,7 +57,7 @@ class InlineBackend:
     def collect(self) -> tuple[Vector, float]:
         assert self._result is not None
         if isinstance(self._result, NonFiniteError):
-            raise ComputeFailed(f"computation failed: {self._result}") from self._result
+            raise ComputeError(f"computation failed: {self._result}") from self._result
         return self._result
 
     @property
@@ -70,7 +70,7 @@ class InlineBackend:
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         if not np.isfinite(model).all():
             error = NonFiniteError("the model contains values that are not finite")
-            raise ComputeFailed(str(error)) from error
+            raise ComputeError(str(error)) from error
         self._sink(Snapshot(node, time, version, self.processed if samples is None else samples, model.copy()))
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:

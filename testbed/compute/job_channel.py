@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
-from testbed.api import ComputeFailed, Vector
+from testbed.api import ComputeError, Vector
 from testbed.compute.shared_memory import Job, Slot, Status
 
 
@@ -18,12 +18,12 @@ class JobChannel(ABC):
         self.slot = slot
 
     def submit(
-        self, kind: Job, *, rank: int = 0, offset: int = 0, steps: int = 0, batch: int = 0, reset: bool = True,
+        self, job: Job, *, rank: int = 0, offset: int = 0, steps: int = 0, batch: int = 0, reset: bool = True,
         lr: float = 0.0,
     ) -> None:  # fmt: skip
         """Start a job whose input vector is already in the slot."""
         header = self.slot.integers
-        header[Slot.KIND], header[Slot.RANK] = kind, rank
+        header[Slot.KIND], header[Slot.RANK] = job, rank
         header[Slot.OFFSET], header[Slot.STEPS] = offset, steps
         header[Slot.BATCH], header[Slot.RESET] = batch, reset
         self.slot.floats[Slot.LR] = lr
@@ -33,12 +33,12 @@ class JobChannel(ABC):
         """Block until the job finishes and return its output, which is valid until the next job.
 
         Raises:
-            ComputeFailed: If the job failed.
+            ComputeError: If the job failed.
             OSError: If the compute service has exited.
         """
         self._block()
         if self.slot.integers[Slot.STATUS] != Status.OK:
-            raise ComputeFailed(self.slot.text)
+            raise ComputeError(self.slot.text)
         return self.slot.output
 
     async def wait_async(self) -> None:

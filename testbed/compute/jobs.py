@@ -41,26 +41,25 @@ def run_job(objective: Objective, slots: Sequence[Slot], index: int, sink: Snaps
 
 def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
     header = slot.integers
-    kind, rank = Job(int(header[Slot.KIND])), int(header[Slot.RANK])
-    offset, steps, batch = int(header[Slot.OFFSET]), int(header[Slot.STEPS]), int(header[Slot.BATCH])
-    if kind is Job.INITIAL:
+    job, rank = Job(int(header[Slot.KIND])), int(header[Slot.RANK])
+    offset, steps, batch_size = int(header[Slot.OFFSET]), int(header[Slot.STEPS]), int(header[Slot.BATCH])
+    if job is Job.INITIAL:
         slot.output[:] = objective.initial
         header[Slot.SAMPLES] = len(objective.parts[rank]) if rank >= 0 else 0
-    elif kind is Job.GRADIENT:
-        slot.output[:], slot.floats[Slot.LOSS] = objective.gradient(slot.input, rank, offset, batch)
-    elif kind is Job.RAW_GRADIENT:
-        slot.output[:], slot.floats[Slot.LOSS] = objective.raw_gradient(slot.input, rank, offset, batch)
-    elif kind is Job.TRAIN:
+    elif job in (Job.GRADIENT, Job.RAW_GRADIENT):
+        compute = objective.gradient if job is Job.GRADIENT else objective.raw_gradient
+        slot.output[:], slot.floats[Slot.LOSS] = compute(slot.input, rank, offset, batch_size)
+    elif job is Job.TRAIN:
         if header[Slot.RESET]:
             header[Slot.OPTIMISER_STEPS] = 0
             if objective.workload.has_state:
                 slot.moments[:] = 0
         optimiser = Optimiser(objective.workload, slot.moments, int(header[Slot.OPTIMISER_STEPS]))
-        global_batch = batch * len(objective.parts)
-        rates = objective.workload.scheduled_lrs(steps, int(header[Slot.PROCESSED]), global_batch)
-        lr = rates or float(slot.floats[Slot.LR])
-        slot.output[:], slot.floats[Slot.LOSS] = objective.train(slot.input, rank, offset, steps, batch, optimiser, lr)
-        header[Slot.OPTIMISER_STEPS] = optimiser.steps
+        global_batch = batch_size * len(objective.parts)
+        lrs = objective.workload.scheduled_lrs(steps, int(header[Slot.PROCESSED]), global_batch)
+        lr = lrs or float(slot.floats[Slot.LR])
+        model, loss = objective.train(slot.input, rank, offset, steps, batch_size, optimiser, lr)
+        slot.output[:], slot.floats[Slot.LOSS], header[Slot.OPTIMISER_STEPS] = model, loss, optimiser.steps
     else:
         if not np.isfinite(slot.input).all():
             raise NonFiniteError("the model contains values that are not finite")
@@ -71,8 +70,7 @@ def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
 def _collect_replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
     """Copy the replicas of all live workers from their slots."""
     live = [slot for slot in slots if slot.integers[Slot.KIND] == Job.REPLICA]
-    return Replicas(
-        float(request.floats[Slot.TIME]), int(request.integers[Slot.SAMPLES]), tuple(slot.text for slot in live),
-        tuple(int(slot.integers[Slot.VERSION]) for slot in live), np.stack([slot.read_input() for slot in live]),
-        bool(request.integers[Slot.STEPS]),
-    )  # fmt: skip
+    nodes, versions = tuple(slot.text for slot in live), tuple(int(slot.integers[Slot.VERSION]) for slot in live)
+    models = np.stack([slot.read_input() for slot in live])
+    samples, per_worker = int(request.integers[Slot.SAMPLES]), bool(request.integers[Slot.STEPS])
+    return Replicas(float(request.floats[Slot.TIME]), samples, nodes, versions, models, per_worker)

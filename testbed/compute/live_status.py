@@ -13,28 +13,26 @@ from testbed.compute.shared_memory import Slot, SlotLayout
 
 
 class LiveStatus:
-    """Status view of the shared-memory file `memory`. `ports` must be in the order used by the guest."""
+    """Status view of the shared-memory file at `path`. `ports` must be in the order used by the guest."""
 
-    def __init__(self, memory: Path, layout: SlotLayout, workers: Sequence[str], ports: Sequence[str]) -> None:
-        with memory.open("r+b") as file:
+    def __init__(self, path: Path, layout: SlotLayout, workers: Sequence[str], ports: Sequence[str]) -> None:
+        with path.open("r+b") as file:
             slots = layout.map(file.fileno())
         # Each node has two slots, with workers last. The observer's slot follows.
         self._workers = dict(zip(workers, slots[:-1:2][-len(workers) :], strict=True))
         self._status, self._ports = slots[-1], ports
 
-    def set_evaluated(self, evaluated: int, reached: bool) -> None:
+    def set_evaluated(self, count: int, target_reached: bool) -> None:
         """Publish the number of evaluated models and whether any has reached the target."""
-        self._status.integers[Slot.REACHED] = reached  # write first: the run polls EVALUATED
-        self._status.integers[Slot.EVALUATED] = evaluated
+        self._status.integers[Slot.REACHED] = target_reached  # write first: the run polls EVALUATED
+        self._status.integers[Slot.EVALUATED] = count
 
     def read_progress(self, time: float) -> dict[str, dict[str, Any]]:
         """Return the `samples`, `computing` and `fullest` fields of `Progress` at `time` seconds."""
         busiest = zip(self._status.integers[Slot.PORTS], self._status.floats[Slot.UTILISATION], strict=True)
+        busy_times = {name: float(slot.floats[Slot.BUSY]) for name, slot in self._workers.items()}
         return {
             "samples": {name: int(slot.integers[Slot.SAMPLES]) for name, slot in self._workers.items()},
-            "computing": {
-                name: round(min(1.0, float(slot.floats[Slot.BUSY]) / time), 3) if time > 0 else 0.0
-                for name, slot in self._workers.items()
-            },
+            "computing": {name: round(min(1.0, t / time), 3) if time > 0 else 0.0 for name, t in busy_times.items()},
             "fullest": {self._ports[index]: round(float(load), 3) for index, load in busiest if load > 0},
         }

@@ -20,9 +20,7 @@ _TIMEOUT = 60.0
 def compute_numerics_fingerprint() -> str:
     """Compute the fingerprint in a subprocess, since PyTorch reads its settings only at import."""
     command = [sys.executable, "-m", "testbed.compute.numerics_fingerprint"]
-    return subprocess.check_output(
-        command, env={**os.environ, **DETERMINISTIC_ENV}, text=True, timeout=_TIMEOUT
-    ).strip()
+    return subprocess.check_output(command, env=os.environ | DETERMINISTIC_ENV, text=True, timeout=_TIMEOUT).strip()
 
 
 def _compute_digest() -> str:

@@ -65,11 +65,10 @@ class ComputeProcess:
         while True:
             busy = self._current is not None or bool(self._pending)
             for key, _ in self._selector.select(0 if busy else None):
-                if key.data is None:
-                    if not self._add_guest():
-                        return
-                else:
+                if key.data is not None:
                     self._serve(key.data)
+                elif not self._add_guest():
+                    return
             self._evaluate_chunk()
             self._remove_finished_guests()
 
@@ -98,8 +97,7 @@ class ComputeProcess:
             os.close(memory_fd)
         os.set_blocking(request_fd, False)
         spool = None if config["spool"] is None else Path(config["spool"])
-        guest = Guest(config["guest"], objective, slots, request_fd, response_fd, spool)
-        self._guests[guest.name] = guest
+        guest = self._guests[config["guest"]] = Guest(config["guest"], objective, slots, request_fd, response_fd, spool)
         self._selector.register(request_fd, selectors.EVENT_READ, guest)
         return True
 
@@ -115,8 +113,7 @@ class ComputeProcess:
             os.close(guest.request_fd)
             os.close(guest.response_fd)
             self._disconnected.add(guest.name)
-            return
-        if guest.spool is not None:
+        if not raw or guest.spool is not None:
             return
         index = struct.unpack("I", raw)[0]
         header = guest.slots[index].integers
@@ -184,8 +181,7 @@ def main() -> None:
     first, *others = (socket.socket(fileno=fd) for fd in fds)
     children = []
     for index, control in enumerate(others):
-        pid = os.fork()
-        if pid == 0:
+        if (pid := os.fork()) == 0:
             for other in (first, *others[:index], *others[index + 1 :]):
                 other.close()  # an open duplicate would suppress EOF
             serve(control)

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from testbed.api import ComputeFailed, Tensor
+from testbed.api import ComputeError, Tensor
 from testbed.compute.client import SlotBackend
 from testbed.compute.job_channel import JobChannel
 from testbed.compute.jobs import SnapshotSink, run_job
@@ -64,20 +64,14 @@ class ProcessChannel(JobChannel):
         """Wait for the training process to reply.
 
         Raises:
-            ComputeFailed: If the process has exited.
+            ComputeError: If the process has exited.
         """
         if not self._pending:
             return
-        loop = asyncio.get_running_loop()
-        ready: asyncio.Future[None] = loop.create_future()
-
-        def wake() -> None:
-            if not ready.done():
-                ready.set_result(None)
-
-        loop.add_reader(self._socket, wake)
+        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._socket, readable.set)
         try:
-            await ready  # leave the reply unread so that cancellation cannot lose it
+            await readable.wait()  # leave the reply unread so that cancellation cannot lose it
         finally:
             loop.remove_reader(self._socket)
         self._block()
@@ -88,7 +82,7 @@ class ProcessChannel(JobChannel):
             reply = self._socket.recv(1)
             self._pending = False
             if not reply:
-                raise ComputeFailed("the worker's training process exited; it may have run out of memory")
+                raise ComputeError("the worker's training process exited; it may have run out of memory")
 
     def _poll(self, timeout_ms: float | None) -> bool:
         """Return whether a reply arrives within the timeout. None blocks until it does."""
@@ -123,23 +117,20 @@ class RealTimeBackend(SlotBackend):
         self, slots: Sequence[Slot], index: int, rank: int, tensors: tuple[Tensor, ...], objective: Objective,
         sink: SnapshotSink,
     ) -> None:  # fmt: skip
-        jobs = (
-            ProcessChannel(slots, 2 * index, objective)
-            if rank >= 0
-            else InlineChannel(slots, 2 * index, objective, sink)
-        )
-        super().__init__(slots, rank, tensors, jobs, InlineChannel(slots, 2 * index + 1, objective, sink))
+        slot = 2 * index
+        jobs = ProcessChannel(slots, slot, objective) if rank >= 0 else InlineChannel(slots, slot, objective, sink)
+        super().__init__(slots, rank, tensors, jobs, InlineChannel(slots, slot + 1, objective, sink))
 
     async def wait(self, due: float | None = None) -> None:
         """Wait for the job and record any overrun of `due`, its modelled completion time on the loop's clock."""
-        clock, counters, seconds = asyncio.get_running_loop().time, self._jobs.slot.integers, self._jobs.slot.floats
+        clock, counters, timings = asyncio.get_running_loop().time, self._jobs.slot.integers, self._jobs.slot.floats
         wake_time, busy = clock(), self._jobs.busy
         await self._jobs.wait_async()
         counters[Slot.STEPS_DUE] += 1
         if due is None:
             return
         counters[Slot.STEPS_LATE] += busy
-        seconds[Slot.MODELLED] += due - self._start_time
-        seconds[Slot.OVERRUN] += clock() - wake_time
-        seconds[Slot.WAKE_LATENCY] += max(0.0, wake_time - due)
-        seconds[Slot.MAX_WAKE_LATENCY] = max(seconds[Slot.MAX_WAKE_LATENCY], wake_time - due)
+        timings[Slot.MODELLED] += due - self._start_time
+        timings[Slot.OVERRUN] += clock() - wake_time
+        timings[Slot.WAKE_LATENCY] += max(0.0, wake_time - due)
+        timings[Slot.MAX_WAKE_LATENCY] = max(timings[Slot.MAX_WAKE_LATENCY], wake_time - due)

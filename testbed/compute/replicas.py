@@ -59,10 +59,8 @@ def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Eval
         entries += zip(replicas.nodes, replicas.versions, replicas.models, distances, strict=True)
     cache: dict[bytes, Evaluation] = {}
     for node, version, model, distance in entries:
-        row = cache.get(model.tobytes())
-        if row is None:
-            snapshot = Snapshot(node, replicas.time, version, replicas.samples, model)
-            for row in evaluate(objective, snapshot):
+        if (row := cache.get(model.tobytes())) is None:
+            for row in evaluate(objective, Snapshot(node, replicas.time, version, replicas.samples, model)):
                 if row is None:
                     yield None
             assert row is not None

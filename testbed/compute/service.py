@@ -50,7 +50,8 @@ class ComputeService:
             idle: Whether to run under the SCHED_IDLE policy.
         """
         pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(processes)]
-        self._sockets = [sock for sock, _ in pairs]
+        self.sockets = [sock for sock, _ in pairs]
+        """Control sockets. Pass one to `receive` when it becomes readable."""
         self._pids: dict[socket.socket, int] = {}
         fds = [child_socket.fileno() for _, child_socket in pairs]
         self._leader = subprocess.Popen(
@@ -67,7 +68,7 @@ class ComputeService:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for sock in self._sockets:
+        for sock in self.sockets:
             sock.close()  # each process exits on EOF
         try:
             self._leader.wait(5)
@@ -77,33 +78,28 @@ class ComputeService:
                     os.kill(pid, signal.SIGKILL)
             self._leader.wait()
 
-    @property
-    def sockets(self) -> list[socket.socket]:
-        """Control sockets. Pass one to `receive` when it becomes readable."""
-        return self._sockets
-
     def add_guest(
-        self, guest: str, run: RunSpec, memory: Path, slots: SlotLayout, spool: Path | None = None
+        self, guest: str, run: RunSpec, shm_path: Path, layout: SlotLayout, spool: Path | None = None
     ) -> ServiceHandles:
-        """Create the shared-memory file `memory` and register a guest with every process.
+        """Create the shared-memory file `shm_path` and register a guest with every process.
 
         If `spool` is given, the guest trains locally and submits models for evaluation through that directory.
         """
-        with memory.open("w+b") as file:
+        with shm_path.open("w+b") as file:
             if spool is None:
-                file.truncate(slots.size)
+                file.truncate(layout.size)
             else:  # preallocate to avoid SIGBUS if the file system fills up
-                os.posix_fallocate(file.fileno(), 0, slots.size)
+                os.posix_fallocate(file.fileno(), 0, layout.size)
             request_read, request_write = os.pipe()
             response_read, response_write = os.pipe()
             config = {
                 "guest": guest, "workload": to_plain(run.workload), "sites": run.sites, "device": run.torch.device,
-                "measured": run.compute.measured, "seed": run.seed, "slots": to_plain(slots),
+                "measured": run.compute.measured, "seed": run.seed, "slots": to_plain(layout),
                 "spool": None if spool is None else str(spool),
             }  # fmt: skip
             packet = json.dumps(config).encode()
             try:
-                for sock in self._sockets:
+                for sock in self.sockets:
                     socket.send_fds(sock, [packet], [file.fileno(), request_read, response_write])
             except (BrokenPipeError, ConnectionResetError) as error:
                 os.close(request_write)
@@ -113,7 +109,7 @@ class ComputeService:
                 # Close these copies so that each side sees EOF when the other exits.
                 os.close(request_read)
                 os.close(response_write)
-        return ServiceHandles(memory, request_write, response_read)
+        return ServiceHandles(shm_path, request_write, response_read)
 
     def receive(self, sock: socket.socket) -> dict[str, Any]:
         """Return the next message from a process: its `pid`, an evaluation, or a guest's status.

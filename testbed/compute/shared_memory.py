@@ -89,7 +89,7 @@ class SlotLayout:
 
 
 class Slot:
-    """Array views of one slot. The class constants are indices into `integers` and `floats`."""
+    """Array views of one slot. The class constants are indices into `header` (int64) and `floats` (float64)."""
 
     KIND, RANK, OFFSET, STEPS, STATUS, VERSION, SAMPLES, BATCH, RESET, OPTIMISER_STEPS = range(10)
     LOSS, TIME, LR, CPU_TIME, BUSY = range(5)

@@ -19,14 +19,14 @@ SPOOL_SUFFIX = ".models"
 
 
 class Spool:
-    """Writer for a spool directory. `writer` is the prefix of its file names."""
+    """Writer for a spool directory. All file names start with `prefix`."""
 
-    def __init__(self, folder: Path, writer: str) -> None:
-        self._folder, self._writer, self._ids = folder, writer, count()
+    def __init__(self, directory: Path, prefix: str) -> None:
+        self._directory, self._prefix, self._ids = directory, prefix, count()
 
     def put(self, item: Snapshot | Replicas) -> None:
         """Queue a snapshot or a set of replicas for evaluation."""
-        path = self._folder / f"{self._writer}-{next(self._ids)}"
+        path = self._directory / f"{self._prefix}-{next(self._ids)}"
         if isinstance(item, Replicas):
             models = item.models
             header = {"nodes": item.nodes, "versions": item.versions, "per_worker": item.per_worker}
@@ -39,10 +39,10 @@ class Spool:
         path.rename(path.with_suffix(SPOOL_SUFFIX))
 
 
-def claim_files(folder: Path) -> list[Path]:
+def claim_files(directory: Path) -> list[Path]:
     """Claim all complete files and return them oldest first. A missing directory counts as empty."""
     try:
-        paths = sorted(folder.glob(f"*{SPOOL_SUFFIX}"), key=lambda path: path.stat().st_mtime_ns)
+        paths = sorted(directory.glob(f"*{SPOOL_SUFFIX}"), key=lambda path: path.stat().st_mtime_ns)
         return [path.rename(path.with_suffix(".claimed")) for path in paths]
     except FileNotFoundError:
         return []

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from testbed.workload.objective import Objective
 
 WARMUP_SECONDS = 0.5
-"""Untimed seconds for page faults, kernel selection and CPU frequency scaling."""
+"""Warm-up time, which absorbs page faults, kernel selection and CPU frequency scaling."""
 MIN_STEPS = 5
 """Minimum number of timed steps."""
 MIN_UTILISATION = 0.9
@@ -42,10 +42,10 @@ class MeasuredStep:
     utilisation: float
     """Ratio of CPU time to wall-clock time."""
 
-    def format_report(self, model: str, data: str, batch: int) -> list[str]:
+    def format_report(self, model: str, dataset: str, batch_size: int) -> list[str]:
         """Return a summary line, a warning if the machine was busy, and a line for an experiment file."""
         lines = [
-            f"{model} on {data}, batch {batch}: {format_step_time(self.median)} per step on one CPU thread "
+            f"{model} on {dataset}, batch {batch_size}: {format_step_time(self.median)} per step on one CPU thread "
             f"(median of {self.steps}; 90% between {format_step_time(self.low)} and {format_step_time(self.high)})"
         ]
         if self.utilisation < MIN_UTILISATION:
@@ -53,8 +53,8 @@ class MeasuredStep:
         return [*lines, f"compute: {{step: {format_step_time(self.median)}}}"]
 
 
-def measure_steps(model: str, data: str, batches: Sequence[int], seconds: float = 3.0) -> dict[int, MeasuredStep]:
-    """Time gradients for `seconds` per batch size, after a warm-up.
+def measure_steps(model: str, dataset: str, sizes: Sequence[int], seconds: float = 3.0) -> dict[int, MeasuredStep]:
+    """Time gradients for `duration` seconds per batch size, after a warm-up.
 
     The benchmark runs in a new process because PyTorch and NumPy read their settings only at import.
 
@@ -63,27 +63,26 @@ def measure_steps(model: str, data: str, batches: Sequence[int], seconds: float 
     """
     enable_determinism()  # match the settings of a run, which may be slower than the defaults
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        return pool.submit(_measure_steps, model, data, batches, seconds).result()
+        return pool.submit(_measure_steps, model, dataset, sizes, seconds).result()
 
 
-def _measure_steps(model: str, data: str, batches: Sequence[int], seconds: float) -> dict[int, MeasuredStep]:
+def _measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: float) -> dict[int, MeasuredStep]:
     from testbed.workload.objective import Objective
 
-    objective = Objective(Workload(data, model, batches[0], lr=0.1), workers=1, seed=1)
-    return {batch: _time_batch(objective, batch, seconds) for batch in batches}
+    objective = Objective(Workload(dataset, model, sizes[0], lr=0.1), workers=1, seed=1)
+    return {batch_size: _time_batch(objective, batch_size, duration) for batch_size in sizes}
 
 
-def _time_batch(objective: Objective, batch: int, seconds: float) -> MeasuredStep:
-    start = time.perf_counter()
-    warmup_steps = 0
+def _time_batch(objective: Objective, batch_size: int, duration: float) -> MeasuredStep:
+    start, warmup_steps = time.perf_counter(), 0
     while warmup_steps == 0 or time.perf_counter() - start < WARMUP_SECONDS:
-        objective.gradient(objective.initial, 0, warmup_steps * batch, batch)
+        objective.gradient(objective.initial, 0, warmup_steps * batch_size, batch_size)
         warmup_steps += 1
     times: list[float] = []
     start, cpu_start = time.perf_counter(), time.thread_time()
-    while len(times) < MIN_STEPS or time.perf_counter() - start < seconds:
+    while len(times) < MIN_STEPS or time.perf_counter() - start < duration:
         step_start = time.thread_time()
-        objective.gradient(objective.initial, 0, (warmup_steps + len(times)) * batch, batch)
+        objective.gradient(objective.initial, 0, (warmup_steps + len(times)) * batch_size, batch_size)
         times.append(time.thread_time() - step_start)
     utilisation = (time.thread_time() - cpu_start) / (time.perf_counter() - start)
     low, median, high = (float(value) for value in np.quantile(times, (0.05, 0.5, 0.95)))

@@ -15,9 +15,9 @@ from testbed.spec.run import AlgorithmChoice
 from testbed.spec.sections.profiles import StepModel, fit_step_model, format_step_time
 
 
-def choose_batch_sizes(batch: int) -> list[int]:
-    """Return three batch sizes a factor of four apart, including `batch`, to separate fixed and per-sample costs."""
-    return [batch // 4, batch, 4 * batch] if batch >= 8 else [batch, 4 * batch, 16 * batch]
+def choose_batch_sizes(size: int) -> list[int]:
+    """Return three batch sizes a factor of four apart, including `size`, to separate fixed and per-sample costs."""
+    return [size // 4, size, 4 * size] if size >= 8 else [size, 4 * size, 16 * size]
 
 
 def check_profile_path(path: Path) -> str:
@@ -38,18 +38,18 @@ class StepProfile:
     """Step times for several batch sizes, with a linear fit to their medians."""
 
     def __init__(
-        self, model: str, data: str, steps: Mapping[int, MeasuredStep], throughputs: Throughputs | None = None
+        self, model: str, dataset: str, timings: Mapping[int, MeasuredStep], throughputs: Throughputs | None = None
     ) -> None:
-        self._model, self._data, self._steps, self._throughputs = model, data, steps, throughputs
-        self.fit: StepModel = fit_step_model({batch: step.median for batch, step in steps.items()})
-        self.max_error = max(abs(self.fit.predict(batch) / step.median - 1) for batch, step in steps.items())
+        self._model, self._dataset, self._timings, self._throughputs = model, dataset, timings, throughputs
+        self.fit: StepModel = fit_step_model({size: timing.median for size, timing in timings.items()})
+        self.max_error = max(abs(self.fit.predict(size) / timing.median - 1) for size, timing in timings.items())
         """Maximum relative error of the fit."""
 
     def write(self, path: Path) -> list[str]:
         """Write the profile and return summary lines."""
         path.write_text(self._format_yaml(path.name), encoding="utf-8")
         return [
-            f"batch sizes {', '.join(map(str, self._steps))}: {self.fit}, maximum error {self.max_error:.1%}",
+            f"batch sizes {', '.join(map(str, self._timings))}: {self.fit}, maximum error {self.max_error:.1%}",
             f"wrote {path}; in an experiment file in the same directory, use  compute: {{step: ./{path.name}}}",
         ]
 
@@ -57,17 +57,17 @@ class StepProfile:
         # Reuse the environment record of a run, with a placeholder algorithm.
         env = collect_environment(None, AlgorithmChoice("", ""))
         machine = env["machine"]
-        rows = [
-            f"  - {{batch: {batch}, median: {format_step_time(s.median)}, low: {format_step_time(s.low)}, high: {format_step_time(s.high)}}}"
-            for batch, s in self._steps.items()
-        ]
+        rows = []
+        for size, timing in self._timings.items():
+            median, low, high = map(format_step_time, (timing.median, timing.low, timing.high))
+            rows.append(f"  - {{batch: {size}, median: {median}, low: {low}, high: {high}}}")
         lines = [
             "# Single-threaded time per mini-batch, measured by `testbed measure-step`.",
             f"# Usage from the same directory: `compute: {{step: ./{name}}}`.",
             f"device: {json.dumps(machine['processor'])}",
             f"cores: {machine['cores']}",
             f"model: {json.dumps(self._model)}",
-            f"data: {json.dumps(self._data)}",
+            f"data: {json.dumps(self._dataset)}",
             f"# base + sample x batch, fitted to the medians below (maximum error {self.max_error:.1%})",
             f"step: {{base: {format_step_time(self.fit.base)}, sample: {format_step_time(self.fit.sample)}}}",
             *(self._throughputs.format_keys() if self._throughputs else ()),

@@ -11,7 +11,7 @@ from multiprocessing import get_context
 
 import numpy as np
 
-from testbed.api import Vector, largest, packed, sparse_mean, sparse_vector, unpacked
+from testbed.api import Vector, dequantise, quantise, sparse_mean, sparse_vector, top_k
 from testbed.compute.determinism import enable_determinism
 from testbed.spec.throughput import Compression, format_throughput
 
@@ -46,36 +46,35 @@ def _measure_all() -> Throughputs:
     total = np.zeros_like(vector)
 
     def measure(operation: Callable[[Vector], object]) -> float:
-        seconds = []
+        times = []
         for _ in range(1 + REPEATS):
             start = time.thread_time()
             operation(vector)
-            seconds.append(time.thread_time() - start)
-        return 8 * vector.nbytes / max(statistics.median(seconds[1:]), 1e-6)
+            times.append(time.thread_time() - start)
+        return 8 * vector.nbytes / max(statistics.median(times[1:]), 1e-6)
 
-    compression = Compression(
-        quantisation=measure(_quantise), top_k=measure(_sparsify), low_rank=measure(_factorise), dct=measure(_transform)
-    )
+    operations = {"quantisation": _run_quantisation, "top_k": _run_top_k, "low_rank": _run_low_rank, "dct": _run_dct}
+    compression = Compression(**{method: measure(operation) for method, operation in operations.items()})
     return Throughputs(compression, measure(lambda update: np.add(total, update, out=total)))
 
 
-def _quantise(vector: Vector) -> Vector:
-    return unpacked(packed(vector, bits=4), len(vector), bits=4)
+def _run_quantisation(vector: Vector) -> Vector:
+    return dequantise(quantise(vector, bits=4), len(vector), bits=4)
 
 
-def _sparsify(vector: Vector) -> Vector:
-    indices = largest(vector, 32)
+def _run_top_k(vector: Vector) -> Vector:
+    indices = top_k(vector, 32)
     return sparse_mean([sparse_vector(indices, vector[indices], bits=32)], len(vector))
 
 
-def _factorise(vector: Vector) -> object:
+def _run_low_rank(vector: Vector) -> object:
     matrix = vector.reshape(MATRIX_SIZE, MATRIX_SIZE)
     basis = np.linalg.qr(matrix @ matrix[:2].T)[0]
     return basis @ (matrix.T @ basis).T
 
 
-def _transform(vector: Vector) -> object:
+def _run_dct(vector: Vector) -> object:
     from scipy.fft import dctn, idctn
 
     coefficients = dctn(vector.reshape(-1, 64, 64), axes=(1, 2), norm="ortho")
-    return idctn(_sparsify(coefficients.ravel()).reshape(-1, 64, 64), axes=(1, 2), norm="ortho")
+    return idctn(_run_top_k(coefficients.ravel()).reshape(-1, 64, 64), axes=(1, 2), norm="ortho")

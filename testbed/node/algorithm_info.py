@@ -14,7 +14,6 @@ from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Literal
 
-from testbed.api import Algorithm
 from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import format_unknown
@@ -28,7 +27,7 @@ _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "mult
 
 @dataclass(frozen=True)
 class HyperparameterInfo:
-    """Description of a hyperparameter."""
+    """Description of a hyperparameter. Field names are keys of the JSON output."""
 
     name: str
     type: str
@@ -68,9 +67,8 @@ def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
     available = list_algorithm_names()
     for name in names:
         if name not in available:
-            raise AlgorithmLoadError(
-                format_unknown(name, "an algorithm", available) + suggest_algorithm(name, Path(), available)
-            )
+            hint = suggest_algorithm(name, Path(), available)
+            raise AlgorithmLoadError(format_unknown(name, "an algorithm", available) + hint)
     builtin = [_describe(name, AlgorithmChoice(name, name)) for name in names or available]
     return builtin + [_describe_file(name, available) for name in requested if is_path(name)]
 
@@ -87,35 +85,24 @@ def _describe_file(name: str, available: Sequence[str]) -> AlgorithmDescription:
 
 def _describe(name: str, choice: AlgorithmChoice) -> AlgorithmDescription:
     cls = find_algorithm(choice)
-    text = inspect.cleandoc(sys.modules[cls.__module__].__doc__ or "")
+    module_doc = inspect.cleandoc(sys.modules[cls.__module__].__doc__ or "")
+    summary = (inspect.cleandoc(cls.__doc__ or module_doc).splitlines() or [""])[0]
+    roles, hyperparameters = (*cls.roles, "worker"), tuple(_describe_hyperparameters(cls.Hyper))
     return AlgorithmDescription(
-        name,
-        (inspect.cleandoc(cls.__doc__ or text).splitlines() or [""])[0],
-        (*cls.roles, "worker"),
-        cls.reference,
-        cls.family,
-        cls.status,
-        _describe_hyperparameters(cls),
-        text,
+        name, summary, roles, cls.reference, cls.family, cls.status, hyperparameters, module_doc
     )
 
 
-def _describe_hyperparameters(cls: type[Algorithm[Any]]) -> tuple[HyperparameterInfo, ...]:
-    hyper: Any = cls.Hyper
+def _describe_hyperparameters(hyper: Any) -> Iterable[HyperparameterInfo]:
     hints, field_docs = typing.get_type_hints(hyper, include_extras=True), _read_field_docs(hyper)
-    settings = []
     for field in dataclasses.fields(hyper):
         if not field.init:
             continue
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         required = default is dataclasses.MISSING
-        hint = hints[field.name]
         default = None if required else to_plain(default)
-        doc = field_docs.get(field.name, "")
-        settings.append(
-            HyperparameterInfo(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc)
-        )
-    return tuple(settings)
+        hint, doc = hints[field.name], field_docs.get(field.name, "")
+        yield HyperparameterInfo(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc)
 
 
 def _read_field_docs(hyper: type) -> dict[str, str]:

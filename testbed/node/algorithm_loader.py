@@ -43,7 +43,7 @@ def find_algorithm(choice: AlgorithmChoice) -> type[Algorithm[Any]]:
     Raises:
         AlgorithmLoadError: If its file does not define exactly one valid algorithm.
     """
-    return algorithm_of_file(Path(choice.file)) if choice.file else _load_builtin(choice.name)
+    return load_algorithm_file(Path(choice.file)) if choice.file else _load_builtin(choice.name)
 
 
 def make_algorithm(choice: AlgorithmChoice) -> Algorithm[Any]:
@@ -60,8 +60,8 @@ def build_catalogue() -> Catalogue:
     from testbed.workload.partition.class_counts import check_metric, check_partition
 
     return Catalogue(
-        _BuiltinAlgorithms(), DATASETS, MODELS, check_partition, check_custom_dataset, check_model, check_metric, get_model_bytes,
-        load=lambda path: _make_entry(algorithm_of_file(path)), model_shapes=list_shapes,
+        _BuiltinAlgorithms(), DATASETS, MODELS, check_partition, check_custom_dataset, check_model, check_metric,
+        get_model_bytes, load=lambda path: _make_entry(load_algorithm_file(path)), model_shapes=list_shapes,
     )  # fmt: skip
 
 
@@ -119,7 +119,7 @@ def _import_builtin(file: Path) -> ModuleType:
 
 
 @cache
-def algorithm_of_file(path: Path) -> type[Algorithm[Any]]:
+def load_algorithm_file(path: Path) -> type[Algorithm[Any]]:
     """Load the algorithm class defined in a file.
 
     Args:
@@ -137,14 +137,16 @@ def algorithm_of_file(path: Path) -> type[Algorithm[Any]]:
         raise AlgorithmLoadError(str(error)) from error
 
 
+algorithm_of_file = load_algorithm_file  # backward-compatible alias, imported by generated tests
+
+
 def _extract_algorithm(module: ModuleType, location: str) -> type[Algorithm[Any]]:
     classes = [v for v in vars(module).values() if isinstance(v, type) and v.__module__ == module.__name__]
     algorithms = list(dict.fromkeys(cls for cls in classes if issubclass(cls, Algorithm)))
     if len(algorithms) != 1:
         names = f": {', '.join(cls.__name__ for cls in algorithms)}" if algorithms else ""
-        raise AlgorithmLoadError(
-            f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}; expected one"
-        )
+        message = f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}"
+        raise AlgorithmLoadError(f"{message}; expected one")
     if error := _check_roles(algorithms[0]) or _check_hyper(algorithms[0]):
         raise AlgorithmLoadError(f"{location}: {algorithms[0].__name__}{error}")
     return algorithms[0]

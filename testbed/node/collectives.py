@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import numpy as np
 
-from testbed.api import Message, Vector, count_packed_bytes, packed, parts, unpacked
+from testbed.api import Message, Vector, count_quantised_bytes, dequantise, quantise, split_evenly
 from testbed.node.payload import Payload
 from testbed.node.processing_time import MessageProcessor
 
@@ -21,7 +21,7 @@ class CollectivesMixin:
 
     name: str
     _payload: Payload
-    _processing: MessageProcessor
+    _processor: MessageProcessor
 
     if TYPE_CHECKING:  # implemented by the node
 
@@ -39,7 +39,7 @@ class CollectivesMixin:
             self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
         ) -> Message: ...
 
-        async def wait_for(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T: ...
+        async def wait_for(self, coro: Coroutine[Any, Any, T], description: str, timeout: float | None) -> T: ...
 
     def _get_index(self, group: Sequence[str]) -> int:
         """Return this node's index in a group."""
@@ -47,15 +47,15 @@ class CollectivesMixin:
             raise ValueError(f"invalid group {list(group)}: members must be unique and include {self.name}")
         return list(group).index(self.name)
 
-    async def _execute(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, deadline: float | None) -> T:
-        return await self.wait_for(operation(), f"collective {tag!r}", deadline)
+    async def _execute(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, timeout: float | None) -> T:
+        return await self.wait_for(operation(), f"collective {tag!r}", timeout)
 
     async def _send_and_receive(
         self, sends: Sequence[Coroutine[Any, Any, None]], recvs: Sequence[Coroutine[Any, Any, Message]]
     ) -> list[Vector]:
         """Send and receive concurrently, and return the received vectors in the order of `recvs`."""
-        send_tasks = [asyncio.ensure_future(task) for task in sends]
-        recv_tasks = [asyncio.ensure_future(task) for task in recvs]
+        send_tasks = [asyncio.ensure_future(coro) for coro in sends]
+        recv_tasks = [asyncio.ensure_future(coro) for coro in recvs]
         try:
             await asyncio.gather(*send_tasks, *recv_tasks)
             return [task.result().vector for task in recv_tasks]
@@ -75,19 +75,18 @@ class CollectivesMixin:
         sends = [self.broadcast(list(weights), tag, vector, version=version)] if weights else []
         received = await self._send_and_receive(sends, [self.recv(tag, peer, version=version) for peer in weights])
         for weight, other in zip(weights.values(), received, strict=True):
-            mixed += np.float32(weight) * (other - vector)  # weight differences: 3 * (1/3) != 1 in float32
+            mixed += np.float32(weight) * (other - vector)  # uses differences because 3 * (1/3) != 1 in float32
         return mixed
 
     # Ring collectives
 
     async def _ring_step(
-        self, group: Sequence[str], index: int, tag: str, step: int, part: Vector, part_bytes: int | None
+        self, group: Sequence[str], index: int, tag: str, step: int, part: Vector, nbytes: int | None
     ) -> Vector:
         """Send a chunk to the right neighbour while receiving one from the left."""
         left, right = group[index - 1], group[(index + 1) % len(group)]
-        send = self.send(right, tag, part, version=step, payload_bytes=part_bytes)
-        recv = self.recv(tag, left, version=step)
-        (received,) = await self._send_and_receive([send], [recv])
+        send = self.send(right, tag, part, version=step, payload_bytes=nbytes)
+        (received,) = await self._send_and_receive([send], [self.recv(tag, left, version=step)])
         return received
 
     def reduce_scatter(
@@ -96,13 +95,13 @@ class CollectivesMixin:
         return self._execute(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
 
     async def _reduce_scatter(
-        self, group: Sequence[str], tag: str, vector: Vector, part_bytes: int | None = None
+        self, group: Sequence[str], tag: str, vector: Vector, nbytes: int | None = None
     ) -> Vector:
         index, size = self._get_index(group), len(group)
-        chunks = parts(len(vector), size)
+        chunks = split_evenly(len(vector), size)
         part = vector[chunks[(index - 1) % size]]
         for step in range(1, size):
-            received = await self._ring_step(group, index, f"{tag}\0scatter", step, part, part_bytes)
+            received = await self._ring_step(group, index, f"{tag}\0scatter", step, part, nbytes)
             part = received + vector[chunks[(index - 1 - step) % size]]
         return part
 
@@ -117,14 +116,14 @@ class CollectivesMixin:
     ) -> Coroutine[Any, Any, Vector]:
         return self._execute(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
 
-    async def _all_gather(self, group: Sequence[str], tag: str, part: Vector, part_bytes: int | None) -> Vector:
-        return np.concatenate(await self._gather_parts(group, tag, part, part_bytes))
+    async def _all_gather(self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None) -> Vector:
+        return np.concatenate(await self._gather_parts(group, tag, part, nbytes))
 
-    async def _gather_parts(self, group: Sequence[str], tag: str, part: Vector, part_bytes: int | None) -> list[Vector]:
+    async def _gather_parts(self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None) -> list[Vector]:
         index, size = self._get_index(group), len(group)
         gathered = {index: part}
         for step in range(1, size):
-            part = await self._ring_step(group, index, f"{tag}\0gather", step, part, part_bytes)
+            part = await self._ring_step(group, index, f"{tag}\0gather", step, part, nbytes)
             gathered[(index - step) % size] = part
         return [gathered[i] for i in range(size)]
 
@@ -143,15 +142,14 @@ class CollectivesMixin:
         return self._execute(partial(self._all_to_all, group, tag, copies, payload_bytes), tag, deadline)
 
     async def _all_to_all(
-        self, group: Sequence[str], tag: str, parts: Sequence[Vector], part_bytes: int | None
+        self, group: Sequence[str], tag: str, parts: Sequence[Vector], nbytes: int | None
     ) -> list[Vector]:
         index, size = self._get_index(group), len(group)
         if len(parts) != size:
             raise ValueError(f"expected {size} parts, one per group member, got {len(parts)}")
         tag = f"{tag}\0all"
-        # staggered, so each node starts with a different peer
-        peers = [(index + step) % size for step in range(1, size)]
-        sends = [self.send(group[peer], tag, parts[peer], payload_bytes=part_bytes) for peer in peers]
+        peers = [(index + step) % size for step in range(1, size)]  # each node starts with a different peer
+        sends = [self.send(group[peer], tag, parts[peer], payload_bytes=nbytes) for peer in peers]
         received = await self._send_and_receive(sends, [self.recv(tag, group[peer]) for peer in peers])
         by_index = dict(zip(peers, received, strict=True)) | {index: parts[index]}
         return [by_index[i] for i in range(size)]
@@ -169,31 +167,29 @@ class CollectivesMixin:
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, Vector]:
         vector = vector.copy()
-        payload_bytes = payload_bytes if self._payload.has_shapes else None
+        nbytes = payload_bytes if self._payload.has_shapes else None
         if bits is None:
-            return self._execute(partial(self._all_reduce, group, tag, vector, payload_bytes), tag, deadline)
-        return self._execute(
-            partial(self._quantised_all_reduce, group, tag, vector, bits, payload_bytes), tag, deadline
-        )
+            return self._execute(partial(self._all_reduce, group, tag, vector, nbytes), tag, deadline)
+        return self._execute(partial(self._quantised_all_reduce, group, tag, vector, bits, nbytes), tag, deadline)
 
     async def _all_reduce(self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None) -> Vector:
-        part_bytes = round(payload_bytes / len(group)) if payload_bytes is not None and group else None
-        part = await self._reduce_scatter(group, tag, vector, part_bytes)
-        return await self._all_gather(group, tag, part, part_bytes)
+        nbytes = round(payload_bytes / len(group)) if payload_bytes is not None and group else None
+        part = await self._reduce_scatter(group, tag, vector, nbytes)
+        return await self._all_gather(group, tag, part, nbytes)
 
     async def _quantised_all_reduce(
         self, group: Sequence[str], tag: str, vector: Vector, bits: int, payload_bytes: int | None
     ) -> Vector:
-        index, chunks = self._get_index(group), parts(len(vector), len(group))
+        index, chunks = self._get_index(group), split_evenly(len(vector), len(group))
         sizes = [chunk.stop - chunk.start for chunk in chunks]
         total = np.zeros(sizes[index], np.float32)
         length = self._payload.scale_length(len(vector)) if payload_bytes is None else payload_bytes // 4
         part_length = -(-length // len(group))
-        part_bytes = count_packed_bytes(part_length, bits)
-        await self._processing.compress("quantisation", 4 * length)
-        encoded = [packed(vector[chunk], bits) for chunk in chunks]
-        for message in await self._all_to_all(group, tag, encoded, part_bytes):
-            total += unpacked(message, len(total), bits)
-        await self._processing.compress("quantisation", 4 * part_length)
-        sums = await self._gather_parts(group, tag, packed(total, bits), part_bytes)
-        return np.concatenate([unpacked(message, size, bits) for message, size in zip(sums, sizes, strict=True)])
+        nbytes = count_quantised_bytes(part_length, bits)
+        await self._processor.compress("quantisation", 4 * length)
+        encoded = [quantise(vector[chunk], bits) for chunk in chunks]
+        for message in await self._all_to_all(group, tag, encoded, nbytes):
+            total += dequantise(message, len(total), bits)
+        await self._processor.compress("quantisation", 4 * part_length)
+        sums = await self._gather_parts(group, tag, quantise(total, bits), nbytes)
+        return np.concatenate([dequantise(message, size, bits) for message, size in zip(sums, sizes, strict=True)])

@@ -21,7 +21,7 @@ from typing import Any
 
 import numpy as np
 
-from testbed.api import Message, PeerLost, Vector
+from testbed.api import Message, PeerLostError, Vector
 
 REQUEST, REPLY, BUSY, FREE, WITHDRAWN = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
 ANNOUNCE, SPECULATIVE_REPLY, CONFIRM = "\0coming", "\0early", "\0holds"
@@ -43,7 +43,7 @@ class ExchangeProtocol:
         self._response: asyncio.Future[Message | None] | None = None
         self._busy_peer = ""
         """Peer from which FREE is expected."""
-        self._freed: asyncio.Future[None] | None = None
+        self._peer_free: asyncio.Future[None] | None = None
         self._queue: list[Message] = []
         """Incoming requests awaiting a reply."""
         self._rejected: dict[str, None] = {}
@@ -53,17 +53,17 @@ class ExchangeProtocol:
         can overtake the request.
         """
         self._full_duplex = False
-        self._speculated = "", 0
+        self._speculation = "", 0
         """Peer and sequence number of the speculative reply sent. Cleared by any other exchange."""
         self._speculative_reply: Message | None = None
         """Speculative reply received from the partner."""
-        self._served = asyncio.Event()
+        self._all_served = asyncio.Event()
         self._lost: dict[str, str] = {}
 
     def register(self, get_vector: Callable[[], Vector], on_recv: Callable[[Message], None], full_duplex: bool) -> None:
         """Register the exchange callbacks and serve any queued requests."""
         self._get_vector, self._on_recv, self._full_duplex = get_vector, on_recv, full_duplex
-        self._speculated = "", 0
+        self._speculation = "", 0
         self._drain_queue()
 
     async def exchange(self, peer: str) -> Message:
@@ -75,21 +75,20 @@ class ExchangeProtocol:
         async with self._lock:
             while True:
                 while self._rejected:
-                    self._served.clear()
-                    await self._served.wait()
-                message = await self._request(peer, self._get_vector())
-                if message is not None:
+                    self._all_served.clear()
+                    await self._all_served.wait()
+                if (message := await self._request(peer, self._get_vector())) is not None:
                     return message
 
     async def _request(self, peer: str, vector: Vector) -> Message | None:
         """Send one request and return the reply. If the peer is busy, wait for FREE and return None."""
         if peer in self._lost:
-            raise PeerLost(peer, self._lost[peer])
+            raise PeerLostError(peer, self._lost[peer])
         loop = asyncio.get_running_loop()
         self._seq += 1
         self._partner, self._response = peer, loop.create_future()
-        self._busy_peer, self._freed = peer, loop.create_future()
-        self._speculated, self._speculative_reply = ("", 0), None
+        self._busy_peer, self._peer_free = peer, loop.create_future()
+        self._speculation, self._speculative_reply = ("", 0), None
         if self._full_duplex:
             self._post(peer, ANNOUNCE, None, self._seq, {})
         self._post(peer, REQUEST, vector, self._seq, {})
@@ -97,14 +96,14 @@ class ExchangeProtocol:
             message = await self._response
             self._release()
             if message is None:
-                await self._freed
+                await self._peer_free
             return message
         except asyncio.CancelledError:
             self._post(peer, WITHDRAWN, None, self._seq, {})
             raise
         finally:
             self._release()
-            self._busy_peer, self._freed = "", None
+            self._busy_peer, self._peer_free = "", None
 
     def _release(self) -> None:
         """Unlock the local vector, serve queued requests and notify rejected peers."""
@@ -124,9 +123,9 @@ class ExchangeProtocol:
             if message.sender == self._partner and message.version == self._seq:
                 self._handle_reply(message)
         elif message.tag == FREE:
-            if message.sender == self._busy_peer and self._freed is not None:
-                if not self._freed.done():
-                    self._freed.set_result(None)
+            if message.sender == self._busy_peer and self._peer_free is not None:
+                if not self._peer_free.done():
+                    self._peer_free.set_result(None)
             else:  # the request was cancelled, so the peer must not wait for a retry
                 self._post(message.sender, WITHDRAWN, None, 0, {})
         elif message.tag == WITHDRAWN:
@@ -140,23 +139,24 @@ class ExchangeProtocol:
         self._lost[peer] = reason
         self._queue = [request for request in self._queue if request.sender != peer]
         self._clear_rejection(peer)
-        self._speculated = ("", 0) if self._speculated[0] == peer else self._speculated
+        self._speculation = ("", 0) if self._speculation[0] == peer else self._speculation
         if peer == self._partner and self._response is not None and not self._response.done():
-            self._response.set_exception(PeerLost(peer, reason))
-        if peer == self._busy_peer and self._freed is not None and not self._freed.done():
-            self._freed.set_result(None)
+            self._response.set_exception(PeerLostError(peer, reason))
+        if peer == self._busy_peer and self._peer_free is not None and not self._peer_free.done():
+            self._peer_free.set_result(None)
 
     def _clear_rejection(self, peer: str) -> None:
         self._rejected.pop(peer, None)
         if not self._rejected:
-            self._served.set()
+            self._all_served.set()
 
     def _withdraw(self, message: Message) -> None:
         """Discard the sender's requests up to the sequence number in `message`."""
         sender, seq = message.sender, message.version
         self._last_seq[sender] = max(seq, self._last_seq.get(sender, 0))
         self._queue = [request for request in self._queue if request.sender != sender or request.version > seq]
-        self._speculated = ("", 0) if self._speculated[0] == sender and self._speculated[1] <= seq else self._speculated
+        if self._speculation[0] == sender and self._speculation[1] <= seq:
+            self._speculation = "", 0
         self._clear_rejection(sender)
 
     def _handle_request(self, message: Message) -> None:
@@ -179,10 +179,9 @@ class ExchangeProtocol:
     def _reply_speculatively(self, message: Message) -> None:
         """Reply speculatively to an announced request, unless another speculative reply is outstanding."""
         sender, seq = message.sender, message.version
-        free = self._get_vector is not None and not self._partner and not self._speculated[0]
-        if self._full_duplex and free and seq > self._last_seq.get(sender, 0):
-            assert self._get_vector is not None
-            self._speculated = sender, seq
+        idle = not self._partner and not self._speculation[0]
+        if self._full_duplex and idle and self._get_vector is not None and seq > self._last_seq.get(sender, 0):
+            self._speculation = sender, seq
             self._post(sender, SPECULATIVE_REPLY, self._get_vector(), seq, {})
 
     def _can_queue(self, peer: str) -> bool:
@@ -210,8 +209,8 @@ class ExchangeProtocol:
     def _reply(self, message: Message) -> None:
         assert self._get_vector is not None and self._on_recv is not None
         sender, seq = message.sender, message.version
-        speculated, self._speculated, self._last_seq[sender] = self._speculated, ("", 0), seq
-        if speculated == (sender, seq):
+        speculation, self._speculation, self._last_seq[sender] = self._speculation, ("", 0), seq
+        if speculation == (sender, seq):
             self._on_recv(message)
             # Attach an empty vector to use the bulk connection. The confirmation must arrive between the speculative
             # reply and the next vector, and control messages can overtake vectors.

@@ -13,10 +13,10 @@ MAX_BUFFERED_ROWS = 2000
 
 
 class Journal:
-    """Buffered writer that stores each table in `<folder>/<node>-<table>.jsonl`."""
+    """Buffered writer that stores each table in `<directory>/<node>-<table>.jsonl`."""
 
-    def __init__(self, folder: Path, node: str) -> None:
-        self._folder, self._node = folder, node
+    def __init__(self, directory: Path, node: str) -> None:
+        self._directory, self._node = directory, node
         self._lines: dict[str, list[str]] = {}
 
     def write(self, table: str, **row: Any) -> None:
@@ -32,6 +32,6 @@ class Journal:
             self._flush(table, lines)
 
     def _flush(self, table: str, lines: list[str]) -> None:
-        with (self._folder / f"{self._node}-{table}.jsonl").open("a") as file:
+        with (self._directory / f"{self._node}-{table}.jsonl").open("a") as file:
             file.write("\n".join([*lines, ""]))
         lines.clear()

@@ -17,7 +17,7 @@ import struct
 import time
 from collections.abc import Iterable
 
-_EPOLL_PWAIT2 = 441  # x86-64 system call number
+_NR_EPOLL_PWAIT2 = 441  # x86-64 system call number
 _EVENT = struct.Struct("=Ii4x")  # struct epoll_event, packed on x86-64; Python sets only 32 bits of its data
 _MAX_EVENTS = 256
 _MAX_SKIPPED_POLLS = 16
@@ -25,7 +25,7 @@ _MAX_SKIPPED_POLLS = 16
 
 
 class _Timespec(ctypes.Structure):
-    _fields_ = (("seconds", ctypes.c_long), ("nanoseconds", ctypes.c_long))
+    _fields_ = (("tv_sec", ctypes.c_long), ("tv_nsec", ctypes.c_long))
 
 
 class ExactSelector(selectors.EpollSelector):
@@ -50,18 +50,15 @@ class ExactSelector(selectors.EpollSelector):
         self._skipped_polls = 0
         if timeout is not None:
             seconds, fraction = divmod(max(timeout, 0.0), 1)
-            self._timeout.seconds, self._timeout.nanoseconds = int(seconds), round(fraction * 1e9)
-            if self._timeout.nanoseconds == 1_000_000_000:
-                self._timeout.seconds, self._timeout.nanoseconds = int(seconds) + 1, 0
+            carry, nanoseconds = divmod(round(fraction * 1e9), 1_000_000_000)
+            self._timeout.tv_sec, self._timeout.tv_nsec = int(seconds) + carry, nanoseconds
             timeout_ptr = self._timeout_ptr
-        count = self._libc.syscall(
-            _EPOLL_PWAIT2, self.fileno(), self._events, _MAX_EVENTS, timeout_ptr, None, ctypes.c_size_t(8)
-        )
+        args = self.fileno(), self._events, _MAX_EVENTS, timeout_ptr, None, ctypes.c_size_t(8)
+        count = self._libc.syscall(_NR_EPOLL_PWAIT2, *args)
         if timeout is None or timeout > 0:
             self.now = time.monotonic()
         if count < 0:
-            error = ctypes.get_errno()
-            if error == errno.EINTR:
+            if (error := ctypes.get_errno()) == errno.EINTR:
                 return []
             raise OSError(error, os.strerror(error))
         return list(self._decode_events(_EVENT.iter_unpack(self._events.raw[: _EVENT.size * count])))
@@ -70,22 +67,21 @@ class ExactSelector(selectors.EpollSelector):
         keys = self.get_map()
         for mask, fd in events:
             key = keys[fd]
-            ready = (selectors.EVENT_READ if mask & ~select.EPOLLOUT else 0) | (
-                selectors.EVENT_WRITE if mask & ~select.EPOLLIN else 0
-            )
-            yield key, ready & key.events
+            readable = selectors.EVENT_READ if mask & ~select.EPOLLOUT else 0
+            writable = selectors.EVENT_WRITE if mask & ~select.EPOLLIN else 0
+            yield key, (readable | writable) & key.events
 
 
 class ExactLoop(asyncio.SelectorEventLoop):
     """Event loop that uses the time cached by its selector."""
 
     def __init__(self) -> None:
-        self._exact_selector = ExactSelector()
-        super().__init__(self._exact_selector)
+        self._high_res_selector = ExactSelector()
+        super().__init__(self._high_res_selector)
         self._clock_resolution = 1e-9
 
     def time(self) -> float:
-        return self._exact_selector.now
+        return self._high_res_selector.now
 
 
 class RealTimeLoop(ExactLoop):

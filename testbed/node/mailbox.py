@@ -8,7 +8,7 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import count
 
-from testbed.api import Message, PeerLost
+from testbed.api import Message, PeerLostError
 
 RequiredPeers = Callable[[], Iterable[str]]
 """Callback returning the peers that the caller still needs messages from."""
@@ -38,7 +38,7 @@ class Mailbox:
         self._waiters: dict[str, list[_Waiter]] = defaultdict(list)
         self.lost: dict[str, str] = {}
         """Disconnect reason for each lost peer."""
-        self._closed: dict[tuple[str, str], int] = {}
+        self._stale_versions: dict[tuple[str, str], int] = {}
         """Highest version to discard, by tag and sender."""
 
     def put(self, message: Message) -> None:
@@ -66,14 +66,14 @@ class Mailbox:
     def close(self, tag: str, senders: Sequence[str], version: int) -> None:
         """Discard queued and future messages up to and including `version`."""
         for sender in senders:
-            self._closed[tag, sender] = max(version, self._closed.get((tag, sender), version))
+            self._stale_versions[tag, sender] = max(version, self._stale_versions.get((tag, sender), version))
             for seq, message in list(self._unread[tag, sender].items()):
                 if self._is_stale(message):
                     self._remove(seq, message)
 
     def _is_stale(self, message: Message) -> bool:
-        closed = self._closed.get((message.tag, message.sender))
-        return closed is not None and message.version <= closed
+        max_stale = self._stale_versions.get((message.tag, message.sender))
+        return max_stale is not None and message.version <= max_stale
 
     def _remove(self, seq: int, message: Message) -> None:
         for key in self._get_keys(message):
@@ -94,7 +94,7 @@ class Mailbox:
         for tag, waiters in self._waiters.items():
             for waiter in waiters:
                 if not waiter.future.done() and self._is_unsatisfiable(tag, waiter, peer):
-                    waiter.future.set_exception(PeerLost(peer, reason))
+                    waiter.future.set_exception(PeerLostError(peer, reason))
 
     def _is_unsatisfiable(self, tag: str, waiter: _Waiter, peer: str) -> bool:
         if peer == waiter.sender:
@@ -108,30 +108,30 @@ class Mailbox:
         """Pop the oldest matching message, or return None.
 
         Raises:
-            PeerLost: If no message matches and `sender` is lost.
+            PeerLostError: If no message matches and `sender` is lost.
         """
         for seq, message in self._unread[tag, sender].items():
             if _matches(message, sender, version, allowed):
                 self._remove(seq, message)
                 return message
         if sender is not None and sender in self.lost:
-            raise PeerLost(sender, self.lost[sender])
+            raise PeerLostError(sender, self.lost[sender])
         return None
 
     async def wait(
         self, tag: str, sender: str | None, version: int | None = None, required: RequiredPeers = tuple,
         allowed: Container[str] | None = None,
     ) -> Message:  # fmt: skip
-        """Wait for the next matching message. Call this only after `take` has returned None.
+        """Wait for the next matching message. Call this only after `pop` has returned None.
 
         Raises:
-            PeerLost: If `sender` or a peer in `required` is lost before its message arrives.
+            PeerLostError: If `sender` or a peer in `required` is lost before its message arrives.
         """
         future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
         waiter = _Waiter(sender, version, required, allowed, future)
         for peer in required() if self.lost else ():
             if peer in self.lost and self._is_unsatisfiable(tag, waiter, peer):
-                raise PeerLost(peer, self.lost[peer])
+                raise PeerLostError(peer, self.lost[peer])
         self._waiters[tag].append(waiter)
         try:
             return await future
@@ -145,8 +145,5 @@ class Mailbox:
 
 
 def _matches(message: Message, sender: str | None, version: int | None, allowed: Container[str] | None = None) -> bool:
-    return (
-        sender in (None, message.sender)
-        and version in (None, message.version)
-        and (allowed is None or message.sender in allowed)
-    )
+    is_allowed = allowed is None or message.sender in allowed
+    return is_allowed and sender in (None, message.sender) and version in (None, message.version)

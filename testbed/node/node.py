@@ -11,10 +11,10 @@ import math
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from itertools import islice
+from itertools import count, islice
 from typing import Any, TypeVar
 
-from testbed.api import ComputeFailed, DeadlinePassed, Gradient, Message, PeerLost, Vector
+from testbed.api import ComputeError, DeadlineExceededError, Gradient, Message, PeerLostError, Vector
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
 from testbed.node.mailbox import Mailbox, RequiredPeers
@@ -39,17 +39,12 @@ class NodeImpl(PointToPointMixin):
     """Implementation of `testbed.api.Node`. Times are in seconds since the start of training."""
 
     def __init__(
-        self,
-        run: RunSpec,
-        placement: NodePlacement,
-        participants: Participants,
-        backend: ComputeBackend,
-        records: RecordWriter,
+        self, run: RunSpec, placement: NodePlacement, nodes: Participants, backend: ComputeBackend, writer: RecordWriter
     ) -> None:
         self.name, self.role, self.rank, self.index = placement.name, placement.role, placement.rank, placement.index
-        self._participants, self.indices = participants, participants.indices
+        self._participants, self.indices = nodes, nodes.indices
         self.workers: Sequence[str] = run.network.workers
-        self.sites: Sequence[Sequence[str]] = participants.sites
+        self.sites: Sequence[Sequence[str]] = nodes.sites
         self.server = next(iter(self.members("server")), "")
         self.batch, self.tensors = run.workload.batch, backend.tensors
         self.rng = make_node_rng(run.seed, placement.index)
@@ -60,8 +55,8 @@ class NodeImpl(PointToPointMixin):
         """Descriptions of pending operations, oldest first, for deadlock reports."""
         self.on_end: Callable[[], None] = lambda: None
         """Callback invoked when the run reaches its round or sample limit."""
-        self._wait_id = 0
-        self._run, self._records, self._backend = run, records, backend
+        self._wait_ids = count()
+        self._run, self._records, self._backend = run, writer, backend
         self._clock: Callable[[], float] = asyncio.get_running_loop().time
         self._compute_lock = asyncio.Lock()
         self._step_times = StepTimes(run.compute, self.batch, placement.rank, run.seed)
@@ -74,7 +69,7 @@ class NodeImpl(PointToPointMixin):
         self._payload = Payload(run.workload, self.tensors, len(backend.initial))
         self.payload_tensors = self._payload.tensors
         slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
-        self._processing = MessageProcessor(run.compute, slowdown, self.activities, self._record_span)
+        self._processor = MessageProcessor(run.compute, slowdown, self.activities, self._record_span)
 
     @property
     def lr(self) -> float:
@@ -124,7 +119,7 @@ class NodeImpl(PointToPointMixin):
         return vector
 
     async def _compute(
-        self, kind: Job, model: Vector, steps: int, batch: int | None, reset: bool, again: bool = False,
+        self, job: Job, model: Vector, steps: int, batch_size: int | None, reset: bool, reuse_batch: bool = False,
         distinct: bool = False,
     ) -> tuple[Vector, float]:  # fmt: skip
         """Submit a job, sleep for its modelled duration and collect the result.
@@ -132,16 +127,16 @@ class NodeImpl(PointToPointMixin):
         With measured step times, the job must finish first because its CPU time determines the duration.
         """
         if self.role != "worker":
-            raise ComputeFailed(f"{self.name} is a {self.role}, which has no training data; only workers can compute")
+            raise ComputeError(f"{self.name} is a {self.role}, which has no training data; only workers can compute")
         self._check_model(model)
-        size = self.batch if batch is None else batch
+        size = self.batch if batch_size is None else batch_size
         if size < 1 or steps < 0:
             error = f"{self.name} cannot compute {steps} steps of {size} samples"
-            raise ComputeFailed(f"{error}; expected steps >= 0 and batch >= 1")
+            raise ComputeError(f"{error}; expected steps >= 0 and batch >= 1")
         model = model.copy() if self._compute_lock.locked() else model
         async with self._compute_lock:
             result = None
-            if again:
+            if reuse_batch:
                 if self._last_batch is None:
                     raise ValueError(f"{self.name}: again=True requires a previous mini-batch")
                 offset, size = self._last_batch
@@ -150,20 +145,20 @@ class NodeImpl(PointToPointMixin):
                     self._offset += rest_of_epoch
                 offset, self._offset = self._offset, self._offset + steps * size
                 self._last_batch = self._offset - size, size
-            self._backend.submit(kind, model, offset, size, steps, reset, self.lr)
+            self._backend.submit(job, model, offset, size, steps, reset, self.lr)
             try:
                 with self._record_span("compute") as start:
                     cpu_time = None
                     if self._run.compute.measured:
                         await self._backend.wait()
                         result, cpu_time = self._backend.collect(), self._backend.cpu_time
-                    modelled = self._step_times.sample_duration(steps, size, start, cpu_time)
-                    await asyncio.sleep(modelled - (self.now() - start))  # in real time, part has already elapsed
+                    duration = self._step_times.sample_duration(steps, size, start, cpu_time)
+                    await asyncio.sleep(duration - (self.now() - start))  # in real time, part has already elapsed
                     if result is None:
-                        await self._backend.wait(self.start + start + modelled)
+                        await self._backend.wait(self.start + start + duration)
             finally:
                 result = result or self._backend.collect()  # free the slot even on cancellation
-            self._backend.add_samples(0 if again else steps * size)
+            self._backend.add_samples(0 if reuse_batch else steps * size)
             if self._run.last_sample is not None and self._backend.processed >= self._run.last_sample:
                 self.on_end()
             return result
@@ -171,13 +166,13 @@ class NodeImpl(PointToPointMixin):
     async def charge_compression(self, method: str, fraction: float = 1.0) -> None:
         if not 0 <= fraction < math.inf:
             raise ValueError(f"the compressed fraction of the model must be finite and non-negative, got {fraction}")
-        await self._processing.compress(method, round(fraction * self._payload.model_bytes))
+        await self._processor.compress(method, round(fraction * self._payload.model_bytes))
 
     def _check_model(self, model: Vector) -> None:
         expected = self._backend.initial
         if model.shape != expected.shape or model.dtype != expected.dtype:
             actual = f"{model.dtype}{list(model.shape)}"
-            raise ComputeFailed(f"{self.name}: invalid model: expected float32[{len(expected)}], got {actual}")
+            raise ComputeError(f"{self.name}: invalid model: expected float32[{len(expected)}], got {actual}")
 
     def snapshot(self, model: Vector, version: int) -> None:
         self._check_model(model)
@@ -202,8 +197,10 @@ class NodeImpl(PointToPointMixin):
             self._backend.submit_snapshot(self.name, *self._pending_snapshot)
             self._pending_snapshot = None
 
-    def note(self, name: str, value: float, peer: str = "") -> None:
+    def log(self, name: str, value: float, peer: str = "") -> None:
         self._records.write("notes", time=self.now(), node=self.name, name=name, peer=peer, value=float(value))
+
+    note = log  # backward-compatible alias
 
     # Messages
 
@@ -246,10 +243,10 @@ class NodeImpl(PointToPointMixin):
         if ENGINES[self._run.engine].simulated:
             return padding
         if (excess := self._payload.track_excess(size, padding)) is not None:
-            self.note("payload_excess", excess)
+            self.log("payload_excess", excess)
         return max(padding, 0)
 
-    async def _send(self, peers: list[str], tag: str, frame: Frame, deadline: float | None) -> None:
+    async def _send(self, peers: list[str], tag: str, frame: Frame, timeout: float | None) -> None:
         if self.name in peers:
             self._loop_back(frame)
             peers = [peer for peer in peers if peer != self.name]
@@ -258,12 +255,12 @@ class NodeImpl(PointToPointMixin):
             with self._record_span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
                 # Send concurrently so that backpressure from one peer does not block the others.
                 send = self._send_frame(peers[0], frame) if len(peers) == 1 else self._send_to_all(peers, frame)
-                await self.wait_for(send, f"{tag!r} to be sent to {_format_peers(peers)}", deadline)
+                await self.wait_for(send, f"{tag!r} to be sent to {_format_peers(peers)}", timeout)
 
     def _loop_back(self, frame: Frame) -> None:
         """Deliver a frame to this node. It crosses no link and is not recorded."""
-        head, vector = frame.consume()
-        self._dispatch(Message(self.name, head.tag, head.version, vector, head.meta))
+        header, vector = frame.consume()
+        self._dispatch(Message(self.name, header.tag, header.version, vector, header.meta))
 
     async def _send_to_all(self, peers: list[str], frame: Frame) -> None:
         sends = (self._send_frame(peer, frame) for peer in peers)
@@ -275,8 +272,8 @@ class NodeImpl(PointToPointMixin):
         """Send a frame, marking the peer as lost if it is unreachable (e.g. it exited before connecting)."""
         try:
             await self.transport.send(peer, frame)
-        except PeerLost as error:
-            self.on_peer_lost(peer, error.why)
+        except PeerLostError as error:
+            self.on_peer_lost(peer, error.reason)
             raise
 
     def recv(
@@ -285,16 +282,15 @@ class NodeImpl(PointToPointMixin):
         return self._recv(tag, sender, version, deadline)
 
     async def _recv(
-        self, tag: str, sender: str | None, version: int | None, deadline: float | None, required: RequiredPeers = tuple
+        self, tag: str, sender: str | None, version: int | None, timeout: float | None, required: RequiredPeers = tuple
     ) -> Message:
         if sender is not None:
             self._check_peers(sender)
-        message = self.mailbox.take(tag, sender, version)
-        if message is not None:
+        if (message := self.mailbox.take(tag, sender, version)) is not None:
             return message
         with self._record_span("recv", sender or ""):
             description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
-            return await self.wait_for(self.mailbox.wait(tag, sender, version, required), description, deadline)
+            return await self.wait_for(self.mailbox.wait(tag, sender, version, required), description, timeout)
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
         return self.mailbox.take(tag, sender, version)
@@ -330,56 +326,54 @@ class NodeImpl(PointToPointMixin):
             with self._record_span("recv"):
                 description = f"{tag!r} of version {version} from {quorum} of {len(senders)}"
                 await self.wait_for(collector.wait_for(quorum), description, deadline)
-                timeout = min(grace() if callable(grace) else grace, expiry - self.now())
-                with suppress(DeadlinePassed):
-                    await self.wait_for(
-                        collector.wait_for_rest(), description, None if timeout == math.inf else timeout
-                    )
+                grace_period = min(grace() if callable(grace) else grace, expiry - self.now())
+                timeout = None if grace_period == math.inf else grace_period
+                with suppress(DeadlineExceededError):
+                    await self.wait_for(collector.wait_for_rest(), description, timeout)
         except BaseException:
             collector.requeue()
             raise
         return collector.close(senders)
 
     def _check_peers(self, *peers: str) -> None:
-        """Raise `PeerLost` if a node name is unknown."""
+        """Raise `PeerLostError` if a node name is unknown."""
         for peer in peers:
             if peer not in self.indices:
-                raise PeerLost(peer, f"no such node; expected one of {', '.join(self.indices)}")
+                raise PeerLostError(peer, f"no such node; expected one of {', '.join(self.indices)}")
 
-    async def wait_for(self, awaitable: Coroutine[Any, Any, T], description: str, deadline: float | None) -> T:
-        """Await an operation, listing it in `waits` while it is pending.
+    async def wait_for(self, coro: Coroutine[Any, Any, T], description: str, timeout: float | None) -> T:
+        """Await an operation, listing it in `pending_ops` while it is pending.
 
         Raises:
-            DeadlinePassed: If it does not complete within `deadline` seconds.
+            DeadlineExceededError: If it does not complete within `timeout` seconds.
         """
-        self._wait_id += 1
-        wait_id = self._wait_id
+        wait_id = next(self._wait_ids)
         self.waits[wait_id] = description
         try:
-            if deadline is None:
-                return await awaitable
-            async with asyncio.timeout(deadline):
-                return await awaitable
+            if timeout is None:
+                return await coro
+            async with asyncio.timeout(timeout):
+                return await coro
         except TimeoutError:
-            raise DeadlinePassed(f"{self.name} waited {deadline:g} s for {description}") from None
+            raise DeadlineExceededError(f"{self.name} waited {timeout:g} s for {description}") from None
         finally:
             del self.waits[wait_id]
 
     # Records
 
-    def deliver(self, sender: str, head: FrameHeader, vector: Vector) -> None:
+    def deliver(self, sender: str, header: FrameHeader, vector: Vector) -> None:
         """Record an incoming frame and dispatch its message."""
         self._records.write(
-            "messages", source=sender, target=self.name, tag=head.tag, version=head.version,
-            bytes=head.size, sent=head.sent, arrived=self.now(),
+            "messages", source=sender, target=self.name, tag=header.tag, version=header.version,
+            bytes=header.size, sent=header.sent, arrived=self.now(),
         )  # fmt: skip
-        message = Message(sender, head.tag, head.version, vector, head.meta)
-        unscaled = round((head.payload + head.padding) / self._run.workload.scale)
-        self._processing.aggregate(sender, unscaled, partial(self._dispatch, message))
+        message = Message(sender, header.tag, header.version, vector, header.meta)
+        unscaled = round((header.payload + header.padding) / self._run.workload.scale)
+        self._processor.aggregate(sender, unscaled, partial(self._dispatch, message))
 
     def on_peer_lost(self, peer: str, reason: str) -> None:
         """Handle the loss of a peer once the messages that have already arrived from it are processed."""
-        self._processing.aggregate(peer, 0, partial(super().on_peer_lost, peer, reason))
+        self._processor.aggregate(peer, 0, partial(super().on_peer_lost, peer, reason))
 
     def _dispatch(self, message: Message) -> None:
         if not (message.tag.startswith(CONTROL_PREFIX) and self.handle_control(message)):

@@ -13,11 +13,11 @@ import math
 import os
 import traceback
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.api import PeerLost
+from testbed.api import PeerLostError
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot
 from testbed.node.algorithm_loader import make_algorithm
@@ -61,7 +61,7 @@ class RunContext:
 
 
 def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes, enter: Callable[[], None]) -> None:
-    """Run a node in a forked process. `enter` switches to its host's network namespace.
+    """Run a node in a forked process. `setns` switches to its host's network namespace.
 
     Exits with `os._exit` so that the parent's cleanup code does not run in the child.
     """
@@ -99,9 +99,8 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes)
         await asyncio.sleep(node.start - loop.time())
         await _run_to_horizon(context.run, placement, node, pipes.from_parent)
         for peer, stats in transport.get_stats().items():
-            journal.write(
-                "connections", node=placement.name, peer=peer, **asdict(stats - baseline.get(peer, TcpStats()))
-            )
+            delta = stats - baseline.get(peer, TcpStats())
+            journal.write("connections", node=placement.name, peer=peer, **delta.to_row())
         node.submit_final_snapshot()
         _report(pipes, placement, "ended", time=node.now())
     finally:
@@ -117,33 +116,33 @@ async def _run_to_horizon(run: RunSpec, placement: NodePlacement, node: NodeImpl
     if placement.index == 0:
         node.snapshot(node.initial_model(), 0)
     loop = asyncio.get_running_loop()
-    failed: asyncio.Future[None] = loop.create_future()
+    error_future: asyncio.Future[None] = loop.create_future()
 
     def on_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        if (error := get_fatal_error(context)) is not None and not failed.done():
-            failed.set_exception(error)
+        if (error := get_fatal_error(context)) is not None and not error_future.done():
+            error_future.set_exception(error)
 
     loop.set_exception_handler(on_error)
     crash_time = min((failure.time for failure in run.failures if failure.host == placement.host), default=math.inf)
-    end = ShutdownTimer(node.start, run.horizon.time, crash_time, control_fd if run.ends_early else None)
+    timer = ShutdownTimer(node.start, run.horizon.time, crash_time, control_fd if run.ends_early else None)
     main = loop.create_task(getattr(algorithm, placement.role)(node))
-    await asyncio.wait({main, failed, end.expired}, return_when=asyncio.FIRST_COMPLETED)
+    await asyncio.wait({main, error_future, timer.expired}, return_when=asyncio.FIRST_COMPLETED)
     if main.done():
-        _check_error(get_task_error(main), end.remaining)
+        _check_error(get_task_error(main), timer.remaining)
     # Stay connected after the algorithm returns, or messages still in flight would be lost.
-    await asyncio.wait({failed, end.expired}, return_when=asyncio.FIRST_COMPLETED)
-    if not failed.done() and not end.is_crash:
+    await asyncio.wait({error_future, timer.expired}, return_when=asyncio.FIRST_COMPLETED)
+    if not error_future.done() and not timer.is_crash:
         on_error(loop, {"exception": node.activities.find_unawaited_error()})
-    if failed.done():
-        _check_error(failed.exception(), end.remaining)
-    if end.is_crash:
+    if error_future.done():
+        _check_error(error_future.exception(), timer.remaining)
+    if timer.is_crash:
         node.transport.abort()
     main.cancel()  # records the interrupted span
     await asyncio.wait({main, *node.activities.cancel()}, timeout=SHUTDOWN_GRACE)
 
 
 def _check_error(error: BaseException | None, remaining: float) -> None:
-    if error is not None and not (isinstance(error, PeerLost) and remaining < SHUTDOWN_GRACE):
+    if error is not None and not (isinstance(error, PeerLostError) and remaining < SHUTDOWN_GRACE):
         raise error
 
 

@@ -37,10 +37,8 @@ class Participants:
             self._by_role.setdefault(node.role, []).append(node.name)
             self._by_site.setdefault((node.role, run.network.get_site(node.host).name), node.name)
         ranks = {worker: rank for rank, worker in enumerate(run.network.workers)}
-        sites = [
-            sorted((host for host in site.hosts if host in ranks), key=ranks.__getitem__) for site in run.network.sites
-        ]
-        self.sites = [site for site in sites if site]
+        sites = [[host for host in site.hosts if host in ranks] for site in run.network.sites]
+        self.sites = [sorted(site, key=ranks.__getitem__) for site in sites if site]
         """Workers of each non-empty site, in rank order."""
 
     def get_members(self, role: str) -> list[str]:

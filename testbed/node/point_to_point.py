@@ -8,11 +8,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from itertools import count
 from typing import Any
 
 import numpy as np
 
-from testbed.api import Message, PeerLost, Vector
+from testbed.api import Message, PeerLostError, Vector
 from testbed.node.collectives import CollectivesMixin
 from testbed.node.exchange import ExchangeProtocol
 from testbed.node.mailbox import Mailbox
@@ -34,25 +35,19 @@ class PointToPointMixin(CollectivesMixin):
         self._published: dict[str, tuple[int, Vector, int | None]] = {}
         self._pull_requests: list[Message] = []
         self._pulls: dict[int, tuple[str, asyncio.Future[Message]]] = {}
-        self._pull_id = 0
+        self._pull_ids = count(1)
         self._exchanges = ExchangeProtocol(self.name, self.indices, self._post)
 
     def _post(
-        self,
-        peer: str,
-        tag: str,
-        vector: Vector | None,
-        version: int,
-        meta: dict[str, Any],
-        payload_bytes: int | None = None,
+        self, peer: str, tag: str, vector: Vector | None, version: int, meta: dict[str, Any], nbytes: int | None = None
     ) -> None:
-        """Send a message in the background, ignoring `PeerLost`."""
-        send = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=payload_bytes)
+        """Send a message in the background, ignoring `PeerLostError`."""
+        send = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=nbytes)
         self.activities.spawn(self._try_send(send))
 
     @staticmethod
     async def _try_send(send: Coroutine[Any, Any, None]) -> None:
-        with suppress(PeerLost):  # reported to the operations waiting on this peer
+        with suppress(PeerLostError):  # reported to the operations waiting on this peer
             await send
 
     def handle_control(self, message: Message) -> bool:
@@ -75,7 +70,7 @@ class PointToPointMixin(CollectivesMixin):
         self._pull_requests = [request for request in self._pull_requests if request.sender != peer]
         for target, future in self._pulls.values():
             if target == peer and not future.done():
-                future.set_exception(PeerLost(peer, reason))
+                future.set_exception(PeerLostError(peer, reason))
 
     # Publish and pull
 
@@ -99,8 +94,7 @@ class PointToPointMixin(CollectivesMixin):
         return await self.wait_for(self._pull(peer, name, after), f"{name!r} of {peer}", deadline)
 
     async def _pull(self, peer: str, name: str, after: int | None) -> Message:
-        self._pull_id += 1
-        pull_id = self._pull_id
+        pull_id = next(self._pull_ids)
         future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
         self._pulls[pull_id] = peer, future
         meta = {"pull": pull_id, "name": name, "after": after}

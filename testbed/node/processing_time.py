@@ -21,8 +21,8 @@ class MessageProcessor:
     A job without a configured throughput takes no time and does not yield to the event loop.
     """
 
-    def __init__(self, compute: Compute, slowdown: float, activities: TaskSet, record: RecordSpan) -> None:
-        self._compute, self._slowdown, self._activities, self._record = compute, slowdown, activities, record
+    def __init__(self, compute: Compute, slowdown: float, tasks: TaskSet, record: RecordSpan) -> None:
+        self._compute, self._slowdown, self._tasks, self._record_span = compute, slowdown, tasks, record
         self._lock = asyncio.Lock()
         self._pending: dict[str, deque[tuple[int, Callable[[], None]]]] = {}
 
@@ -38,7 +38,7 @@ class MessageProcessor:
             self._pending[sender].append((size, callback))
         elif size and self._compute.aggregation:
             self._pending[sender] = deque([(size, callback)])
-            self._activities.spawn(self._drain(sender))
+            self._tasks.spawn(self._drain(sender))
         else:
             callback()
 
@@ -52,5 +52,5 @@ class MessageProcessor:
     async def _process(self, phase: str, peer: str, size: int, throughput: float | None) -> None:
         if size and throughput:
             async with self._lock:
-                with self._record(phase, peer, size):
+                with self._record_span(phase, peer, size):
                     await asyncio.sleep(8 * size / throughput * self._slowdown)

@@ -14,7 +14,7 @@ class FrameTransport(Protocol):
         """Send a frame.
 
         Raises:
-            PeerLost: If the peer is unreachable.
+            PeerLostError: If the peer is unreachable.
         """
 
     def abort(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from testbed.api import Message, PeerLost
+from testbed.api import Message, PeerLostError
 from testbed.node.mailbox import Mailbox
 
 
@@ -21,7 +21,7 @@ class Quorum:
         """Wait until `count` messages have been received.
 
         Raises:
-            PeerLost: If too few senders remain to reach `count`.
+            PeerLostError: If too few senders remain to reach `count`.
         """
 
         def get_required() -> Iterable[str]:
@@ -36,7 +36,7 @@ class Quorum:
 
     async def wait_for_rest(self) -> None:
         """Wait for the remaining live senders."""
-        with suppress(PeerLost):
+        with suppress(PeerLostError):
             while self._missing:
                 await self.wait_for(len(self._received) + 1)
 

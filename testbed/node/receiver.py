@@ -36,19 +36,15 @@ class SizePredictor:
     def __init__(self) -> None:
         self.count = 0
         """Number of frames seen."""
-        self._last = 0
-        self._length = 0
-
-    @property
-    def length(self) -> int:
+        self.length = 0
         """Minimum size of the next frame in bytes unless announced otherwise, or 0 if unknown."""
-        return min(self._length, MAX_RCVLOWAT)
+        self._last_length = 0
 
     def record(self, length: int) -> None:
         """Update the prediction with a frame of `length` bytes."""
         self.count += 1
-        self._length = length if length == self._last and length > SCRATCH_BYTES // 4 else 0
-        self._last = length
+        self.length = min(length, MAX_RCVLOWAT) if length == self._last_length and length > SCRATCH_BYTES // 4 else 0
+        self._last_length = length
 
 
 class FrameReceiver(asyncio.BufferedProtocol):
@@ -64,11 +60,11 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self._scratch = memoryview(bytearray(SCRATCH_BYTES))
         self._buffer = self._scratch
         self._filled = 0
-        self._head: FrameHeader | None = None
+        self._header: FrameHeader | None = None
         self._vector: Vector = _EMPTY_VECTOR
         self._body = memoryview(b"")
         self._received = 0
-        self._skip = 0
+        self._padding_left = 0
         """Remaining padding in bytes."""
         self._low_water = 1
         self._predictor = SizePredictor()
@@ -95,20 +91,20 @@ class FrameReceiver(asyncio.BufferedProtocol):
             self._on_close(self, str(error) if error else "connection closed by peer", False)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        if self._head is None:
+        if self._header is None:
             return self._buffer[self._filled :]
-        return self._body[self._received :] if self._received < self._head.payload else _PADDING[: self._skip]
+        return self._body[self._received :] if self._received < self._header.payload else _PADDING[: self._padding_left]
 
     def buffer_updated(self, nbytes: int) -> None:
         try:
-            if self._head is None:
+            if self._header is None:
                 self._filled += nbytes
                 self._read_buffer()
                 return
-            if self._received < self._head.payload:
+            if self._received < self._header.payload:
                 self._received += nbytes
             else:
-                self._skip -= nbytes
+                self._padding_left -= nbytes
             self._read_body()
         except (FrameError, ValueError) as error:
             self._transport.abort()
@@ -125,28 +121,28 @@ class FrameReceiver(asyncio.BufferedProtocol):
     def expect_short(self, seq: int) -> None:
         """Record that frame `seq` will be shorter than predicted."""
         self._short_frames.add(seq)
-        if self._head is None:
+        if self._header is None:
             self._wait_for_frame()
 
     def _read_buffer(self) -> None:
         """Deliver all complete frames in the buffer and start reading any partial frame."""
         start = 0
-        while self._head is None and (unpacked := unpack(self._buffer[start : self._filled])) is not None:
-            head, length = unpacked
+        while self._header is None and (unpacked := unpack(self._buffer[start : self._filled])) is not None:
+            header, length = unpacked
             offset = start + length
-            available = min(head.payload, self._filled - offset)
-            skipped = min(head.padding, self._filled - offset - available)
+            available = min(header.payload, self._filled - offset)
+            skipped = min(header.padding, self._filled - offset - available)
             start = offset + available + skipped
-            if available == head.payload and skipped == head.padding:
-                self._complete(head, self._extract(offset, available))
+            if available == header.payload and skipped == header.padding:
+                self._complete(header, self._extract(offset, available))
             else:
-                self._begin_body(head, offset, available)
-                self._skip = head.padding - skipped
+                self._begin_body(header, offset, available)
+                self._padding_left = header.padding - skipped
         self._compact(start)
-        if self._head is None:
+        if self._header is None:
             self._wait_for_frame()
         else:
-            self._wait_for_body(self._head)
+            self._wait_for_body(self._header)
 
     def _extract(self, offset: int, size: int) -> Vector:
         """Return the vector at `offset`, without copying if the buffer was allocated for this frame."""
@@ -155,35 +151,35 @@ class FrameReceiver(asyncio.BufferedProtocol):
         vector: Vector = np.frombuffer(self._buffer[offset : offset + size], np.float32)
         return vector if self._buffer is not self._scratch and offset + size == len(self._buffer) else vector.copy()
 
-    def _begin_body(self, head: FrameHeader, offset: int, available: int) -> None:
-        self._vector = np.empty(head.payload // 4, np.float32)
+    def _begin_body(self, header: FrameHeader, offset: int, available: int) -> None:
+        self._vector = np.empty(header.payload // 4, np.float32)
         self._body = self._vector.data.cast("B")
         self._body[:available] = self._buffer[offset : offset + available]
-        self._head, self._received = head, available
+        self._header, self._received = header, available
 
     def _read_body(self) -> None:
-        head = self._head
-        assert head is not None
-        if self._received < head.payload or self._skip:
-            self._wait_for_body(head)
+        header = self._header
+        assert header is not None
+        if self._received < header.payload or self._padding_left:
+            self._wait_for_body(header)
             return
-        vector, self._vector, self._head = self._vector, _EMPTY_VECTOR, None
-        self._complete(head, vector)
+        vector, self._vector, self._header = self._vector, _EMPTY_VECTOR, None
+        self._complete(header, vector)
         self._wait_for_frame()
 
-    def _complete(self, head: FrameHeader, vector: Vector) -> None:
-        if head.tag == HELLO:
-            if not {"name", "bulk"} <= head.meta.keys():
-                raise FrameError(f"invalid hello frame: expected keys name and bulk, got {head.meta}")
-            self.peer = self.sender = str(head.meta["name"])
-            self.conn_id = int(head.meta["bulk"])
+    def _complete(self, header: FrameHeader, vector: Vector) -> None:
+        if header.tag == HELLO:
+            if not {"name", "bulk"} <= header.meta.keys():
+                raise FrameError(f"invalid hello frame: expected keys name and bulk, got {header.meta}")
+            self.peer = self.sender = str(header.meta["name"])
+            self.conn_id = int(header.meta["bulk"])
             self._on_hello(self)
             return
         if not self.peer:
             raise FrameError("the first frame of a connection must be a hello")
         self._short_frames.discard(self._predictor.count)
-        self._predictor.record(head.size)
-        self._on_frame(self, head, vector)
+        self._predictor.record(header.size)
+        self._on_frame(self, header, vector)
 
     def _compact(self, start: int) -> None:
         """Move unparsed bytes to the front of the scratch buffer."""
@@ -191,9 +187,9 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self._scratch[:remaining] = bytes(self._buffer[start : self._filled])
         self._buffer, self._filled = self._scratch, remaining
 
-    def _wait_for_body(self, head: FrameHeader) -> None:
+    def _wait_for_body(self, header: FrameHeader) -> None:
         """Set the low-water mark to the remaining payload, or else the remaining padding, which is read separately."""
-        self._set_low_water(min(head.payload - self._received or self._skip, MAX_RCVLOWAT))
+        self._set_low_water(min(header.payload - self._received or self._padding_left, MAX_RCVLOWAT))
 
     def _wait_for_frame(self) -> None:
         """Prepare the buffer and low-water mark for the next frame, using its predicted size if available."""
@@ -204,7 +200,7 @@ class FrameReceiver(asyncio.BufferedProtocol):
             self._buffer, length = self._scratch, 1
         else:
             length = 1
-        self._set_low_water(max(length, 1))
+        self._set_low_water(length)
 
     def _set_low_water(self, size: int) -> None:
         if size != self._low_water:

@@ -7,7 +7,7 @@ import errno
 import socket
 from collections.abc import Callable
 
-from testbed.api import PeerLost
+from testbed.api import PeerLostError
 from testbed.node.receiver import LINGER_RESET, SizePredictor
 from testbed.node.tcp_info import TcpStats, read_tcp_stats
 from testbed.node.wire_format import SHORT, Frame, pack
@@ -47,7 +47,7 @@ class FrameSender:
             control: Control connection, used to announce a frame that is shorter than predicted.
 
         Raises:
-            PeerLost: If the connection is closed.
+            PeerLostError: If the connection is closed.
         """
         vector = frame.vector
         body = vector.data.cast("B") if vector is not None and vector.size else memoryview(b"")
@@ -60,7 +60,7 @@ class FrameSender:
                 await self._write_all([memoryview(frame.head), body, *_make_padding(frame.padding)])
             except OSError as error:
                 self.close()
-                raise PeerLost(self.peer, error.strerror or str(error)) from error
+                raise PeerLostError(self.peer, error.strerror or str(error)) from error
             self._predictor.record(length)
 
     def _limit_unsent(self, length: int) -> None:

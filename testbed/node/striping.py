@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 
-from testbed.api import Vector, parts
+from testbed.api import Vector, split_evenly
 from testbed.node.sender import FrameSender
 from testbed.node.wire_format import Frame, FrameHeader, replace_body
 
@@ -20,15 +20,15 @@ from testbed.node.wire_format import Frame, FrameHeader, replace_body
 def split_frame(frame: Frame, count: int) -> list[Frame]:
     """Split a frame's vector and padding into `count` equal stripes."""
     assert frame.vector is not None
-    chunks = zip(parts(len(frame.vector), count), parts(frame.padding, count), strict=True)
+    chunks = zip(split_evenly(len(frame.vector), count), split_evenly(frame.padding, count), strict=True)
     return [replace_body(frame, frame.vector[chunk], padding.stop - padding.start) for chunk, padding in chunks]
 
 
 def join_stripes(stripes: Sequence[tuple[FrameHeader, Vector]]) -> tuple[FrameHeader, Vector]:
     """Reassemble a message from its stripes."""
-    heads = [head for head, _ in stripes]
-    payload, padding, size = (sum(getattr(head, name) for head in heads) for name in ("payload", "padding", "size"))
-    return heads[0]._replace(payload=payload, padding=padding, size=size), np.concatenate([part for _, part in stripes])
+    headers, vectors = [header for header, _ in stripes], [vector for _, vector in stripes]
+    payload, padding, size = (sum(getattr(header, key) for header in headers) for key in ("payload", "padding", "size"))
+    return headers[0]._replace(payload=payload, padding=padding, size=size), np.concatenate(vectors)
 
 
 class StripedSender:
@@ -77,12 +77,12 @@ class ReorderBuffer:
         self._closed: set[int] = set()
         self._pending: dict[int, list[tuple[FrameHeader, Vector]]] = {}
 
-    def receive(self, conn_id: int, head: FrameHeader, vector: Vector) -> None:
+    def receive(self, conn_id: int, header: FrameHeader, vector: Vector) -> None:
         """Deliver a message, or buffer it if an older connection is still open."""
         if conn_id == self._current:
-            self._deliver(head, vector)
+            self._deliver(header, vector)
         else:
-            self._pending.setdefault(conn_id, []).append((head, vector))
+            self._pending.setdefault(conn_id, []).append((header, vector))
 
     def mark_closed(self, conn_id: int) -> None:
         """Mark a connection as closed and deliver the messages it was blocking."""
@@ -90,8 +90,8 @@ class ReorderBuffer:
         while self._current in self._closed:
             self._closed.discard(self._current)
             self._current += 1
-            for head, vector in self._pending.pop(self._current, []):
-                self._deliver(head, vector)
+            for header, vector in self._pending.pop(self._current, []):
+                self._deliver(header, vector)
 
 
 class StripeAssembler:
@@ -107,13 +107,13 @@ class StripeAssembler:
         self._num_closed: dict[int, int] = {}
         """Number of closed connections per generation."""
 
-    def receive(self, conn_id: int, head: FrameHeader, vector: Vector) -> None:
+    def receive(self, conn_id: int, header: FrameHeader, vector: Vector) -> None:
         """Buffer a stripe and forward the message once it is complete."""
-        previous, stream = divmod(conn_id - 1, self._streams)
-        queues = self._queues.setdefault(previous + 1, [deque() for _ in range(self._streams)])
-        queues[stream].append((head, vector))
+        generation, stream = divmod(conn_id - 1 + self._streams, self._streams)  # IDs and generations start at 1
+        queues = self._queues.setdefault(generation, [deque() for _ in range(self._streams)])
+        queues[stream].append((header, vector))
         if all(queues):
-            self._output.receive(previous + 1, *join_stripes([queue.popleft() for queue in queues]))
+            self._output.receive(generation, *join_stripes([queue.popleft() for queue in queues]))
 
     def mark_closed(self, conn_id: int) -> None:
         """Mark a connection as closed."""

@@ -16,7 +16,7 @@ _LIBRARY_DIRS = (Path(__file__).parents[1], Path(asyncio.__file__).parents[1])
 
 
 class TaskHandle(Generic[T]):
-    """Opaque task handle that implements `testbed.api.Activity`.
+    """Opaque task handle that implements `testbed.api.Task`.
 
     An unretrieved exception is reported when the handle is released. asyncio reports it only when the task is
     garbage-collected, which a reference cycle through the exception can delay indefinitely.
@@ -54,7 +54,7 @@ class TaskHandle(Generic[T]):
     def __del__(self) -> None:
         if (error := self.unawaited_error) is not None:
             loop = self._task.get_loop()
-            loop.call_exception_handler({"message": "activity exception was never retrieved", "exception": error})
+            loop.call_exception_handler({"message": "task exception was never retrieved", "exception": error})
 
 
 class TaskSet:
@@ -65,16 +65,16 @@ class TaskSet:
         self._handles: WeakValueDictionary[int, TaskHandle[Any]] = WeakValueDictionary()
         self._ids = count()
 
-    def start(self, activity: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start(self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Schedule a coroutine as a task."""
-        task = asyncio.get_running_loop().create_task(activity)
+        task = asyncio.get_running_loop().create_task(coro)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
         return task
 
-    def spawn(self, activity: Coroutine[Any, Any, T]) -> TaskHandle[T]:
+    def spawn(self, coro: Coroutine[Any, Any, T]) -> TaskHandle[T]:
         """Schedule a coroutine and return a handle that reports unretrieved exceptions."""
-        handle = self._handles[next(self._ids)] = TaskHandle(self.start(activity))
+        handle = self._handles[next(self._ids)] = TaskHandle(self.start(coro))
         return handle
 
     def find_unawaited_error(self) -> BaseException | None:
@@ -94,15 +94,15 @@ def format_task_error(error: BaseException) -> str:
     """Format an exception on one line, with its location in the algorithm or else where it was raised."""
     frames = traceback.extract_tb(error.__traceback__)
     files = [frame.filename for frame in frames]
-    algorithm = next((file for file in files if not any(Path(file).is_relative_to(root) for root in _LIBRARY_DIRS)), "")
-    location = next((frame for frame in reversed(frames) if frame.filename == algorithm), frames[-1])
+    user_file = next((file for file in files if not any(Path(file).is_relative_to(root) for root in _LIBRARY_DIRS)), "")
+    location = next((frame for frame in reversed(frames) if frame.filename == user_file), frames[-1])
     return f"{type(error).__name__}: {error} ({Path(location.filename).name}:{location.lineno})"
 
 
 def get_task_error(task: asyncio.Task[Any]) -> BaseException | None:
     """Return the exception of a node's main task. An uncaught cancellation counts as an error."""
     if task.cancelled():
-        return asyncio.CancelledError("awaited a cancelled activity")
+        return asyncio.CancelledError("awaited a cancelled task")
     return task.exception()
 
 

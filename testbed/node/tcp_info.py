@@ -12,7 +12,7 @@ _SEGS_OUT_OFFSET, _BYTES_SENT_OFFSET = 136, 200
 
 @dataclass(frozen=True)
 class TcpStats:
-    """Transmit counters for one direction. Field names are columns of the `connections` table."""
+    """Transmit counters for one direction."""
 
     bytes: int = 0
     """TCP payload, including retransmissions."""
@@ -26,6 +26,10 @@ class TcpStats:
 
     def __sub__(self, other: TcpStats) -> TcpStats:
         return TcpStats(self.bytes - other.bytes, self.again - other.again, self.segments - other.segments)
+
+    def to_row(self) -> dict[str, int]:
+        """Return the counters, keyed by their column names in the `connections` table."""
+        return {"bytes": self.bytes, "again": self.again, "segments": self.segments}
 
 
 def read_tcp_stats(sock: socket.socket) -> TcpStats:

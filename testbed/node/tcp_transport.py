@@ -12,7 +12,7 @@ import socket
 from collections.abc import Callable
 from typing import cast
 
-from testbed.api import PeerLost, Vector
+from testbed.api import PeerLostError, Vector
 from testbed.network.model import Tcp
 from testbed.node.receiver import FrameReceiver
 from testbed.node.sender import FrameSender
@@ -27,6 +27,7 @@ USER_TIMEOUT_MS = 2**31 - 1
 MAX_SYN_RETRIES = 127
 """Largest TCP_SYNCNT. Retries back off to an interval of two minutes."""
 
+Addresses = dict[str, tuple[str, int]]
 DeliverCallback = Callable[[str, FrameHeader, Vector], None]
 PeerLostCallback = Callable[[str, str], None]
 
@@ -62,12 +63,7 @@ class TcpTransport:
     """
 
     def __init__(
-        self,
-        name: str,
-        addresses: dict[str, tuple[str, int]],
-        tcp: Tcp,
-        deliver: DeliverCallback,
-        on_lost: PeerLostCallback,
+        self, name: str, addresses: Addresses, tcp: Tcp, deliver: DeliverCallback, on_lost: PeerLostCallback
     ) -> None:
         self._name, self._addresses, self._tcp = name, addresses, tcp
         self._deliver, self._on_lost = deliver, on_lost
@@ -93,8 +89,7 @@ class TcpTransport:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         configure_socket(sock, self._tcp)  # accepted connections inherit it
         sock.bind(self._addresses[self._name])
-        loop = asyncio.get_running_loop()
-        self._server = await loop.create_server(self._accept, sock=sock, backlog=1024)
+        self._server = await asyncio.get_running_loop().create_server(self._accept, sock=sock, backlog=1024)
 
     async def connect(self, peer: str) -> None:
         """Open both connections to a peer ahead of their first use."""
@@ -105,10 +100,10 @@ class TcpTransport:
         """Send a frame to a peer.
 
         Raises:
-            PeerLost: If the peer is unknown or unreachable.
+            PeerLostError: If the peer is unknown or unreachable.
         """
         if peer not in self._addresses:
-            raise PeerLost(peer, f"no such node; expected one of {', '.join(self._addresses)}")
+            raise PeerLostError(peer, f"no such node; expected one of {', '.join(self._addresses)}")
         # Preserve call order while the connection is being established.
         async with self._locks.setdefault((peer, frame.vector is not None), asyncio.Lock()):
             control = cast(FrameSender, await self._get_connection(peer, False))
@@ -121,8 +116,8 @@ class TcpTransport:
     def get_stats(self) -> dict[str, TcpStats]:
         """Return cumulative transmit counters per peer over all connections, including ACKs."""
         totals: dict[str, TcpStats] = {}
-        endpoints = [(outgoing.peer, outgoing.get_stats()) for outgoing in self._all_outgoing]
-        endpoints += [(incoming.sender, incoming.get_stats()) for incoming in self._all_incoming if incoming.sender]
+        endpoints = [(sender.peer, sender.get_stats()) for sender in self._all_outgoing]
+        endpoints += [(receiver.sender, receiver.get_stats()) for receiver in self._all_incoming if receiver.sender]
         for peer, stats in endpoints:
             totals[peer] = totals.get(peer, TcpStats()) + stats
         return totals
@@ -134,28 +129,28 @@ class TcpTransport:
         for future in self._outgoing.values():
             if future.done() and not future.cancelled() and future.exception() is None:
                 future.result().close(reset=True)
-        for incoming in self._incoming:
-            incoming.reset()
+        for receiver in self._incoming:
+            receiver.reset()
 
     def _accept(self) -> FrameReceiver:
-        incoming = FrameReceiver(self._on_frame, self._on_close, self._on_hello)
-        self._incoming[incoming] = None
-        self._all_incoming.append(incoming)
-        return incoming
+        receiver = FrameReceiver(self._on_frame, self._on_close, self._on_hello)
+        self._incoming[receiver] = None
+        self._all_incoming.append(receiver)
+        return receiver
 
-    def _on_hello(self, incoming: FrameReceiver) -> None:
-        if incoming.conn_id:
-            key = incoming.peer, incoming.conn_id
-            self._bulk[key] = incoming
+    def _on_hello(self, receiver: FrameReceiver) -> None:
+        if receiver.conn_id:
+            key = receiver.peer, receiver.conn_id
+            self._bulk[key] = receiver
             for seq in self._pending_short.pop(key, []):
-                incoming.expect_short(seq)
+                receiver.expect_short(seq)
 
-    def _on_close(self, incoming: FrameReceiver, reason: str, broken: bool) -> None:
-        self._incoming.pop(incoming, None)
-        if self._bulk.pop((incoming.peer, incoming.conn_id), None) is not None:
-            self._get_buffer(incoming.peer).mark_closed(incoming.conn_id)
-        if broken or not incoming.conn_id:
-            self._mark_lost(incoming.peer or "an unknown node", reason)
+    def _on_close(self, receiver: FrameReceiver, reason: str, is_corrupt: bool) -> None:
+        self._incoming.pop(receiver, None)
+        if self._bulk.pop((receiver.peer, receiver.conn_id), None) is not None:
+            self._get_buffer(receiver.peer).mark_closed(receiver.conn_id)
+        if is_corrupt or not receiver.conn_id:
+            self._mark_lost(receiver.peer or "an unknown node", reason)
 
     def _mark_lost(self, peer: str, reason: str) -> None:
         if peer not in self._lost:
@@ -164,34 +159,31 @@ class TcpTransport:
 
     def _get_buffer(self, peer: str) -> ReorderBuffer | StripeAssembler:
         if peer not in self._buffers:
-            buffer = ReorderBuffer(lambda head, vector: self._dispatch(peer, head, vector))
+            buffer = ReorderBuffer(lambda header, vector: self._dispatch(peer, header, vector))
             self._buffers[peer] = buffer if self._tcp.streams == 1 else StripeAssembler(buffer, self._tcp.streams)
         return self._buffers[peer]
 
-    def _dispatch(self, sender: str, head: FrameHeader, vector: Vector) -> None:
+    def _dispatch(self, sender: str, header: FrameHeader, vector: Vector) -> None:
         """Deliver a message. Handler exceptions are passed to the event loop and leave the connection open."""
         try:
-            self._deliver(sender, head, vector)
+            self._deliver(sender, header, vector)
         except Exception as error:
             loop = asyncio.get_running_loop()
-            loop.call_exception_handler({"message": f"{head.tag!r} from {sender} failed", "exception": error})
+            loop.call_exception_handler({"message": f"{header.tag!r} from {sender} failed", "exception": error})
 
-    def _on_frame(self, incoming: FrameReceiver, head: FrameHeader, vector: Vector) -> None:
-        if incoming.conn_id:
-            self._get_buffer(incoming.peer).receive(incoming.conn_id, head, vector)
-            return
-        if head.tag != SHORT:
-            self._dispatch(incoming.peer, head, vector)
-            return
-        key = incoming.peer, int(head.meta["bulk"])
-        if key in self._bulk:
-            self._bulk[key].expect_short(head.version)
+    def _on_frame(self, receiver: FrameReceiver, header: FrameHeader, vector: Vector) -> None:
+        if receiver.conn_id:
+            self._get_buffer(receiver.peer).receive(receiver.conn_id, header, vector)
+        elif header.tag != SHORT:
+            self._dispatch(receiver.peer, header, vector)
+        elif (key := (receiver.peer, int(header.meta["bulk"]))) in self._bulk:
+            self._bulk[key].expect_short(header.version)
         else:
-            self._pending_short.setdefault(key, []).append(head.version)
+            self._pending_short.setdefault(key, []).append(header.version)
 
     async def _get_connection(self, peer: str, bulk: bool) -> FrameSender | StripedSender:
         if peer in self._lost:
-            raise PeerLost(peer, self._lost[peer])
+            raise PeerLostError(peer, self._lost[peer])
         future = self._outgoing.get((peer, bulk))
         if future is None or (bulk and future.done() and not future.exception() and future.result().closed):
             striped = bulk and self._tcp.streams > 1
@@ -222,7 +214,7 @@ class TcpTransport:
         """Connect to a peer, retrying on timeout until the outage ends.
 
         Raises:
-            PeerLost: If the connection fails for any other reason.
+            PeerLostError: If the connection fails for any other reason.
         """
         while True:
             sock = socket.socket()
@@ -234,6 +226,6 @@ class TcpTransport:
                 sock.close()
             except OSError as error:
                 sock.close()
-                raise PeerLost(peer, error.strerror or str(error)) from error
+                raise PeerLostError(peer, error.strerror or str(error)) from error
             else:
                 return sock

@@ -1,6 +1,6 @@
 """Wire format: a fixed header, a tag, optional JSON metadata and the raw vector.
 
-    magic 4 | tag length 2 | meta length 2 | version 8 | sent 8 | payload length 8 | padding length 8
+    magic 4 | tag length 2 | meta length 2 | version 8 | send time 8 | payload length 8 | padding length 8
     | tag | meta | gap | payload | padding
 
 All fields are little-endian. A gap of 0 to 15 zero bytes aligns the payload to 16 bytes, so a frame received in a
@@ -60,11 +60,11 @@ class Frame:
 
         The last receiver takes ownership of the vector; the others get copies.
         """
-        head = self._decode() if self.has_meta else self._shared_head
+        header = self._decode() if self.has_meta else self._shared_header
         self.num_receivers -= 1
         if self.vector is None:
-            return head, np.empty(0, np.float32)
-        return head, self.vector.copy() if self.num_receivers else self.vector
+            return header, np.empty(0, np.float32)
+        return header, self.vector.copy() if self.num_receivers else self.vector
 
     def _decode(self) -> FrameHeader:
         unpacked = unpack(memoryview(self.head))
@@ -72,7 +72,7 @@ class Frame:
         return unpacked[0] if self.padding >= 0 else unpacked[0]._replace(padding=self.padding, size=self.size)
 
     @cached_property
-    def _shared_head(self) -> FrameHeader:
+    def _shared_header(self) -> FrameHeader:
         """Decoded header, shared by all receivers of a frame without metadata."""
         return self._decode()
 
@@ -109,15 +109,15 @@ def pack(
     if (length := len(raw_tag) + len(raw_meta)) > MAX_META_BYTES:
         raise ValueError(f"tag and meta are too large ({length} > {MAX_META_BYTES} bytes); send a vector instead")
     size = 0 if vector is None else vector.nbytes
-    head = HEADER.pack(MAGIC, len(raw_tag), len(raw_meta), version, sent, size, max(padding, 0)) + raw_tag + raw_meta
-    return Frame(head.ljust(_align(len(head)), b"\0"), vector, padding, bool(raw_meta))
+    header = HEADER.pack(MAGIC, len(raw_tag), len(raw_meta), version, sent, size, max(padding, 0)) + raw_tag + raw_meta
+    return Frame(header.ljust(_align(len(header)), b"\0"), vector, padding, bool(raw_meta))
 
 
 def replace_body(frame: Frame, vector: Vector, padding: int) -> Frame:
     """Return a copy of the frame with its vector and padding replaced."""
     *fields, _, _ = HEADER.unpack_from(frame.head)
-    head = HEADER.pack(*fields, vector.nbytes, padding) + frame.head[HEADER.size :]
-    return Frame(head, vector, padding, frame.has_meta)
+    header = HEADER.pack(*fields, vector.nbytes, padding) + frame.head[HEADER.size :]
+    return Frame(header, vector, padding, frame.has_meta)
 
 
 def _align(length: int) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.api import PeerLost
+from testbed.api import PeerLostError
 from testbed.engines.sim.simulate import DeadlockError
 from testbed.spec.run import Failure
 from tests.support.heterogeneous import NAMES, VARIANTS, assert_progress, count_steps, run
@@ -29,7 +29,7 @@ def test_worker_failure_is_reported_or_tolerated(name: str) -> None:
     """An algorithm must either fail with the name of the lost worker or continue without it."""
     try:
         result = run(name, 20.0, failures=(Failure("w3", 5.0),))
-    except (PeerLost, DeadlockError) as error:
+    except (PeerLostError, DeadlockError) as error:
         assert "w3" in str(error)
     else:
         count_steps(result, 19.0)

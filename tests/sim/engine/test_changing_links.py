@@ -44,7 +44,7 @@ class Bulk(Algorithm[NoHyper]):
     async def record_arrival(self, node: Node, tag: str) -> None:
         if tag == "bulk" or self.ping is not None:
             await node.recv(tag)
-            node.note(tag, node.now())
+            node.log(tag, node.now())
 
 
 def measure_arrivals(

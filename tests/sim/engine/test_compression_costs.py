@@ -9,7 +9,16 @@ from typing import Any
 import numpy as np
 import pytest
 
-from testbed.api import Algorithm, Node, NoHyper, PeerLost, count_largest, count_sparse_bytes, largest, sparse_vector
+from testbed.api import (
+    Algorithm,
+    Node,
+    NoHyper,
+    PeerLostError,
+    count_largest,
+    count_sparse_bytes,
+    largest,
+    sparse_vector,
+)
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Tcp
 from testbed.node.algorithm_loader import find_algorithm
@@ -147,7 +156,7 @@ def test_aggregation_queue_preserves_order_after_sender_failure() -> None:
             try:
                 while True:
                     events.append((await node.recv("data", "w2")).version)
-            except PeerLost:
+            except PeerLostError:
                 events.append("lost")
 
     trial(Pair, workers=2, horizon=3, compute=Compute(0.02, aggregation=8e4), failures=(Failure("w2", 0.5),))

@@ -8,7 +8,17 @@ from collections.abc import Awaitable, Callable
 import numpy as np
 import pytest
 
-from testbed.api import Algorithm, DeadlinePassed, Message, Node, NoHyper, PeerLost, Vector, packed, rounded
+from testbed.api import (
+    Algorithm,
+    DeadlineExceededError,
+    Message,
+    Node,
+    NoHyper,
+    PeerLostError,
+    Vector,
+    fake_quantise,
+    quantise,
+)
 from testbed.engines.sim.simulate import DeadlockError
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Channel
@@ -42,7 +52,7 @@ def test_all_reduce_returns_sum_on_all_ranks(size: int) -> None:
     async def body(node: Node) -> None:
         total = await node.all_reduce(node.workers, "sum", np.arange(size, dtype=np.float32) * (node.rank + 1))
         np.testing.assert_array_equal(total, np.arange(size, dtype=np.float32) * 6)
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -52,7 +62,7 @@ def test_reduce_scatter_returns_local_shard() -> None:
         part = await node.reduce_scatter(node.workers, "sum", np.arange(7, dtype=np.float32))
         expected = [[0, 3, 6], [9, 12], [15, 18]][node.rank]
         assert part.tolist() == expected
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -70,7 +80,7 @@ def test_mix_averages_matching_versions() -> None:
             np.testing.assert_array_equal(await task, 10 * version + ranks)
         unmixed = await node.mix({}, "alone", make_vector(7))
         assert unmixed.tolist() == [7] * 5
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=4), "done") == [1] * 4
 
@@ -81,7 +91,7 @@ def test_send_to_self_is_immediate() -> None:
         message = node.poll("note")
         assert message is not None and message.sender == node.name and message.meta == {"a": [1]}
         assert message.vector.tolist() == [3] * 5 and node.now() == 0
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -100,12 +110,12 @@ def test_pull_waits_for_newer_version() -> None:
             assert (first.version, later.version) == (1, 2)
             assert set(first.vector.tolist()) == {1} and set(later.vector.tolist()) == {2}
             assert node.now() > 1
-            node.note("done", 1)
+            node.log("done", 1)
         else:
-            with pytest.raises(DeadlinePassed):
+            with pytest.raises(DeadlineExceededError):
                 await node.pull("w1", name="nothing", deadline=0.5)
             assert node.now() == 0.5
-            node.note("done", 1)
+            node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1]
 
@@ -136,11 +146,11 @@ def test_concurrent_exchanges_terminate_and_preserve_sum(at_once: bool) -> None:
             await node.exchange(node.peers[node.rng.integers(len(node.peers))])
             await node.sleep(float(node.rng.random()) * 0.01)
         await steps
-        node.note("done", 1)
+        node.log("done", 1)
 
     result = run(body, workers=8, horizon=300.0)
     assert get_notes(result, "done") == [1] * 8
-    assert float(sum(v.sum() for v in models.get_notes())) == pytest.approx(5 * (28 + 8 * 100), rel=1e-5)
+    assert float(sum(v.sum() for v in models.values())) == pytest.approx(5 * (28 + 8 * 100), rel=1e-5)
 
 
 @pytest.mark.parametrize("at_once", [False, True])
@@ -153,7 +163,7 @@ def test_exchange_is_sequential_or_full_duplex(at_once: bool) -> None:
             await node.exchange("w2")  # opens the connections
             start = node.now()
             await node.exchange("w2")
-            node.note("seconds", node.now() - start)
+            node.log("seconds", node.now() - start)
 
     channel = Channel(10e6, 0.010)
     result = run(body, workers=2, network=star([(channel, channel)] * 2), sim=FlowModel(slow_start=False))
@@ -169,7 +179,7 @@ def test_simultaneous_exchanges_are_merged() -> None:
         message = await node.exchange(peer)
         assert message.vector.tolist() == [1 - node.rank] * 5
         assert received == [1 - node.rank]
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=2), "done") == [1, 1]
 
@@ -189,7 +199,7 @@ def test_idle_server_is_not_a_deadlock() -> None:
         async def server(self, node: Node) -> None:
             while True:
                 message = await node.recv("done")
-                node.note("received", node.now(), message.sender)
+                node.log("received", node.now(), message.sender)
 
         async def worker(self, node: Node) -> None:
             await node.sleep(1 + node.rank)
@@ -208,12 +218,12 @@ def test_peer_failure_is_detected_after_propagation_delay() -> None:
             await node.sleep(100)
         elif node.rank == 1:
             await node.recv("hello")
-            with pytest.raises(PeerLost, match="w1"):
+            with pytest.raises(PeerLostError, match="w1"):
                 await node.recv("more", "w1")
             assert node.now() == pytest.approx(2 + 0.020)  # two links of 10 ms
-            with pytest.raises(PeerLost):
+            with pytest.raises(PeerLostError):
                 await node.send("w1", "ping")
-            node.note("done", 1)
+            node.log("done", 1)
 
     assert get_notes(run(body, workers=2, failures=(Failure("w1", 2.0),)), "done") == [1]
 
@@ -228,7 +238,7 @@ def test_spawn_runs_concurrently_and_returns_result() -> None:
         await node.sleep(0.5)
         assert not task.done
         assert await task == 1.0 and task.done
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -241,7 +251,7 @@ def test_transfer_time_is_latency_plus_transmission_time() -> None:
             await node.send("w2", "bulk", make_vector(1, 250_000))
         elif node.rank == 1:
             await node.recv("bulk")
-            node.note("at", node.now())
+            node.log("at", node.now())
 
     channel = Channel(10e6, 0.010)
     result = run(body, workers=2, network=star([(channel, channel)] * 2), sim=FlowModel(slow_start=False))
@@ -274,7 +284,7 @@ def test_all_to_all_is_bit_exact() -> None:
         ]
         with pytest.raises(ValueError, match="expected 3 parts, one per group member, got 2"):
             await node.all_to_all(node.workers, "too few", local[:2])
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -307,11 +317,11 @@ def test_local_rounding_matches_all_reduce_quantisation() -> None:
     async def body(node: Node) -> None:
         vector = node.rng.normal(size=5000).astype(np.float32)
         for bits in (1, 2, 4, 8):
-            quantised = rounded(vector, bits, members=3)
+            quantised = fake_quantise(vector, bits, members=3)
             expected = await node.all_reduce(node.workers, f"original {bits}", vector, bits=bits)
             actual = await node.all_reduce(node.workers, f"rounded {bits}", quantised, bits=bits)
             assert expected.tobytes() == actual.tobytes() and not np.array_equal(vector, quantised)
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -324,7 +334,7 @@ def test_quantised_all_reduce_is_exact_for_representable_values() -> None:
         assert (await node.all_reduce(node.workers, "nothing", make_vector(1, 0), bits=4)).size == 0
         assert (await node.all_reduce(node.workers, "one", make_vector(1, 1), bits=4)).tolist() == [3]
         assert (await node.all_reduce([node.name], "alone", make_vector(2, 1), bits=8)).tolist() == [2]
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1, 1, 1]
 
@@ -335,8 +345,8 @@ def test_quantised_size_scales_with_payload() -> None:
     async def body(node: Node) -> None:
         if node.rank == 0:
             model = node.initial_model()
-            node.note("num_params", len(model))
-            await node.send("w2", "packed", packed(model, bits=4))
+            node.log("num_params", len(model))
+            await node.send("w2", "packed", quantise(model, bits=4))
 
     result = run(body, workload=Workload("digits", "mlp", 16, 0.1, payload=100e6))
     (size,), (num_params,) = [row["bytes"] for row in result.messages], get_notes(result, "num_params")
@@ -363,7 +373,7 @@ def test_gather_some_includes_grace_period_arrivals() -> None:
         messages = await node.gather_some("answer", ["w4", "w3", "w2"], quorum=1, grace=100.0, version=2)
         assert [message.sender for message in messages] == ["w4", "w3", "w2"]
         assert node.now() == pytest.approx(10.02, abs=1e-3)  # returns early once all have replied
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=4), "done") == [1]
 
@@ -378,7 +388,7 @@ def test_gather_some_accepts_callable_grace() -> None:
         assert [message.sender for message in messages] == ["w2", "w3", "w4"] and node.now() == pytest.approx(
             3.5, abs=1e-3
         )
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=5), "done") == [1]
 
@@ -390,9 +400,9 @@ def test_gather_some_tolerates_failures_while_quorum_is_reachable() -> None:
             await node.sleep(node.rank)
             await node.send("w1", "answer", make_vector(1), version=1)
             return
-        with pytest.raises(DeadlinePassed):
+        with pytest.raises(DeadlineExceededError):
             await node.gather_some("answer", node.peers, quorum=2, version=1, deadline=1.5)
-        with pytest.raises(PeerLost, match="w4"):  # w4 fails at 2.5 s
+        with pytest.raises(PeerLostError, match="w4"):  # w4 fails at 2.5 s
             await node.gather_some("answer", node.peers, quorum=3, version=1)
         assert node.now() == pytest.approx(2.52, abs=1e-3)
         messages = await node.gather_some("answer", node.peers, quorum=1, grace=100.0, version=1, deadline=200.0)
@@ -400,9 +410,9 @@ def test_gather_some_tolerates_failures_while_quorum_is_reachable() -> None:
         assert node.now() == pytest.approx(2.52, abs=1e-3)
         with pytest.raises(ValueError, match=r"invalid quorum: expected 1 to 3 .*, got 4"):
             await node.gather_some("answer", node.peers, quorum=4, version=1)
-        with pytest.raises(PeerLost, match="no such node"):
+        with pytest.raises(PeerLostError, match="no such node"):
             await node.gather_some("answer", ["w2", "w9"], quorum=1, version=1)
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=4, failures=(Failure("w4", 2.5),)), "done") == [1]
 
@@ -417,7 +427,7 @@ def test_infinite_grace_waits_for_all_live_peers() -> None:
         messages = await node.gather_some("answer", node.peers, quorum=1, grace=math.inf, version=1)
         assert [message.sender for message in messages] == ["w2", "w3"]
         assert node.now() == pytest.approx(2.52, abs=1e-3)  # when the failure of w4 is detected
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=4, failures=(Failure("w4", 2.5),)), "done") == [1]
 
@@ -429,15 +439,15 @@ def test_quantised_all_reduce_fails_on_all_ranks_after_peer_failure() -> None:
         await node.all_to_all(node.workers, "hello", [make_vector(1)] * 4)
         if node.rank == 3:
             await node.sleep(100)
-        with pytest.raises(PeerLost, match="w4"):
+        with pytest.raises(PeerLostError, match="w4"):
             await node.all_reduce(node.workers, "sum", make_vector(1, 5000), bits=4)
         assert node.now() == pytest.approx(2.02, abs=1e-3)
         total = await node.all_reduce(node.workers[:3], "sum of three", make_vector(1, 5000), bits=4)
         assert set(total.tolist()) == {3}
         if node.rank < 2:  # rank 2 does not participate
-            with pytest.raises(DeadlinePassed, match="collective 'late'"):
+            with pytest.raises(DeadlineExceededError, match="collective 'late'"):
                 await node.all_to_all(node.workers[:3], "late", [make_vector(1)] * 3, deadline=1.0)
-        node.note("done", 1)
+        node.log("done", 1)
 
     assert get_notes(run(body, workers=4, failures=(Failure("w4", 2.0),)), "done") == [1, 1, 1]
 
@@ -449,6 +459,6 @@ def test_deadline_truncates_grace_period() -> None:
         if node.rank == 0:
             messages = await node.gather_some("answer", node.workers, quorum=1, grace=100.0, version=1, deadline=2.0)
             assert [message.sender for message in messages] == ["w1", "w2"] and node.now() == 2.0
-            node.note("done", 1)
+            node.log("done", 1)
 
     assert get_notes(run(body), "done") == [1]

@@ -9,7 +9,7 @@ import numpy as np
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from testbed.api import Algorithm, DeadlinePassed, Node, NoHyper, PeerLost
+from testbed.api import Algorithm, DeadlineExceededError, Node, NoHyper, PeerLostError
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
@@ -50,10 +50,10 @@ class RandomTraffic(Algorithm[NoHyper]):
             deadline = 1e-3 if node.rng.random() < 0.1 else None
             try:
                 await node.send(peer, "bulk", vector, version=sent[peer], deadline=deadline)
-            except DeadlinePassed:
-                node.note("timed out", sent[peer], peer)
-            except PeerLost:
-                node.note("lost", sent[peer], peer)
+            except DeadlineExceededError:
+                node.log("timed out", sent[peer], peer)
+            except PeerLostError:
+                node.log("lost", sent[peer], peer)
             if node.rng.random() < 0.3:
                 await node.sleep(float(node.rng.choice([0.0, 0.01, 0.5, 20.0])))
         await reader
@@ -62,7 +62,7 @@ class RandomTraffic(Algorithm[NoHyper]):
         while True:
             message = await node.recv("bulk")
             assert set(message.vector.tolist()) <= {float(message.version)}
-            node.note("read", message.version, message.sender)
+            node.log("read", message.version, message.sender)
 
 
 class KeepAliveTraffic(RandomTraffic):

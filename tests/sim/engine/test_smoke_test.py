@@ -69,7 +69,7 @@ class InvalidCall(Algorithm[NoHyper]):
         await CALL
 """
 BROKEN_HANDLER = """
-from testbed.api import Algorithm, Node, NoHyper, PeerLost
+from testbed.api import Algorithm, Node, NoHyper, PeerLostError
 
 
 class BrokenHandler(Algorithm[NoHyper]):
@@ -81,7 +81,7 @@ class BrokenHandler(Algorithm[NoHyper]):
         try:
             while True:
                 await node.send(first, "model", node.initial_model())
-        except PeerLost:
+        except PeerLostError:
             1 / 0
 """
 

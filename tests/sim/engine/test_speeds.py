@@ -19,7 +19,7 @@ class LocalTraining(Algorithm[NoHyper]):
         model = node.initial_model()
         while True:
             model = await node.train(model, 1 + node.rank)
-            node.note("steps", 1 + node.rank)
+            node.log("steps", 1 + node.rank)
 
 
 def test_speed_change_affects_later_steps() -> None:

@@ -43,7 +43,7 @@ class Bulk(Algorithm[NoHyper]):
 
     async def record_arrival(self, node: Node, tag: str) -> None:
         await node.recv(tag)
-        node.note(tag, node.now())
+        node.log(tag, node.now())
 
     async def send_bulk(self, node: Node) -> None:
         if self.sizes[node.rank]:

@@ -20,7 +20,8 @@ def test_convolutions_use_only_avx2() -> None:
         pytest.skip("requires AVX2")
     log = subprocess.run(
         [sys.executable, "-m", "testbed.compute.numerics_fingerprint"],
-        env={**os.environ, **DETERMINISTIC_ENV, "ONEDNN_VERBOSE": "1"}, capture_output=True, text=True, timeout=120, check=True,
+        env={**os.environ, **DETERMINISTIC_ENV, "ONEDNN_VERBOSE": "1"},
+        capture_output=True, text=True, timeout=120, check=True,
     ).stdout  # fmt: skip
     assert re.findall(r"info,cpu,isa:(.*)", log) == ["Intel AVX2"]
     kernels = re.findall(r"exec,cpu,convolution,([^,]+)", log)

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.api import PeerLost, Vector
+from testbed.api import PeerLostError, Vector
 from testbed.network.model import Tcp
 from testbed.node.striping import ReorderBuffer, StripeAssembler, join_stripes, split_frame
 from testbed.node.tcp_transport import BASE_PORT, TcpTransport
@@ -158,7 +158,7 @@ def test_unreachable_peer_raises(addresses: dict[str, tuple[str, int]]) -> None:
     async def main() -> None:
         await Endpoint("a", addresses).transport.send("b", pack("x", 0, 0.0, None))
 
-    with pytest.raises(PeerLost, match="b is lost") as excinfo:
+    with pytest.raises(PeerLostError, match="b is lost") as excinfo:
         asyncio.run(asyncio.wait_for(main(), 20))
     assert excinfo.value.peer == "b"
 

@@ -7,7 +7,7 @@ import asyncio
 import numpy as np
 import pytest
 
-from testbed.api import Message, PeerLost
+from testbed.api import Message, PeerLostError
 from testbed.node.mailbox import Mailbox
 
 
@@ -43,10 +43,10 @@ def test_peer_loss_fails_waiters_and_keeps_messages() -> None:
         mailbox.put(make_message("a", tag="other"))
         await asyncio.sleep(0)
         mailbox.on_peer_lost("a", "gone")
-        with pytest.raises(PeerLost, match="a is lost: gone"):
+        with pytest.raises(PeerLostError, match="a is lost: gone"):
             await waiter
         assert mailbox.take("other", "a") is not None
-        with pytest.raises(PeerLost):
+        with pytest.raises(PeerLostError):
             mailbox.take("t", "a")
         assert mailbox.take("t", "b") is None
 
@@ -105,9 +105,9 @@ def test_losing_required_peer_fails_unless_its_message_is_queued() -> None:
         await asyncio.sleep(0)
         assert not waiter.done()
         mailbox.on_peer_lost("c", "gone")
-        with pytest.raises(PeerLost, match="c is lost"):
+        with pytest.raises(PeerLostError, match="c is lost"):
             await waiter
-        with pytest.raises(PeerLost, match="c is lost"):
+        with pytest.raises(PeerLostError, match="c is lost"):
             await mailbox.wait("t", "a", required=lambda: ["b", "c"])
 
     asyncio.run(main())
