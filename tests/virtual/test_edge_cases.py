@@ -52,11 +52,11 @@ def build_runs() -> dict[str, RunSpec]:
 
 
 UNCAUGHT = {
-    "drop_task": "DeadlinePassed: w2 waited 1 s for 'never' from any node",
+    "drop_task": "DeadlineExceededError: w2 waited 1 s for 'never' from any node",
     "keep_task": "KeyError: 'injected'",
     "orphan_task": "KeyError: 'injected'",
     "fail_callback": "ValueError: w2 failed in its callback",
-    "await_cancelled": "CancelledError: awaited a cancelled activity",
+    "await_cancelled": "CancelledError: awaited a cancelled task",
 }
 """Expected failure message of each termination case."""
 
@@ -175,4 +175,4 @@ def test_server_colocated_with_worker(folders: dict[str, RunFolder]) -> None:
 
 
 def test_host_failure_stops_all_its_nodes(folders: dict[str, RunFolder]) -> None:
-    assert "PeerLost: server@w2 is lost" in (folders["server_dies"].failure or "no failure")
+    assert "PeerLostError: server@w2 is lost" in (folders["server_dies"].failure or "no failure")

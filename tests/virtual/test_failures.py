@@ -162,7 +162,7 @@ def test_reports_compute_error(kernel: Path, tmp_path: Path) -> None:
     run = make_small_run()
     diverging = dataclasses.replace(run, workload=dataclasses.replace(run.workload, lr=1e30))
     reason, _ = run_until_failure(kernel, tmp_path, run=diverging)
-    assert "ComputeFailed" in reason
+    assert "ComputeError" in reason
     assert "a smaller lr than 1e+30 may help" in reason or "not finite" in reason
 
 
@@ -214,7 +214,7 @@ def test_failed_run_does_not_affect_next_run(kernel: Path, tmp_path: Path) -> No
     good = make_small_run(seed=2)
     diverging = make_small_run(workload=dataclasses.replace(good.workload, lr=1e30))
     folders, _ = run_virtual(kernel, tmp_path / "results", [diverging, good], at_once=1)
-    assert "ComputeFailed" in (folders[0].failure or "")
+    assert "ComputeError" in (folders[0].failure or "")
     assert folders[1].done, folders[1].failure
 
 
