@@ -35,11 +35,11 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("results")
-    three_against_three(folder)
-    (folder / "demo" / "report.html").write_text("<title>the report</title>")
-    MadeUp(HTML_LABEL, 1, [(10.0, 0.4), (50.0, 0.81)], experiment="other").write(folder)
-    return folder
+    directory = tmp_path_factory.mktemp("results")
+    three_against_three(directory)
+    (directory / "demo" / "report.html").write_text("<title>the report</title>")
+    MadeUp(HTML_LABEL, 1, [(10.0, 0.4), (50.0, 0.81)], experiment="other").write(directory)
+    return directory
 
 
 @pytest.fixture(scope="module")
@@ -118,9 +118,9 @@ def test_refresh_updates_runs_and_keeps_selection(browser: Browser, tmp_path: Pa
 def _check_live_updates(page: Page, results: Path) -> None:
     page.get_by_label("Compare demo").check()
     spec = run_spec("ssgd", 1, "active")
-    folder = RunFolder.for_run(results, spec)
-    folder.begin(spec, {})
-    reporter = Reporter([(spec, folder)], clock=iter(range(0, 1000, 10)).__next__)
+    directory = RunFolder.for_run(results, spec)
+    directory.begin(spec, {})
+    reporter = Reporter([(spec, directory)], clock=iter(range(0, 1000, 10)).__next__)
     card = page.locator("article", has_text="active")
     for time, accuracy in ((12.0, "50.0%"), (24.0, "75.0%")):
         score = float(accuracy.split()[0]) / 100

@@ -26,8 +26,8 @@ EASY = {
 }
 
 
-def run(folder, **changes):
-    return tb.run(tb.Experiment("easy", **EASY | changes), results=folder, progress=False)
+def run(directory, **changes):
+    return tb.run(tb.Experiment("easy", **EASY | changes), results=directory, progress=False)
 
 
 def make_row(time, node, accuracy, distance=None):

@@ -26,9 +26,9 @@ from tests.support.result_factory import run_spec
 
 def start_run(results: Path, label: str = "ssgd", seed: int = 1) -> RunFolder:
     spec = run_spec(label, seed)
-    folder = RunFolder.for_run(results, spec)
-    folder.begin(spec, {})
-    return folder
+    directory = RunFolder.for_run(results, spec)
+    directory.begin(spec, {})
+    return directory
 
 
 def test_sparkline() -> None:
@@ -41,12 +41,12 @@ def test_sparkline() -> None:
 
 
 def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -> None:
-    folder, now = start_run(tmp_path), [0.0]
+    directory, now = start_run(tmp_path), [0.0]
     updates: list[Progress] = []
-    update = Reporter([(run_spec("ssgd", 1), folder)], clock=lambda: now[0]).wrap(updates.append)
+    update = Reporter([(run_spec("ssgd", 1), directory)], clock=lambda: now[0]).wrap(updates.append)
 
     def read_latest() -> Report:
-        report = read_report(folder.path / FILE)
+        report = read_report(directory.path / FILE)
         assert report is not None
         return report
 
@@ -64,7 +64,7 @@ def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -
     )
     assert last.curve[0] == (0.0, 0.0) and last.curve[-1][0] > 900 and 32 <= len(last.curve) <= 64
     assert len(updates) == 1002
-    assert [path.name for path in folder.path.glob("progress*")] == [FILE]
+    assert [path.name for path in directory.path.glob("progress*")] == [FILE]
 
 
 def test_remaining_time_uses_latest_report() -> None:
@@ -117,7 +117,7 @@ def test_detects_killed_command(tmp_path: Path) -> None:
 
 def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run starts between the first two polls and is then interrupted, which does not count as a failure."""
-    folder = start_run(tmp_path)
+    directory = start_run(tmp_path)
     with subprocess.Popen(["sleep", "60"]) as process:
         command = Command.from_pid(process.pid, runs=1)
         events = iter([("training", ""), ("failed", "interrupted: KeyboardInterrupt signal 2")])
@@ -126,7 +126,7 @@ def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
             state, detail = next(events)
             progress = Progress("ssgd", 1, state, detail=detail)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
-            (folder.path / FILE).write_text(json.dumps(asdict(report)))
+            (directory.path / FILE).write_text(json.dumps(asdict(report)))
 
         monkeypatch.setattr("testbed.commands.watch.time.sleep", advance)
         result = CliRunner().invoke(app, ["watch", str(tmp_path)])

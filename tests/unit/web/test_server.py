@@ -39,9 +39,9 @@ def cache(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPa
 
 @pytest.fixture
 def results(tmp_path: Path) -> Path:
-    folder = tmp_path / "results"
-    folder.mkdir()
-    return folder
+    directory = tmp_path / "results"
+    directory.mkdir()
+    return directory
 
 
 @pytest.fixture
@@ -52,10 +52,10 @@ def base_url(results: Path) -> Iterator[str]:
 
 def start_run(results: Path, progress: Progress, experiment: str = "demo") -> RunFolder:
     spec = run_spec(progress.label, progress.seed, experiment)
-    folder = RunFolder.for_run(results, spec)
-    folder.begin(spec, {})
-    Reporter([(spec, folder)]).update(progress)
-    return folder
+    directory = RunFolder.for_run(results, spec)
+    directory.begin(spec, {})
+    Reporter([(spec, directory)]).update(progress)
+    return directory
 
 
 def read(address: str) -> str:
@@ -83,14 +83,14 @@ def get_status(address: str, path: str, **headers: str) -> int:
 
 def test_shows_live_progress_then_report(results: Path, base_url: str) -> None:
     assert "No results yet" in read(base_url)
-    folder = start_run(results, Progress("ssgd", 1, "training", time=3.0, score=0.5, scored=2.0, detail="<loss>"))
+    directory = start_run(results, Progress("ssgd", 1, "training", time=3.0, score=0.5, scored=2.0, detail="<loss>"))
     page = read(base_url)
     assert "0 of 1 runs ended" in page
     assert "ssgd seed 1: training, 3.0 s (2%), accuracy 50.0%" in page
     assert "&lt;loss&gt;" in page
     assert "<loss>" not in page
     assert "report.html" not in page
-    (folder.path.parents[1] / "report.html").write_text("the report")
+    (directory.path.parents[1] / "report.html").write_text("the report")
     assert 'href="demo/report.html"' in read(base_url)
     assert read(f"{base_url}demo/report.html") == "the report"
 
@@ -99,10 +99,10 @@ def test_marks_killed_run_as_not_responding(results: Path, base_url: str, monkey
     folders = [start_run(results, Progress("ssgd", 1, "training")), start_run(results, Progress("fedavg", 1, "done"))]
     monkeypatch.setattr(Command, "is_alive", False)  # as for a process in another container
     assert "not responding" not in read(base_url)
-    for folder in folders:
-        report = json.loads((folder.path / FILE).read_text())
-        (folder.path / FILE).unlink()
-        (folder.path / FILE).write_text(json.dumps(report | {"written": time.time() - 200}))
+    for directory in folders:
+        report = json.loads((directory.path / FILE).read_text())
+        (directory.path / FILE).unlink()
+        (directory.path / FILE).write_text(json.dumps(report | {"written": time.time() - 200}))
     lines = [line for line in read(base_url).split("<li>") if "seed 1" in line]
     assert [("not responding" in line) for line in lines] == [False, True]
 
@@ -111,8 +111,8 @@ def test_headline_matches_report(results: Path, base_url: str) -> None:
     three_against_three(results)
     assert "fedavg reaches 80% first: 22.0 s (20.0 to 24.0), 2.50x" in read_loaded(base_url)
     table = re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", read(f"{base_url}demo/"))))
-    assert "fedavg 22.0 s 20.0 to 24.0 - 92.0 % 91.0 to 93.0 3 of 3" in table
-    assert "ssgd 55.0 s 50.0 to 66.0 - 81.0 % 81.0 to 81.0 3 of 3" in table
+    assert "fedavg 22.0 s 20.0 to 24.0 - 92.0% 91.0 to 93.0 3 of 3" in table
+    assert "ssgd 55.0 s 50.0 to 66.0 - 81.0% 81.0 to 81.0 3 of 3" in table
 
 
 def test_omits_energy(results: Path, base_url: str) -> None:
@@ -206,8 +206,8 @@ def test_filters_by_algorithm_name_and_network(results: Path, base_url: str) -> 
 def test_comparison_lists_differing_settings(results: Path, base_url: str) -> None:
     for name, batch in (("small", 16), ("large", 64)):
         spec = run_spec("ssgd", 1, name)
-        folder = MadeUp("ssgd", 1, [(10.0, 0.9)], experiment=name).write(results)
-        folder.begin(replace(spec, workload=replace(spec.workload, batch=batch)), {})
+        directory = MadeUp("ssgd", 1, [(10.0, 0.9)], experiment=name).write(results)
+        directory.begin(replace(spec, workload=replace(spec.workload, batch=batch)), {})
     page = read(f"{base_url}compare?experiment=small&experiment=large")
     rows = re.findall(r'<tr><th scope="row">([\w.]+)</th><td>(\w+)</td><td>(\w+)</td></tr>', page)
     assert rows == [("workload.batch_size", "16", "64")]

@@ -43,15 +43,15 @@ LABELS = (
 RATES = (10e6,) * 8
 
 
-def make_results(folder: Path, labels: tuple[str, ...]) -> Results:
+def make_results(directory: Path, labels: tuple[str, ...]) -> Results:
     """Build results with two seeds and eight workers, in which each algorithm is slower than the previous one."""
     for index, label in enumerate(labels):
         for seed in (1, 2):
             tau = 6 + 3 * index + seed
             curve = [(2.0 * step, 0.86 - 0.76 * math.exp(-2 * step / tau)) for step in range(1, 60)]
             spans = [(f"w{w}", "compute", 2.0 * t, 2.0 * t + 0.2 * (w + 1)) for w in range(8) for t in range(59)]
-            MadeUp(label, seed, curve, [(float(t), 10**6) for t in range(1, 119)], spans).write(folder, star(RATES))
-    return load_results(folder, "demo")
+            MadeUp(label, seed, curve, [(float(t), 10**6) for t in range(1, 119)], spans).write(directory, star(RATES))
+    return load_results(directory, "demo")
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +75,7 @@ def test_pdf_width_fonts_and_captions(all_results: Results, tmp_path: Path) -> N
     caption = (tmp_path / "time_to_target.txt").read_text()
     assert caption.startswith("SSGD reaches 80% first: ") and "8 workers, star" in caption
     latex = (tmp_path / "column/figures.tex").read_text()
-    assert "  \\includegraphics{time_to_target}\n  \\caption{SSGD reaches 80 \\% first: " in latex
+    assert "  \\includegraphics{time_to_target}\n  \\caption{SSGD reaches 80\\% first: " in latex
     assert "\\label{fig:time_to_target}\n\\end{figure}\n" in latex
     assert "\\begin{figure*}" in (tmp_path / "figures.tex").read_text()
 

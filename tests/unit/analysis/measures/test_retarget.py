@@ -55,11 +55,11 @@ def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
     process = command(tmp_path, "report", "results/demo", "--target", "90%", "--paper")
     assert (process.returncode, process.stderr) == (0, "")
     assert "fedavg reaches 90% first: 100.0 s" in " ".join(process.stdout.split())
-    folder = tmp_path / "results/demo/target=90"
-    files = {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
+    directory = tmp_path / "results/demo/target=90"
+    files = {str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file()}
     assert {"report.html", "time_to_accuracy.pdf", "paper/comparison.csv", "paper/speedups.pdf"} <= files
-    assert "fedavg reaches 90% first" in (folder / "report.html").read_text()
-    assert "time to 90% (s)" in (folder / "paper/comparison.md").read_text()
+    assert "fedavg reaches 90% first" in (directory / "report.html").read_text()
+    assert "time to 90% (s)" in (directory / "paper/comparison.md").read_text()
     assert spec.read_text() == before and not (tmp_path / "results/demo/report.html").exists()
 
 

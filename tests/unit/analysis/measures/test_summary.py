@@ -75,9 +75,9 @@ def test_round_limit_gives_per_algorithm_time_limits(tmp_path: Path) -> None:
 def test_distinguishes_pending_from_failed_algorithms(tmp_path: Path) -> None:
     MadeUp("done", 1, [(24.0, 0.9)]).write(tmp_path)
     for label, reason in (("failed", "out of memory"), ("stopped", "interrupted: KeyboardInterrupt")):
-        folder = RunFolder.for_run(tmp_path, run_spec(label, 1))
-        folder.begin(run_spec(label, 1), {})
-        folder.fail(reason)
+        directory = RunFolder.for_run(tmp_path, run_spec(label, 1))
+        directory.begin(run_spec(label, 1), {})
+        directory.fail(reason)
     results = load_results(tmp_path, "demo", [(label, 1) for label in ("done", "failed", "stopped", "missing")])
     assert summarise(results).unfinished == ("stopped", "missing")
 

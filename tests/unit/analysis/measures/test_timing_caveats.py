@@ -27,13 +27,13 @@ from tests.support.cli import command
 from tests.support.result_factory import MadeUp
 
 
-def write_experiment(folder: Path, links: str, scale: str = "1/100", tcp: str = "{}") -> Sweep:
-    (folder / "x.yaml").write_text(
+def write_experiment(directory: Path, links: str, scale: str = "1/100", tcp: str = "{}") -> Sweep:
+    (directory / "x.yaml").write_text(
         f"network: {{preset: star, workers: 2, links: {{{links}}}, tcp: {tcp}}}\n"
         f"workload: {{data: digits, model: softmax, batch: 8, lr: 0.1, payload: 1 MB, scale: {scale}}}\n"
         "compute: {step: 1 ms}\nalgorithms: [ssgd]\nhorizon: {rounds: 1, time: 60 s, evaluate_every: 1 s, target: 99%}"
     )
-    return read_experiment(folder / "x.yaml")
+    return read_experiment(directory / "x.yaml")
 
 
 def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:

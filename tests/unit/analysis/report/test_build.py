@@ -58,9 +58,9 @@ class ReportParser(HTMLParser):
         return charts
 
 
-def parse_report(results: Results, folder: Path) -> ReportParser:
+def parse_report(results: Results, directory: Path) -> ReportParser:
     page = ReportParser()
-    page.feed(write_page(results, folder / "page" / "report.html").read_text("utf-8"))
+    page.feed(write_page(results, directory / "page" / "report.html").read_text("utf-8"))
     page.close()
     assert page.open == [] and page.loads == []  # well-formed and self-contained
     return page
@@ -149,11 +149,11 @@ def test_describes_builtin_algorithms(tmp_path: Path) -> None:
 
 
 def test_shows_fidelity_errors_and_versions(tmp_path: Path) -> None:
-    folder = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
+    directory = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
     rtts = [{"measured": 0.02004, "expected": 0.02}, {"measured": 0.01997, "expected": 0.02}]  # 40 and 30 us
     flows = [{"measured": 9.95e6, "expected": 10e6}]  # 0.5%
-    (folder.path / "fidelity.json").write_text(json.dumps({"round_trips": rtts, "goodputs": flows}))
-    (folder.path / "env.json").write_text(json.dumps({"python": "3.11.2", "packages": {"torch": "2.13.0"}}))
+    (directory.path / "fidelity.json").write_text(json.dumps({"round_trips": rtts, "goodputs": flows}))
+    (directory.path / "env.json").write_text(json.dumps({"python": "3.11.2", "packages": {"torch": "2.13.0"}}))
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     assert any(
         "RTT error was 0.04 ms (0.1 ms allowed)" in text and "0.5% (1% allowed)" in text for text in page.texts["p"]
@@ -194,8 +194,8 @@ LOSSY = {
 def test_reports_missing_fidelity_measurements(
     tmp_path: Path, record: dict[str, Any], expected: list[str], cells: str
 ) -> None:
-    folder = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
-    (folder.path / "fidelity.json").write_text(json.dumps(record))
+    directory = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
+    (directory.path / "fidelity.json").write_text(json.dumps(record))
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     text = next(text for text in page.texts["p"] if text.startswith("Before training, 1 of 1 runs measured"))
     assert all(part in text for part in expected) and "nan" not in text

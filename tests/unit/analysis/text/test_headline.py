@@ -15,12 +15,12 @@ from testbed.record.run_dir import RunFolder
 from tests.support.result_factory import MadeUp, run_spec, three_against_three
 
 
-def make_headline(folder: Path, times: dict[str, list[float | None]], baseline: str | None = None) -> str:
+def make_headline(directory: Path, times: dict[str, list[float | None]], baseline: str | None = None) -> str:
     """Return the headline for runs that reach 80% at `times`, one per seed. None means a final score of 50%."""
     for label, ends in times.items():
         for seed, time in enumerate(ends, start=1):
-            MadeUp(label, seed, [(1.0, 0.5), (time or 100.0, 0.5 if time is None else 0.8)]).write(folder)
-    return format_headline(summarise(load_results(folder, "demo"), baseline))
+            MadeUp(label, seed, [(1.0, 0.5), (time or 100.0, 0.5 if time is None else 0.8)]).write(directory)
+    return format_headline(summarise(load_results(directory, "demo"), baseline))
 
 
 @pytest.mark.parametrize(
@@ -106,9 +106,9 @@ def test_counts_excluded_runs(tmp_path: Path) -> None:
 
 def test_no_finished_runs(tmp_path: Path) -> None:
     run = run_spec("a", 1)
-    folder = RunFolder.for_run(tmp_path, run)
-    folder.begin(run, {})
-    folder.fail("out of memory")
+    directory = RunFolder.for_run(tmp_path, run)
+    directory.begin(run, {})
+    directory.fail("out of memory")
     headline = format_headline(summarise(load_results(tmp_path, "demo")))
     assert headline == "No run of demo has finished; 1 of 1 runs failed or are missing."
 

@@ -53,8 +53,8 @@ def assert_valid_trace(events: list[Event]) -> None:
             assert any(start <= end["ts"] < stop for start, stop in slices[end["pid"], end["tid"]])
 
 
-def export_events(folder: RunFolder, path: Path) -> list[Event]:
-    count = write_trace(folder, path)
+def export_events(directory: RunFolder, path: Path) -> list[Event]:
+    count = write_trace(directory, path)
     events: list[Event] = json.loads(path.read_text())["traceEvents"]
     assert count == len(events)
     return events
@@ -64,14 +64,14 @@ def export_events(folder: RunFolder, path: Path) -> list[Event]:
 def run(tmp_path: Path) -> RunFolder:
     """Run in which w0 computes for 2 s and sends a message that reaches the waiting server 1 s later."""
     spans = [("w0", "compute", 0.0, 2.0), ("w0", "recv", 2.0, 120.0), ("ps", "recv", 0.0, 3.0)]
-    folder = MadeUp("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000)], spans).write(tmp_path)
+    directory = MadeUp("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000)], spans).write(tmp_path)
     link = {"port": "s0>centre", "packets": 1, "drops": 0}
     readings = [(0.0, 0, 0.0), (1.0, 1_250_000, 3000.0), (3.0, 1_500_000, 0.0)]
     rows = [{**link, "time": t, "bytes": size, "queue": queue, "utilisation": None} for t, size, queue in readings]
-    write_rows(folder.table("links"), "links", rows)
+    write_rows(directory.table("links"), "links", rows)
     slow = {"port": "s0>centre", "rate": 5e6, "delay": 0.01, "queue": 30_000, "loss": 0.5, "jitter": 0.0}
-    write_rows(folder.table("changes"), "changes", [{**slow, "time": 1.5, "discipline": "fifo"}])
-    return folder
+    write_rows(directory.table("changes"), "changes", [{**slow, "time": 1.5, "discipline": "fifo"}])
+    return directory
 
 
 def test_trace_matches_tables(run: RunFolder, tmp_path: Path) -> None:
@@ -104,8 +104,8 @@ def test_trace_matches_tables(run: RunFolder, tmp_path: Path) -> None:
 
 
 def test_adds_placeholder_slices_for_unbound_arrows(tmp_path: Path) -> None:
-    folder = MadeUp("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000), (2.0, 1000)]).write(tmp_path)
-    events = export_events(folder, tmp_path / "trace.json")
+    directory = MadeUp("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000), (2.0, 1000)]).write(tmp_path)
+    events = export_events(directory, tmp_path / "trace.json")
     assert_valid_trace(events)
     assert [(e["ts"], e["dur"]) for e in events if e["ph"] == "X"] == [(2_000_000, 1), (3_000_000, 1)]
 
