@@ -66,13 +66,13 @@ def _hash_name(name: str) -> str:
 
 def _extract(bundle: CodeBundle) -> str:
     """Write a bundle's files and return its local reference."""
-    folder = get_cache_dir() / "travelled" / bundle.dirname
+    root = get_cache_dir() / "travelled" / bundle.dirname  # name of existing caches
     for name, content in bundle.files.items():
-        file = folder / name
+        file = root / name
         if not file.exists() or file.read_bytes() != content:
             write_atomically(file, content)
     if bundle.path:
-        return str(folder / Path(bundle.path).name) + bundle.name.removeprefix(bundle.path)
-    sys.path.append(str(folder))  # PYTHONPATH covers child processes
-    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(folder))))
+        return str(root / Path(bundle.path).name) + bundle.name.removeprefix(bundle.path)
+    sys.path.append(str(root))  # PYTHONPATH covers child processes
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(root))))
     return bundle.name

@@ -44,7 +44,7 @@ class _RemoteRun:
     """A run on a Dask worker."""
 
     run: RunSpec
-    folder: RunFolder
+    run_dir: RunFolder
     address: str
     future: Future[Any]
     start_time: float
@@ -80,12 +80,12 @@ class ClusterEngine:
         last_seen = time.monotonic()
         try:
             while self._pending or self._running:
-                for problem in self._pool.update():
-                    self._warn(problem)
+                for message in self._pool.update():
+                    self._warn(message)
                 self._submit()
                 self._receive_progress()
                 for key, remote in list(self._running.items()):
-                    self._check(key, remote)
+                    self._poll(key, remote)
                 if self._pool.slots:
                     last_seen = time.monotonic()
                 elif time.monotonic() - last_seen > JOIN_TIMEOUT:
@@ -95,7 +95,7 @@ class ClusterEngine:
             raise
         finally:
             self._client.unsubscribe_topic(self._topic)
-        return sum(not folder.done for _, folder in work)
+        return sum(not run_dir.done for _, run_dir in work)
 
     def _submit(self) -> None:
         """Start as many runs as there are free slots, each on the least busy Dask worker."""
@@ -108,7 +108,7 @@ class ClusterEngine:
             busy[address] += 1
             self._start(*self._pending.popleft(), address)
 
-    def _start(self, run: RunSpec, folder: RunFolder, address: str) -> None:
+    def _start(self, run: RunSpec, run_dir: RunFolder, address: str) -> None:
         request = {
             "handler": "run", "topic": self._topic, "run": to_plain(run), "timeout": self._timeout,
             "bundles": [asdict(bundle) for bundle in pack(run)], "keep_going": self._keep_going,
@@ -116,9 +116,9 @@ class ClusterEngine:
         progress = Progress(run.title, run.seed, "starting")
         log.debug("dispatching %s seed %d to %s", run.title, run.seed, address)
         with defer_signals():  # a started run must end up DONE or FAILED
-            folder.begin(run, {})
+            run_dir.begin(run, {})
             future = submit_request(self._client, request, address)
-            self._running[run.title, run.seed] = _RemoteRun(run, folder, address, future, time.monotonic(), progress)
+            self._running[run.title, run.seed] = _RemoteRun(run, run_dir, address, future, time.monotonic(), progress)
         self._on_progress(progress)
 
     def _receive_progress(self) -> None:
@@ -132,22 +132,20 @@ class ClusterEngine:
                     self._on_progress(progress)
                 text = self._events.get_nowait()
 
-    def _check(self, key: tuple[str, int], remote: _RemoteRun) -> None:
+    def _poll(self, key: tuple[str, int], remote: _RemoteRun) -> None:
         """Store a run's results if they have arrived, or handle a lost worker or a timeout."""
         if not remote.future.done():
             if remote.address not in self._pool.slots:
                 self._retry(key, remote)
             elif time.monotonic() - remote.start_time > self._timeout + GRACE_PERIOD:
-                self._fail(
-                    key, remote, f"no results from {remote.address} within {GRACE_PERIOD:g} s of the run's timeout"
-                )
+                self._fail(key, f"no results from {remote.address} within {GRACE_PERIOD:g} s of the run's timeout")
             return
         try:
             response = remote.future.result(timeout=TRANSFER_TIMEOUT)
         except (KilledWorker, CancelledError, TimeoutError):
             response = None
         except Exception as error:
-            self._fail(key, remote, f"{remote.address}: {error}")
+            self._fail(key, f"{remote.address}: {error}")
             return
         if response is None:
             self._retry(key, remote)
@@ -158,31 +156,27 @@ class ClusterEngine:
         """Requeue a run whose worker was lost, or fail it after `MAX_ATTEMPTS` attempts."""
         self._attempts[key] += 1
         if self._attempts[key] == MAX_ATTEMPTS:
-            self._fail(
-                key, remote, f"lost {MAX_ATTEMPTS} Dask workers during this run; check that they have enough memory"
-            )
+            self._fail(key, f"lost {MAX_ATTEMPTS} Dask workers during this run; check that they have enough memory")
             return
-        del self._running[key]
-        remote.future.release()
-        remote.folder.fail("Dask worker lost")  # cleared when the retry starts
-        self._pending.appendleft((remote.run, remote.folder))
+        self._running.pop(key).future.release()
+        remote.run_dir.fail("Dask worker lost")  # cleared when the retry starts
+        self._pending.appendleft((remote.run, remote.run_dir))
         self._warn(f"lost Dask worker {remote.address}; retrying {key[0]} seed {key[1]} on another worker")
         self._on_progress(Progress(*key, "starting"))
 
     def _store(self, key: tuple[str, int], remote: _RemoteRun, response: Mapping[str, Any]) -> None:
         try:
-            store_results(remote.run, remote.folder, response["files"])
+            store_results(remote.run, remote.run_dir, response["files"])
         except OSError as error:
-            self._fail(key, remote, f"cannot write results: {error}")
+            self._fail(key, f"cannot write results: {error}")
             return
-        del self._running[key]
-        remote.future.release()
+        self._running.pop(key).future.release()
         self._on_progress(Progress(**json.loads(response["progress"])))
 
-    def _fail(self, key: tuple[str, int], remote: _RemoteRun, reason: str) -> None:
-        del self._running[key]
+    def _fail(self, key: tuple[str, int], reason: str) -> None:
+        remote = self._running.pop(key)
         remote.future.release()
-        remote.folder.fail(reason)
+        remote.run_dir.fail(reason)
         self._on_progress(replace(remote.progress, state="failed", detail=reason))
 
     def _abort(self, reason: str) -> None:
@@ -190,7 +184,7 @@ class ClusterEngine:
         with defer_signals():
             for remote in self._running.values():
                 remote.future.release()
-                remote.folder.fail(reason)
+                remote.run_dir.fail(reason)
         for key, remote in list(self._running.items()):  # done last, because the callback may raise
             del self._running[key]
             self._on_progress(replace(remote.progress, state="failed", detail=reason))

@@ -52,12 +52,9 @@ class DaskExecutor:
         self, work: Sequence[tuple[RunSpec, RunFolder]], on_progress: Callable[[Progress], None], keep_going: bool
     ) -> int:
         """Execute all runs and return the number of failures."""
-        engine = ClusterEngine(
-            self.client, self.pool, on_progress, log.warning, jobs=self.jobs, timeout=self.timeout,
-            keep_going=keep_going,
-        )  # fmt: skip
+        options: dict[str, Any] = {"jobs": self.jobs, "timeout": self.timeout, "keep_going": keep_going}
         try:
-            return engine.run(work)
+            return ClusterEngine(self.client, self.pool, on_progress, log.warning, **options).run(work)
         except (OSError, TimeoutError) as error:
             hint = "finished runs are kept; run the same command again to resume"
             raise IncompleteError(f"lost the cluster at {self.address}: {error}; {hint}") from None
@@ -127,11 +124,9 @@ def _wait_for_scheduler(endpoint: tuple[str, int], is_tcp: bool) -> None:
 
 def _build_probe(runs: Sequence[RunSpec], scope: Scope) -> dict[str, Any]:
     """Build the request that validates a worker: one run of each kind, with its code and dataset digest."""
-    kinds = {
-        (run.engine, run.workload.data, run.workload.model, run.torch.device, run.algorithm.file): run for run in runs
-    }
+    keys = [(run.engine, run.workload.data, run.workload.model, run.torch.device, run.algorithm.file) for run in runs]
     examples = [
         (to_plain(run), [asdict(bundle) for bundle in pack(run)], get_dataset_digest(run.workload.data))
-        for run in kinds.values()
+        for run in dict(zip(keys, runs, strict=True)).values()
     ]
     return {"handler": "probe", "topic": "", "scope": to_plain(scope), "runs": examples}

@@ -5,29 +5,26 @@ from __future__ import annotations
 import json
 import platform
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from collections.abc import Callable
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 from testbed.cluster.code_bundle import CodeBundle, unpack
 from testbed.cluster.fingerprint import Scope, compute_fingerprint
-from testbed.compute.service import ComputeService
-from testbed.engines.emulated.engine import Limits
 from testbed.engines.host.cleanup import clean_up_orphans
 from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.preflight import require_kernel, require_workload
-from testbed.engines.sim.engine import SimEngine
+from testbed.engines.registry import create_engine
 from testbed.engines.virtual.capacity import require_memory
-from testbed.engines.virtual.engine import VirtualEngine, choose_num_jobs
+from testbed.engines.virtual.engine import choose_num_jobs
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunFolder
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import from_plain
-from testbed.workload.backends.base import list_slow_imports
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
 
 REPORT_INTERVAL = 1.0
@@ -36,14 +33,7 @@ REPORT_INTERVAL = 1.0
 Report = Callable[[str], None]
 
 
-class SingleRunEngine(VirtualEngine):
-    """Virtual engine for a single run, which leaves the remaining cores to other tasks."""
-
-    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
-        return ComputeService(runs[0].torch.processes or 1, list_slow_imports(runs))
-
-
-def handle_probe(request: dict[str, Any], report: Report) -> dict[str, Any]:
+def handle_probe(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
     """Return the local fingerprint and capacity, and any error that prevents the requested runs."""
     scope = from_plain(Scope, request["scope"])
     response: dict[str, Any] = {"machine": platform.node(), "fingerprint": {}, "error": "", "jobs": count_cpus()}
@@ -65,7 +55,7 @@ def handle_probe(request: dict[str, Any], report: Report) -> dict[str, Any]:
     return response
 
 
-def handle_run(request: dict[str, Any], report: Report) -> dict[str, Any]:
+def handle_run(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
     """Execute a run and return its result files and final progress."""
     last: list[Progress] = []
     last_report = 0.0
@@ -76,23 +66,19 @@ def handle_run(request: dict[str, Any], report: Report) -> dict[str, Any]:
         last[:] = [progress]
         if progress.state not in ("done", "failed") and (changed or time.monotonic() - last_report >= REPORT_INTERVAL):
             last_report = time.monotonic()
-            report(json.dumps(asdict(progress)))
+            send_event(json.dumps(asdict(progress)))
 
     run, timeout = _load_run(request["run"], request["bundles"]), request["timeout"]
+    kernel = require_kernel([run]) if ENGINES[run.engine].needs_kernel else None
+    if kernel and not run.torch.processes:  # leave the remaining cores to other tasks
+        run = replace(run, torch=replace(run.torch, processes=1))
     with clean_up_orphans():
         workdir = WorkDir()
         try:
-            folder = RunFolder(workdir.path / "run")
-            if ENGINES[run.engine].simulated:
-                SimEngine(on_progress, jobs=1, timeout=timeout).run([(run, folder)])
-            else:
-                limits, keep_going = Limits(total=timeout), request["keep_going"]
-                engine = SingleRunEngine(
-                    require_kernel([run]), on_progress, jobs=1, limits=limits, keep_going=keep_going
-                )
-                engine.run([(run, folder)])
-            paths = filter(Path.is_file, folder.path.rglob("*"))
-            files = {str(path.relative_to(folder.path)): path.read_bytes() for path in paths}
+            run_dir = RunFolder(workdir.path / "run")
+            create_engine(run, on_progress, kernel, 1, timeout, request["keep_going"]).run([(run, run_dir)])
+            paths = filter(Path.is_file, run_dir.path.rglob("*"))
+            files = {str(path.relative_to(run_dir.path)): path.read_bytes() for path in paths}
             return {"files": files, "progress": json.dumps(asdict(last[-1]))}
         finally:
             workdir.remove()

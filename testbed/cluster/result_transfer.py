@@ -11,20 +11,20 @@ from testbed.record.run_dir import RunFolder, serialise_metadata
 from testbed.spec.run import RunSpec
 
 
-def store_results(run: RunSpec, folder: RunFolder, files: Mapping[str, bytes]) -> None:
+def store_results(run: RunSpec, run_dir: RunFolder, files: Mapping[str, bytes]) -> None:
     """Replace the contents of a run directory with `files`.
 
     The spec is regenerated, because user files have different paths on the worker.
     """
     files = {**files, **serialise_metadata(run, json.loads(files.get("env.json", b"{}")))}
-    incoming = folder.path.with_name(f".{folder.path.name}.coming")
-    shutil.rmtree(incoming, ignore_errors=True)  # left by a command that was killed
+    staging_dir = run_dir.path.with_name(f".{run_dir.path.name}.coming")
+    shutil.rmtree(staging_dir, ignore_errors=True)  # left by a command that was killed
     try:
         for name, content in files.items():
-            (incoming / name).parent.mkdir(parents=True, exist_ok=True)
-            (incoming / name).write_bytes(content)
+            (staging_dir / name).parent.mkdir(parents=True, exist_ok=True)
+            (staging_dir / name).write_bytes(content)
         with defer_signals():
-            folder.clear()
-            incoming.rename(folder.path)
+            run_dir.clear()
+            staging_dir.rename(run_dir.path)
     finally:
-        shutil.rmtree(incoming, ignore_errors=True)
+        shutil.rmtree(staging_dir, ignore_errors=True)

@@ -35,6 +35,5 @@ def require_dask() -> None:
     if find_spec("distributed") is None:
         from testbed.engines.host.dependencies import format_install_command
 
-        raise UserError(
-            f"--cluster needs the package distributed; install it with: {format_install_command('distributed')}"
-        )
+        command = format_install_command("distributed")
+        raise UserError(f"--cluster needs the package distributed; install it with: {command}")

@@ -28,7 +28,7 @@ def advise(
         ),
     ],
     payload: Annotated[str | None, _option(metavar="SIZE", help="Model size; default: 44.7 MB.")] = None,
-    step: Annotated[
+    step_time: Annotated[
         str | None, _option("--step-time", "--step", metavar="TIME", help="Time per training step; default: 200 ms.")
     ] = None,
     algorithms: Annotated[
@@ -52,28 +52,29 @@ def advise(
     names = [str(Path(name).resolve()) if is_path(name) else name for name in entries]
     if algorithms and not names:
         raise UserError("--algorithms is empty; expected a list such as ssgd,fedavg")
-    file, folder = Path(network), Path.cwd()
+    file, base_dir = Path(network), Path.cwd()
     sections = read_sections(file)
     if sections is None:
-        sections = build_sections(network, payload or "44.7 MB", step or "200 ms")
-    elif payload or step:
+        sections = build_sections(network, payload or "44.7 MB", step_time or "200 ms")
+    elif payload or step_time:
         raise UserError(f"{network} already defines the workload; omit --payload and --step-time")
     else:
-        folder = file.resolve().parent
-    values = {"--payload": payload, "--step-time": step, "--algorithms": algorithms, "--timeout": f"{timeout:g}"}
+        base_dir = file.resolve().parent
+    values = {"--payload": payload, "--step-time": step_time, "--algorithms": algorithms, "--timeout": f"{timeout:g}"}
     flags = [f"{option}={value}" for option, value in values.items() if value]
     command = shlex.join(["testbed", "advise", network, *flags, "--results", choose_reproduction_dir(results)])
-    options, name = Options(jobs, timeout, command=command), derive_results_name(network, payload or "", step or "")
+    options, name = (
+        Options(jobs, timeout, command=command),
+        derive_results_name(network, payload or "", step_time or ""),
+    )
     with handle_interrupt():
-        advice = find_fastest(sections, name, folder, results, options, ProgressListener(), names)
+        advice = find_fastest(sections, name, base_dir, results, options, ProgressListener(), names)
     echo(f"Fastest of {advice.num_candidates} algorithms: {advice.label}.")
     echo(f"On the emulated network, {advice.validation.answer}")
-    if (
-        reason := advice.validation.reason
-        if advice.is_conclusive
-        else "Three seeds show no significant difference between them."
-    ):
-        echo(reason)
+    if not advice.is_conclusive:
+        echo("Three seeds show no significant difference between them.")
+    elif explanation := advice.validation.reason:
+        echo(explanation)
     for caveat in advice.validation.swept.caveats:
         echo(f"{caveat}.")
     echo_unwrapped(f"In an experiment: algorithms: [{advice.yaml_entry}]")

@@ -28,8 +28,8 @@ def atlas(
 ) -> None:
     """Write a page that ranks algorithms by network.
 
-    Requires the finished runs of the experiment. With --add, run one more algorithm in every combination and print its
-    rank instead.
+    Requires the finished runs of the experiment. With --add, run one more algorithm in every configuration and print
+    its rank instead.
     """
     from testbed.runner.experiment import Options
     from testbed.runner.studies.atlas import add_to_atlas, write_atlas

@@ -30,27 +30,27 @@ def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("r
     require_programs(sweep.runs)
     run_smoke_tests(sweep.runs)
     warn_about_ignored_settings(sweep)
-    experiment, runs, count = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
+    experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
-    times = " or ".join(dict.fromkeys(f"{part.experiment.horizon.time:g}" for part in sweep.parts))
+    times = " or ".join(dict.fromkeys(f"{config.experiment.horizon.time:g}" for config in sweep.parts))
     workers = format_count(len(runs[0].network.workers), "worker")
     echo(
-        f"{file}: {format_count(count, 'run')} of {labels} over {format_count(len(experiment.seeds), 'seed')}, "
+        f"{file}: {format_count(num_runs, 'run')} of {labels} over {format_count(len(experiment.seeds), 'seed')}, "
         f"{workers}, {times} {unit} each, on the {experiment.engine} engine"
     )
     if sweep.has_matrix:
-        axes = {axis: dict.fromkeys(part.values[axis] for part in sweep.parts) for axis in sweep.parts[0].values}
+        axes = {axis: dict.fromkeys(config.values[axis] for config in sweep.parts) for axis in sweep.parts[0].values}
         values = "; ".join(f"{axis}: {', '.join(values)}" for axis, values in axes.items())
         echo(f"{format_count(len(sweep.parts), 'experiment')} ({values})")
     if tuning := build_trials(sweep):
         num_trials = sum(len(trial.algorithms) * len(trial.seeds) for _, _, trial in tuning)
-        purpose = ", which select the finalists" if count < len(runs) else ""
-        echo(f"preceded by {format_count(num_trials, 'learning rate trial')}{purpose}")
+        suffix = ", which select the finalists" if num_runs < len(runs) else ""
+        echo(f"preceded by {format_count(num_trials, 'learning rate trial')}{suffix}")
     if runs[0].compute.measured:
         echo("Step times are measured on this machine, so runs are not reproducible.")
-    if scaling := preview_scale_warning(sweep, results):
-        print(f"{scaling}.", file=sys.stderr)
+    if warning := preview_scale_warning(sweep, results):
+        print(f"{warning}.", file=sys.stderr)
     try:
         require_workload(runs)
         require_memory(runs)

@@ -22,12 +22,12 @@ def list_datasets() -> None:
     from testbed.workload.datasets.registry import DATASETS
 
     print(f"{'name':<18}{'kind':<9}{'size':<13}{'classes':>7}{'samples':>10}{'groups':>9}")
-    for name, source in DATASETS.items():
-        classes, groups = (f"{count:,}" if count else "" for count in (source.classes, source.groups))
-        line = f"{name:<18}{source.kind:<9}{_format_shape(source):<13}{classes:>7}{source.samples:>10,}{groups:>9}"
-        print(f"{line.rstrip()}\n  {source.about}")
-    for source in DATASETS.values():
-        if missing := source.missing():
+    for name, info in DATASETS.items():
+        classes, groups = (f"{count:,}" if count else "" for count in (info.classes, info.groups))
+        line = f"{name:<18}{info.kind:<9}{_format_shape(info):<13}{classes:>7}{info.samples:>10,}{groups:>9}"
+        print(f"{line.rstrip()}\n  {info.about}")
+    for info in DATASETS.values():
+        if missing := info.missing():
             print(f"\n{missing}")
 
 
@@ -79,12 +79,12 @@ def _install(name: str, path: Path | None) -> str:
     return f"{name}: {describe_dataset(DATASETS[name])}"
 
 
-def describe_dataset(source: DatasetInfo) -> str:
+def describe_dataset(info: DatasetInfo) -> str:
     """Describe the size, input shape and classes of a dataset."""
-    text = f"{source.samples:,} training samples, {source.kind} of {_format_shape(source)}"
-    text += f" in {source.classes} classes" if source.classes else ""
-    return text + (f", from {source.groups:,} groups" if source.groups else "")
+    text = f"{info.samples:,} training samples, {info.kind} of {_format_shape(info)}"
+    text += f" in {info.classes} classes" if info.classes else ""
+    return text + (f", from {info.groups:,} groups" if info.groups else "")
 
 
-def _format_shape(source: DatasetInfo) -> str:
-    return " x ".join(map(str, source.shape))
+def _format_shape(info: DatasetInfo) -> str:
+    return " x ".join(map(str, info.shape))

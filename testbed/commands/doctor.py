@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, astuple, dataclass
 from textwrap import fill, indent
 from typing import Annotated
 
@@ -18,11 +18,13 @@ from testbed.spec.engines import ENGINES
 
 DEFAULT_ENGINE = next(iter(ENGINES))
 _INDENT = " " * 9
+_JSON_KEYS = ("cores", "free_memory", "runs_at_once", "most_workers", "traffic")
+"""Stable `--json` keys of the fields of `HostCapacity`."""
 
 
 @dataclass(frozen=True)
 class Machine:
-    """Capacity of this machine for the virtual engine. Field names are JSON keys; None means not measured."""
+    """Capacity of this machine for the virtual engine. Values that were not measured are None."""
 
     cores: int
     free_memory: int | None
@@ -48,11 +50,11 @@ def doctor(
         raise typer.BadParameter(format_unknown(engine, "an engine", ENGINES))
     with Console(stderr=True).status("checking this machine"):
         by_engine = {name: check_host(name) for name in ([engine] if engine else ENGINES)}
-        machine = _measure(by_engine)
+        host = _measure(by_engine)
     if as_json:
-        print(json.dumps(_to_json(by_engine, machine), indent=2))
+        print(json.dumps(_to_json(by_engine, host), indent=2))
     else:
-        print_diagnosis(by_engine, machine, Console(highlight=False))
+        print_diagnosis(by_engine, host, Console(highlight=False))
     if get_failed_checks(by_engine[engine or DEFAULT_ENGINE]):
         raise typer.Exit(1)
 
@@ -61,10 +63,10 @@ def _measure(by_engine: dict[str, list[Check]]) -> Machine:
     """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
     from testbed.engines.host.resources import count_cpus, get_free_memory
 
-    machine = Machine(count_cpus(), get_free_memory())
+    host = Machine(count_cpus(), get_free_memory())
     checks = by_engine.get("virtual")
     if checks is None or get_failed_checks(checks):
-        return machine
+        return host
     from testbed.engines.virtual.benchmark import BenchmarkError, measure_throughput
     from testbed.engines.virtual.capacity import get_max_guests, get_max_workers, get_memory_budget
     from testbed.engines.virtual.checks import suggest_kernel_fix
@@ -73,23 +75,23 @@ def _measure(by_engine: dict[str, list[Check]]) -> Machine:
     kernel = find_kernel()
     assert kernel is not None
     try:
-        traffic = measure_throughput(kernel)
+        throughput = measure_throughput(kernel)
     except BenchmarkError as error:
         checks.append(Check("guest boot", False, str(error), suggest_kernel_fix(kernel)))
-        return machine
+        return host
     memory = get_memory_budget()
-    return replace(machine, runs_at_once=get_max_guests(memory), most_workers=get_max_workers(memory), traffic=traffic)
+    return Machine(host.cores, host.free_memory, get_max_guests(memory), get_max_workers(memory), throughput)
 
 
-def _to_json(by_engine: dict[str, list[Check]], machine: Machine) -> dict[str, object]:
+def _to_json(by_engine: dict[str, list[Check]], host: Machine) -> dict[str, object]:
     engines = {
         name: {"works": not get_failed_checks(checks), "needs": [check.to_dict() for check in checks]}
         for name, checks in by_engine.items()
     }
-    return {"engines": engines, "machine": asdict(machine)}
+    return {"engines": engines, "machine": dict(zip(_JSON_KEYS, astuple(host), strict=True))}
 
 
-def print_diagnosis(by_engine: dict[str, list[Check]], machine: Machine, out: Console) -> None:
+def print_diagnosis(by_engine: dict[str, list[Check]], host: Machine, out: Console) -> None:
     """Print the status of each engine, failed checks with hints, and the machine's capacity."""
     for name, checks in by_engine.items():
         status = Text("unavailable", "red") if get_failed_checks(checks) else Text("available", "green")
@@ -100,16 +102,9 @@ def print_diagnosis(by_engine: dict[str, list[Check]], machine: Machine, out: Co
     # List optional requirements only for engines that are available or were explicitly requested.
     ready = {name: checks for name, checks in by_engine.items() if len(by_engine) == 1 or not get_failed_checks(checks)}
     _print_failures("", {name: get_failed_checks(checks) for name, checks in by_engine.items()}, out)
-    _print_failures(
-        " for some experiments",
-        {name: list(filter(_is_optional_failure, checks)) for name, checks in ready.items()},
-        out,
-    )
-    out.print(f"\n{_describe_machine(machine)}")
-
-
-def _is_optional_failure(check: Check) -> bool:
-    return check.optional and not check.met
+    optional = {name: [check for check in checks if check.optional and not check.met] for name, checks in ready.items()}
+    _print_failures(" for some experiments", optional, out)
+    out.print(f"\n{_describe_machine(host)}")
 
 
 def _print_failures(qualifier: str, missing: dict[str, list[Check]], out: Console) -> None:
@@ -129,13 +124,13 @@ def _format_requirement(check: Check) -> str:
     return f"{check.name} {check.found}" if check.found[:1].isdigit() else check.name
 
 
-def _describe_machine(machine: Machine) -> str:
-    text = format_count(machine.cores, "core")
-    if machine.free_memory is not None:
-        text += f", {machine.free_memory / 1e9:.0f} GB of free memory"
-    if machine.traffic is not None:
-        speed = float(f"{machine.traffic / 1e6:.2g}")
-        runs = format_count(machine.runs_at_once or 1, "run")
-        text += f": {runs} in parallel, or one with up to {machine.most_workers} workers.\n"
+def _describe_machine(host: Machine) -> str:
+    text = format_count(host.cores, "core")
+    if host.free_memory is not None:
+        text += f", {host.free_memory / 1e9:.0f} GB of free memory"
+    if host.traffic is not None:
+        speed = float(f"{host.traffic / 1e6:.2g}")
+        runs = format_count(host.runs_at_once or 1, "run")
+        text += f": {runs} in parallel, or one with up to {host.most_workers} workers.\n"
         text += f"Emulation throughput: {speed:g} MB/s per guest."
     return text

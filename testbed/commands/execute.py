@@ -60,14 +60,14 @@ def execute(
     if command:
         hosts = tuple(name.strip() for name in host_list.split(",")) if host_list else ()
         selected = replace(run.algorithm, programs=(OwnProgram(shlex.join(command), hosts),))
-        programs = prepare_programs(selected.programs, run, folder := os.getcwd(), env or ())
+        programs = prepare_programs(selected.programs, run, cwd := os.getcwd(), env or ())
     else:
         selected = _select_programs(choices, only, host_list, file)
-        programs = prepare_programs(selected.programs, run, folder := selected.folder, env or (), str(file))
+        programs = prepare_programs(selected.programs, run, cwd := selected.folder, env or (), str(file))
     names = [process.name for program in programs for process in program.processes]
     run = replace(run, algorithm=selected, engine="virtual")
     require_memory([run])
-    outcome = run_programs(require_kernel([run]), run, programs, folder, timeout=timeout, on_line=create_printer(names))
+    outcome = run_programs(require_kernel([run]), run, programs, cwd, timeout=timeout, on_line=create_printer(names))
     print(format_outcome(outcome), file=sys.stderr)
     raise typer.Exit(int(bool(outcome.running or outcome.error or any(outcome.exit_codes.values()))))
 

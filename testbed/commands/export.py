@@ -49,22 +49,19 @@ def export(
 
     if source.is_dir():
         reject_engine_option(source, engine)
-        folder = source
-        comparison = compare_folder(folder.resolve())
+        root = source
+        comparison = compare_folder(root.resolve())
     else:
         sweep = read_with_results(source, engine, results)
-        folder = results / sweep.name
+        root = results / sweep.name
         comparison = compare(sweep, results)
     if comparison is None:
-        raise UserError(f"{folder} contains no finished runs; run the experiment first")
-    figures = [folder / name for name in ("time_to_accuracy.png", "sweep.png") if (folder / name).is_file()]
-    figure = next(iter(figures), folder / "time_to_accuracy.png")
-    runs = [
-        run
-        for values, part in comparison.parts
-        for run in build_tracked_runs(comparison.folder.name, values, part, figure)
-    ]
-    target = output or folder / tracker.name
-    tracker.write(runs, target)
-    echo_unwrapped(f"{target}: {format_count(len(runs), 'run')}")
-    echo_unwrapped(f"View them with: {tracker.view_command.format(folder=target)}")
+        raise UserError(f"{root} contains no finished runs; run the experiment first")
+    figures = [root / name for name in ("time_to_accuracy.png", "sweep.png") if (root / name).is_file()]
+    figure = next(iter(figures), root / "time_to_accuracy.png")
+    name = comparison.folder.name
+    runs = [run for values, records in comparison.parts for run in build_tracked_runs(name, values, records, figure)]
+    out_dir = output or root / tracker.name
+    tracker.write(runs, out_dir)
+    echo_unwrapped(f"{out_dir}: {format_count(len(runs), 'run')}")
+    echo_unwrapped(f"View them with: {tracker.view_command.format(path=out_dir)}")

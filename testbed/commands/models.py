@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Annotated
 
@@ -15,10 +14,13 @@ from rich.text import Text
 
 from testbed.errors import UserError
 
+_JSON_KEYS = ("name", "data", "parameters", "bytes", "takes", "about")
+"""Stable `--json` keys of the fields of `ModelInfo`."""
+
 
 @dataclass(frozen=True)
 class ModelInfo:
-    """Size of a model for a given dataset. Field names are JSON keys."""
+    """Size of a model for a given dataset."""
 
     name: str
     data: str
@@ -40,7 +42,7 @@ def models(
 
     infos = describe_models(data)
     if as_json:
-        print(json.dumps([dataclasses.asdict(info) for info in infos], indent=1))
+        print(json.dumps([dict(zip(_JSON_KEYS, astuple(info), strict=True)) for info in infos], indent=1))
         return
     table = build_model_table(infos)
     if omitted := list_omitted_models(infos):

@@ -26,9 +26,8 @@ def list_networks() -> None:
     from testbed.spec.network.topology import load_topology
     from testbed.terminal.network_table import build_network_table
 
-    show(
-        build_network_table(load_topology(path) for path in sorted(NETWORKS.glob("*.yaml"), key=lambda path: path.stem))
-    )
+    paths = sorted(NETWORKS.glob("*.yaml"), key=lambda path: path.stem)
+    show(build_network_table(map(load_topology, paths)))
 
 
 @network.command("show")
@@ -63,10 +62,8 @@ def check_network(file: Annotated[Path, typer.Argument(help="A network file.", s
     from testbed.spec.network.topology import load_topology
 
     topology = load_topology(file)
-    print(
-        f"{file}: {describe_topology(topology)}"
-        + ("; the experiment must set the bandwidth" if topology.lacks_rates else "")
-    )
+    suffix = "; the experiment must set the bandwidth" if topology.lacks_rates else ""
+    print(f"{file}: {describe_topology(topology)}{suffix}")
 
 
 def _load_network(name: str) -> Topology:

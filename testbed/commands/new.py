@@ -16,7 +16,7 @@ new = typer.Typer(no_args_is_help=True, help="Create an algorithm or experiment 
 @new.command("algorithm")
 def new_algorithm(
     name: Annotated[str, typer.Argument(help="Algorithm name, such as my_idea.", show_default=False)],
-    folder: Annotated[
+    out_dir: Annotated[
         Path | None,
         typer.Option("--directory", "--folder", help="Output directory; default: algorithms/ in a checkout, else ./"),
     ] = None,
@@ -24,7 +24,7 @@ def new_algorithm(
     """Create a working, commented algorithm and its test."""
     from testbed.templates.generate import create_algorithm
 
-    for line in create_algorithm(name, Path.cwd(), folder).format_summary():
+    for line in create_algorithm(name, Path.cwd(), out_dir).format_summary():
         echo_unwrapped(line)
 
 

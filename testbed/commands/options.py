@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -42,10 +43,10 @@ def check_path(path: Path) -> Path:
 File = Annotated[Path, typer.Argument(help="An experiment file.", show_default=False)]
 
 
-def reject_engine_option(folder: Path, engine: Engine | None) -> None:
+def reject_engine_option(path: Path, engine: Engine | None) -> None:
     """Reject `--engine` when the argument is a results directory."""
     if engine is not None:
-        raise UserError(f"--engine requires an experiment file, but {folder} is a results directory")
+        raise UserError(f"--engine requires an experiment file, but {path} is a results directory")
 
 
 EngineOption = Annotated[
@@ -55,25 +56,13 @@ EngineOption = Annotated[
         rich_help_panel=EXPERIMENT, help="Override the file's engine; results are stored in <experiment>-<engine>.",
     ),
 ]  # fmt: skip
-ResultsDir = Annotated[
-    Path, typer.Option("--results", callback=check_path, rich_help_panel=EXECUTION, help="Results directory.")
-]
+_execution_option = partial(typer.Option, rich_help_panel=EXECUTION)
+ResultsDir = Annotated[Path, _execution_option("--results", callback=check_path, help="Results directory.")]
 Jobs = Annotated[
     int | None,
-    typer.Option(
-        "--jobs",
-        "-j",
-        "--at-once",
-        min=1,
-        metavar="N",
-        rich_help_panel=EXECUTION,
-        help="Parallel runs; default: CPU count.",
-    ),
+    _execution_option("--jobs", "-j", "--at-once", min=1, metavar="N", help="Parallel runs; default: CPU count."),
 ]
 Timeout = Annotated[
-    float,
-    typer.Option(
-        "--timeout", "--limit", min=1, metavar="SECONDS", rich_help_panel=EXECUTION, help="Wall-clock limit per run."
-    ),
+    float, _execution_option("--timeout", "--limit", min=1, metavar="SECONDS", help="Wall-clock limit per run.")
 ]
 OutputPage = Annotated[Path, typer.Option("--output", "--page", callback=check_path, help="Markdown file to write.")]

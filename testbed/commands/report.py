@@ -35,8 +35,8 @@ def report(
     else:
         comparison = _report_experiment(file, results, engine, target or "")
     if paper:
-        folder, count = comparison.write_paper()
-        echo_unwrapped(f"{folder}: {count} files")
+        out_dir, count = comparison.write_paper()
+        echo_unwrapped(f"{out_dir}: {count} files")
 
 
 def _report_experiment(file: Path, results: Path, engine: Engine | None, target: str) -> Comparison:
@@ -57,14 +57,14 @@ def _report_directory(source: Path, engine: Engine | None, target: str) -> Compa
     from testbed.runner.experiment import report_comparison
     from testbed.terminal.listener import TerminalListener
 
-    folder = source.resolve()  # "." has no name
+    root = source.resolve()  # "." has no name
     reject_engine_option(source, engine)
-    if not any(folder.glob("*/seed=*")):
-        part = next((path.parents[1] for path in sorted(folder.glob("*/*/seed=*"))), None)
-        if part is None:
+    if not any(root.glob("*/seed=*")):
+        subdir = next((path.parents[1] for path in sorted(root.glob("*/*/seed=*"))), None)
+        if subdir is None:
             raise UserError(f"{source} contains no runs; pass the results directory of an experiment")
-        raise UserError(f"{source} contains several experiments; pass one, such as {source / part.name}, or its file")
-    comparison = compare_experiment(folder)
+        raise UserError(f"{source} contains several experiments; pass one, such as {source / subdir.name}, or its file")
+    comparison = compare_experiment(root)
     if comparison is None:
         raise UserError(f"{source} contains no readable finished runs; run the experiment again")
     return report_comparison(comparison, TerminalListener(), target)

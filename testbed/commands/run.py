@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -17,23 +18,17 @@ if TYPE_CHECKING:
     from testbed.runner.experiment import Options
     from testbed.spec.sweep import Sweep
 
+_flag = partial(typer.Option, rich_help_panel=EXPERIMENT)
+
 
 def run(
     file: File,
     engine: EngineOption = None,
-    rerun_stale: Annotated[
-        bool, typer.Option("--rerun-stale", "--again", rich_help_panel=EXPERIMENT, help="Rerun runs from other versions.")
-    ] = False,
+    rerun_stale: Annotated[bool, _flag("--rerun-stale", "--again", help="Repeat runs from other versions.")] = False,
     keep_going: Annotated[
-        bool,
-        typer.Option(
-            "--keep-going", rich_help_panel=EXPERIMENT,
-            help="Continue if the network fails its fidelity check, and mark the run as degraded.",
-        ),
+        bool, _flag("--keep-going", help="Continue after a failed network fidelity check and mark the run as degraded.")
     ] = False,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", rich_help_panel=EXPERIMENT, help="Only list the runs and time estimates.")
-    ] = False,
+    dry_run: Annotated[bool, _flag("--dry-run", help="Only list the runs and time estimates.")] = False,
     results: ResultsDir = Path("results"),
     jobs: Jobs = None,
     timeout: Timeout = 3600,
@@ -82,9 +77,9 @@ def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
     from testbed.runner.experiment import plan_experiment
     from testbed.runner.forecast import build_forecast, format_timeout_warning
 
-    planned = plan_experiment(sweep, results, options)
-    runs = planned.specs
-    if planned.trials and any(part.experiment.tune and part.experiment.tune.finalists for part in sweep.parts):
+    plan = plan_experiment(sweep, results, options)
+    runs = plan.specs
+    if plan.trials and any(config.experiment.tune and config.experiment.tune.finalists for config in sweep.parts):
         echo("tuning has not selected the finalists yet; the estimate assumes the first algorithms listed")
     forecast = build_forecast(sweep.runs, results)
     runs.sort(key=forecast.predict, reverse=True)

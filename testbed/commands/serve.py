@@ -43,9 +43,9 @@ def serve(
 
         address, bound_port = listener.getsockname()[:2]
         loopback = ip_address(address).is_loopback
-        url_host = (
-            "localhost" if loopback or ip_address(address).is_unspecified else f"[{host}]" if ":" in host else host
-        )
+        url_host = f"[{host}]" if ":" in host else host
+        if loopback or ip_address(address).is_unspecified:
+            url_host = "localhost"
         typer.echo(f"http://{url_host}:{bound_port} is serving {results}; press Ctrl-C to stop")
         external = [] if loopback else [ANY_ADDRESS, gethostname(), f"{gethostname()}.local", getfqdn()]
         app = create_app(results, [*LOOPBACK, address, host, *external, *(allow_host or ())])

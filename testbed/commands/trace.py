@@ -35,11 +35,11 @@ def trace(
     try:
         if output.exists() and not (output.is_file() and output.open("rb").read(18) == b'{"displayTimeUnit"'):
             raise UserError(f"{output} exists and is not a timeline; choose another file with --output")
-        folder = _select_run(_find_runs(source, engine, results), algorithm, seed)
-        events = write_trace(folder, output)
+        run_dir = _select_run(_find_runs(source, engine, results), algorithm, seed)
+        num_events = write_trace(run_dir, output)
     except (ValueError, OSError) as error:
         raise UserError(f"cannot write a timeline: {(str(error) or 'a file is corrupt').splitlines()[0]}") from None
-    echo_unwrapped(f"{output}: {folder.path}, {events:,} events")
+    echo_unwrapped(f"{output}: {run_dir.path}, {num_events:,} events")
     echo("Open it in https://ui.perfetto.dev or chrome://tracing.")
 
 
@@ -53,22 +53,22 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFo
     from testbed.spec.experiment import derive_name
     from testbed.spec.parsing.yaml_loader import read_yaml
 
-    folder = source
+    root = source
     if os.path.isdir(source):
         reject_engine_option(source, engine)
     else:
         content = read_yaml(source).value
         content = content if isinstance(content, dict) else {}
         override = engine is not None and engine != content.get("engine", Engine.virtual)
-        folder = results / (str(content.get("name") or derive_name(source)) + (f"-{engine}" if override else ""))
-    paths = [folder] if (folder / "spec.yaml").exists() else folder.glob("*/seed=*/")
+        root = results / (str(content.get("name") or derive_name(source)) + (f"-{engine}" if override else ""))
+    paths = [root] if (root / "spec.yaml").exists() else root.glob("*/seed=*/")
     runs = [RunFolder(path) for path in paths if RunFolder(path).done]
     if runs:
         return sorted(runs, key=lambda run: (run.path.parent.name, _parse_seed(run)))
-    others = sorted({path.parents[2] for path in folder.parent.glob(f"{folder.name}-*/*/seed=*/DONE")})
-    others += sorted({path.parents[2] for path in folder.glob("*/*/seed=*/DONE")})
+    others = sorted({path.parents[2] for path in root.parent.glob(f"{root.name}-*/*/seed=*/DONE")})
+    others += sorted({path.parents[2] for path in root.glob("*/*/seed=*/DONE")})
     hint = f"try {others[0]}" if others else "run the experiment first: testbed run FILE"
-    raise UserError(f"{folder} contains no finished runs; {hint}")
+    raise UserError(f"{root} contains no finished runs; {hint}")
 
 
 def _select_run(runs: list[RunFolder], algorithm: str | None, seed: int | None) -> RunFolder:

@@ -54,20 +54,20 @@ def watch(folder: Annotated[Path, typer.Argument(help="Results or experiment dir
         raise typer.Exit(1)
 
 
-def _wait_for_run(folder: Path) -> None:
+def _wait_for_run(root: Path) -> None:
     """Block until there is an active or killed run. Without a terminal, give up after `START_TIMEOUT`."""
     from testbed.terminal.watch import scan_commands
 
     deadline = math.inf if CONSOLE.is_terminal else time.monotonic() + START_TIMEOUT
     announced = False
-    while time.monotonic() < deadline and not any(status.active or status.killed for status in scan_commands(folder)):
+    while time.monotonic() < deadline and not any(status.active or status.killed for status in scan_commands(root)):
         if not announced:
-            echo_unwrapped(f"waiting for a run to start in {folder}")
+            echo_unwrapped(f"waiting for a run to start in {root}")
             announced = True
         time.sleep(POLL_INTERVAL)
 
 
-def _poll(folder: Path) -> Iterator[list[CommandStatus]]:
+def _poll(root: Path) -> Iterator[list[CommandStatus]]:
     """Yield the status of the active commands at every poll, until all have finished.
 
     If none is active initially, yield the commands that were killed and not resumed.
@@ -77,7 +77,7 @@ def _poll(folder: Path) -> Iterator[list[CommandStatus]]:
     followed: set[Command] = set()
     last_active = time.monotonic()
     while True:
-        scanned = scan_commands(folder)
+        scanned = scan_commands(root)
         followed |= {status.command for status in scanned if status.active}
         followed = followed or {status.command for status in scanned if status.killed}
         statuses = [status for status in scanned if status.command in followed]
@@ -125,11 +125,8 @@ class _Screen:
 
         current = report.progress
         previous = self._printed.get((experiment, current.label, current.seed))
-        if (
-            previous
-            and previous.state == current.state
-            and current.machine_seconds - previous.machine_seconds < STATUS_INTERVAL
-        ):
+        elapsed = current.machine_seconds - previous.machine_seconds if previous else 0.0
+        if previous and previous.state == current.state and elapsed < STATUS_INTERVAL:
             return
         self._printed[experiment, current.label, current.seed] = current
         echo_unwrapped(f"{experiment}: {format_progress(current, report.horizon, METRICS[report.metric])}")

@@ -24,7 +24,7 @@ PROBES_DIR = "calibration"
 
 @dataclass(frozen=True)
 class EventTiming:
-    """Time of an event on both engines, in seconds; None if the event did not occur."""
+    """Time of an event on both engines, in seconds, or None if it did not occur. Field names are JSON keys."""
 
     kind: str
     """Event type: "target", "worker" or "probe"."""
@@ -49,7 +49,7 @@ class EventTiming:
 
 @dataclass(frozen=True)
 class Calibration:
-    """Comparison of the sim and virtual engines for one seed."""
+    """Comparison of the sim and virtual engines for one seed. Field names are JSON keys."""
 
     experiment: str
     """Name of the simulated experiment."""
@@ -91,25 +91,24 @@ def hash_settings(run: RunSpec) -> str:
     return hashlib.sha256(json.dumps(omit_new_defaults(shared), sort_keys=True).encode()).hexdigest()
 
 
-def write_calibration(folder: Path, calibration: Calibration) -> Path:
+def write_calibration(root: Path, calibration: Calibration) -> Path:
     """Write a calibration to an experiment directory and return the file's path."""
-    path = folder / FILE
+    path = root / FILE
     path.write_text(json.dumps(to_plain(calibration), indent=1) + "\n")
     return path
 
 
-def read_calibration(folder: Path) -> Calibration | None:
+def read_calibration(root: Path) -> Calibration | None:
     """Read an experiment's calibration, or return None if there is none.
 
     Raises:
         ValueError: If the file is corrupt or incompatible.
     """
-    path = folder / FILE
+    path = root / FILE
     if not path.exists():
         return None
     try:
-        calibration = from_plain(Calibration, json.loads(path.read_text()))
+        calibration: Calibration = from_plain(Calibration, json.loads(path.read_text()))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise ValueError(f"{path} is corrupt or incompatible ({error})") from None
-    assert isinstance(calibration, Calibration)
     return calibration

@@ -79,18 +79,18 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
     return list_pooling_warnings(finished, relabelled)
 
 
-def _read_state(folder: RunFolder) -> tuple[str, str, str]:
+def _read_state(run_dir: RunFolder) -> tuple[str, str, str]:
     """Return the `state`, `reason` and `degraded` columns of a run."""
-    if not folder.path.is_dir():
+    if not run_dir.path.is_dir():
         return "missing", "no such run", ""
-    if folder.done:
-        if not folder.table("metrics").exists():
+    if run_dir.done:
+        if not run_dir.table("metrics").exists():
             return "failed", "marked as done, but metrics.parquet is missing", ""
-        if damage := folder.find_damage():
-            raise ValueError(damage)
-        return "done", "", _read_degradation(folder.path / "fidelity.json")
-    if folder.failure is not None:
-        return "failed", (folder.failure.strip() or "no reason given").splitlines()[0], ""
+        if message := run_dir.find_damage():
+            raise ValueError(message)
+        return "done", "", _read_degradation(run_dir.path / "fidelity.json")
+    if run_dir.failure is not None:
+        return "failed", (run_dir.failure.strip() or "no reason given").splitlines()[0], ""
     return "unfinished", "neither DONE nor FAILED: killed, or still running", ""
 
 

@@ -16,23 +16,23 @@ from testbed.spec.serialisation import from_plain, to_plain
 FILE = "energy.json"
 
 
-def write_power(folder: Path, power: Mapping[str, Power]) -> None:
+def write_power(root: Path, power: Mapping[str, Power]) -> None:
     """Write per-host power parameters to an experiment directory, or remove the file if there are none."""
-    path = folder / FILE
-    text = json.dumps(to_plain(dict(power)), indent=1) + "\n" if power else ""
-    if text and not (path.is_file() and path.read_text() == text):
-        path.write_text(text)
-    if not text:
+    path = root / FILE
+    text = json.dumps(to_plain(dict(power)), indent=1) + "\n"
+    if not power:
         path.unlink(missing_ok=True)
+    elif not path.is_file() or path.read_text() != text:
+        path.write_text(text)
 
 
-def read_power(folder: Path) -> dict[str, Power]:
+def read_power(root: Path) -> dict[str, Power]:
     """Read per-host power parameters, if any.
 
     Raises:
         UserError: If the file is corrupt or incompatible.
     """
-    path = folder / FILE
+    path = root / FILE
     if not path.exists():
         return {}
     try:

@@ -15,7 +15,7 @@ from testbed.spec.run import RunSpec
 Row = dict[str, Any]
 
 
-class _Crossings:
+class _TargetTracker:
     """Evaluation times of one model, and the subset that met the target. Evaluations may arrive out of order."""
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class Evaluations:
         """Virtual time of `score`."""
         self.reached = False
         """Whether the target was sustained. Always False with several servers, which are scored by their mean."""
-        self._crossings: defaultdict[str, _Crossings] = defaultdict(_Crossings)
+        self._trackers: defaultdict[str, _TargetTracker] = defaultdict(_TargetTracker)
         self._replica_scores: defaultdict[float, list[float]] = defaultdict(list)
 
     def add(self, evaluation: Row) -> None:
@@ -63,14 +63,14 @@ class Evaluations:
             return
         self.metrics.append(evaluation)
         time, node, score = evaluation["time"], evaluation["node"], float(self._metric.extract(evaluation))
-        scores_workers = self._horizon.score == WORKERS
+        score_per_worker = self._horizon.score == WORKERS
         if evaluation["distance"] is not None and node != MEAN:  # one replica of several
-            if scores_workers:
+            if score_per_worker:
                 scores = self._replica_scores[time]
                 scores.append(score)
                 self._record_score(MEAN, time, math.fsum(value / len(scores) for value in scores), trained=True)
             return
-        if not (scores_workers and node == MEAN):
+        if not (score_per_worker and node == MEAN):
             self._record_score(node, time, score, trained=bool(evaluation["version"]))
         self.by_worker += [
             {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy}
@@ -82,9 +82,9 @@ class Evaluations:
             self.score_time, self.score = time, score
         if not trained:
             return
-        self._crossings[node].record(time, bool(self._metric.meets_target(score, self._horizon.target, 0.0)))
+        self._trackers[node].record(time, bool(self._metric.meets_target(score, self._horizon.target, 0.0)))
         # A fast worker's replica may have been evaluated before there was a mean.
-        primary, *others = [self._crossings[MEAN]] if MEAN in self._crossings else self._crossings.values()
+        primary, *others = [self._trackers[MEAN]] if MEAN in self._trackers else self._trackers.values()
         self.reached = not others and primary.is_sustained(self._horizon.sustain)
 
     @property

@@ -60,9 +60,8 @@ def omit_new_defaults(value: Any) -> Any:
     if not is_dataclass(value):
         return to_plain(value)
     old = _load("legacy_fields.json").get(type(value).__name__, ())
-    names = [
-        field.name for field in fields(value) if field.name in old or getattr(value, field.name) != _get_default(field)
-    ]
+    values = {field: getattr(value, field.name) for field in fields(value)}
+    names = [field.name for field, item in values.items() if field.name in old or item != _get_default(field)]
     return {name: omit_new_defaults(getattr(value, name)) for name in names}
 
 

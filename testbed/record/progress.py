@@ -11,10 +11,10 @@ State: TypeAlias = Literal["starting", "booting", "probing", "training", "evalua
 
 @dataclass(frozen=True)
 class Progress:
-    """Progress of one run at one point in time."""
+    """Snapshot of a run's progress. Field names are the keys of `progress.json` and must not change."""
 
     label: str
-    """Algorithm label, including the sweep combination, if any."""
+    """Algorithm label, including the sweep configuration, if any."""
     seed: int
     state: State
     time: float = 0.0

@@ -68,7 +68,7 @@ def _read_start_ticks(pid: int) -> int:
 
 @dataclass(frozen=True)
 class Report:
-    """Contents of `progress.json`."""
+    """Contents of `progress.json`. Field names are part of the file format."""
 
     progress: Progress
     curve: Curve
@@ -100,9 +100,9 @@ def read_report(path: Path) -> Report | None:
     return report if report.metric in METRICS and report.horizon > 0 else None
 
 
-def find_reports(folder: Path) -> Iterator[tuple[Path, Report]]:
-    """Yield the directory and report of every run under `folder` that has a readable report."""
-    for path in find_run_folders(folder, reruns=True):
+def find_reports(root: Path) -> Iterator[tuple[Path, Report]]:
+    """Yield the directory and report of every run under `root` that has a readable report."""
+    for path in find_run_folders(root, reruns=True):
         if (report := read_report(path / FILE)) is not None:
             yield path, report
 
@@ -122,7 +122,7 @@ class Reporter:
         clock: Callable[[], float] = time.monotonic,
         eta: Callable[[], float | None] = lambda: None,
     ) -> None:
-        self._work = {(run.title, run.seed): (run, folder) for run, folder in work}
+        self._work = {(run.title, run.seed): (run, run_dir) for run, run_dir in work}
         self._command, self._clock, self._lock = Command.from_pid(os.getpid(), len(work)), clock, Lock()
         self._eta = eta
         self._curves: dict[tuple[str, int], Curve] = {}
@@ -154,7 +154,7 @@ class Reporter:
                 self._write(progress, curve)
 
     def _write(self, progress: Progress, curve: Curve) -> None:
-        run, folder = self._work[progress.label, progress.seed]
+        run, run_dir = self._work[progress.label, progress.seed]
         report = Report(progress, curve, run.horizon.time, run.horizon.metric, self._command, time.time(), self._eta())
         with suppress(OSError):  # must not abort the run; a full disk is reported elsewhere
-            write_atomically(folder.path / FILE, json.dumps(asdict(report)))
+            write_atomically(run_dir.path / FILE, json.dumps(asdict(report)))

@@ -1,4 +1,4 @@
-"""Component revisions: which changes to the testbed make stored runs stale.
+"""Component revisions, which determine whether stored runs are stale.
 
 Every run records the revision of each component that it uses, and only runs with equal revisions are pooled. All
 components start at revision 1, the behaviour of version 0.2.637. If a change alters results, append a line to
@@ -10,7 +10,7 @@ Components:
     algorithm.NAME: runs of one of `VERSIONED_ALGORITHMS`, or of code that imports it.
     model.NAME, dataset.NAME, optimiser.NAME, partition.NAME: runs that use it. NAME is `custom` for the code that
         loads user-defined models and datasets.
-    parser: how bandwidth and step traces are read. Other parser changes show in the spec, which is compared itself.
+    parser: runs that read bandwidth or step traces. Other parser changes are detected by comparing specs.
     Each key of `FEATURES`: the runs that its predicate selects.
 """
 
@@ -126,5 +126,5 @@ def list_components(run: RunSpec) -> list[str]:
 
 def find_algorithm_component(file: str) -> str | None:
     """Return the component of a file such as `algorithms/fedavg.py`, or None if the file is user code."""
-    folder, _, name = file.removesuffix(".py").partition("/")
-    return f"algorithm.{name}" if folder == "algorithms" and name in VERSIONED_ALGORITHMS else None
+    package, _, name = file.removesuffix(".py").partition("/")
+    return f"algorithm.{name}" if package == "algorithms" and name in VERSIONED_ALGORITHMS else None

@@ -61,7 +61,7 @@ class ResultsDirectoryError(UserError):
 
 
 @contextmanager
-def lock_experiment(folder: Path) -> Iterator[None]:
+def lock_experiment(root: Path) -> Iterator[None]:
     """Lock an experiment directory so that concurrent commands cannot clear each other's runs.
 
     The lock is also released if the process dies.
@@ -71,26 +71,26 @@ def lock_experiment(folder: Path) -> Iterator[None]:
         ResultsDirectoryError: If the directory cannot be created or written.
     """
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        lock = lock_file(folder / ".lock", blocking=False)
+        root.mkdir(parents=True, exist_ok=True)
+        lock = lock_file(root / ".lock", blocking=False)
     except BlockingIOError:
         hint = "wait for it, or use another --results directory"
-        raise DirectoryLockedError(f"{folder} is in use by another command; {hint}") from None
+        raise DirectoryLockedError(f"{root} is in use by another command; {hint}") from None
     except OSError as error:
-        raise ResultsDirectoryError(f"{folder}: {error.strerror}; use another --results directory") from None
+        raise ResultsDirectoryError(f"{root}: {error.strerror}; use another --results directory") from None
     with lock:
         yield
 
 
-def find_run_folders(folder: Path, reruns: bool = False) -> Iterator[Path]:
-    """Yield the non-hidden run directories at or under `folder` in sorted order, optionally including reruns.
+def find_run_folders(root: Path, reruns: bool = False) -> Iterator[Path]:
+    """Yield the non-hidden run directories at or under `root` in sorted order, optionally including reruns.
 
     Safe while runs are in progress: `os.walk` skips deleted directories, whereas `Path.rglob` raises on Python 3.11.
     """
-    for path, folders, _ in os.walk(folder):
-        folders[:] = sorted(name for name in folders if not name.startswith("."))
+    for path, dirs, _ in os.walk(root):
+        dirs[:] = sorted(name for name in dirs if not name.startswith("."))
         if re.fullmatch(r"seed=-?\d+", Path(path).name) or (reruns and is_rerun(Path(path))):
-            folders.clear()  # do not descend into runs
+            dirs.clear()  # do not descend into runs
             yield Path(path)
 
 

@@ -18,10 +18,10 @@ TOLERANCE = 0.1
 
 @dataclass(frozen=True)
 class ScaleEstimate:
-    """Relative errors of a scaled run against the same run at full size; negative if it is too fast."""
+    """Relative timing errors of a scaled run, negative if it is faster than at full size. Field names are JSON keys."""
 
     elapsed: float = 0.0
-    """Error of the time until the same number of messages has arrived, computation included."""
+    """Error in the elapsed time, including computation, until a fixed number of messages has arrived."""
     transfer: float = 0.0
     """Error of the mean transfer time of these messages."""
     unknown: str = ""
@@ -35,17 +35,17 @@ class ScaleEstimate:
         return max(abs(self.elapsed), abs(self.transfer))
 
 
-def read_scale_errors(folder: Path) -> dict[str, ScaleEstimate]:
+def read_scale_errors(root: Path) -> dict[str, ScaleEstimate]:
     """Return an experiment's estimates by algorithm label; empty if the file is missing or corrupt."""
     try:
-        return {label: from_plain(ScaleEstimate, error) for label, error in read_json(folder / FILE).items()}
+        return {label: from_plain(ScaleEstimate, error) for label, error in read_json(root / FILE).items()}
     except (TypeError, ValueError, KeyError, AttributeError):
         return {}
 
 
-def write_scale_errors(folder: Path, errors: Mapping[str, ScaleEstimate]) -> None:
+def write_scale_errors(root: Path, errors: Mapping[str, ScaleEstimate]) -> None:
     """Store estimates by algorithm label in an experiment's directory."""
-    write_atomically(folder / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
+    write_atomically(root / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
 
 
 def format_scale_warning(errors: Mapping[str, ScaleEstimate]) -> str:

@@ -154,12 +154,10 @@ def _compare(old: Any, new: Any, path: tuple[str, ...]) -> Iterator[Change]:
 
 
 def _compare_targets(old: Mapping[str, Any], new: Mapping[str, Any], path: tuple[str, ...]) -> Iterator[Change]:
-    before, after = (
-        METRICS[horizon["metric"]].format_target(horizon["target"]) if horizon["metric"] else ""
-        for horizon in (old, new)
-    )
-    if before and after and before != after:
-        yield Change(_format_key((*path, "target")), before, after)
+    if old["metric"] and new["metric"]:
+        before, after = (METRICS[horizon["metric"]].format_target(horizon["target"]) for horizon in (old, new))
+        if before != after:
+            yield Change(_format_key((*path, "target")), before, after)
 
 
 def _is_nested(value: Any) -> bool:

@@ -48,11 +48,8 @@ class StoredSpec:
             changes = find_changes(self._load(run), run)
         except (SpecError, UnicodeDecodeError, KeyError):  # KeyError: unknown engine or metric
             return ["spec.yaml is corrupt or incompatible"]
-        return [
-            str(change)
-            for change in changes
-            if not is_data_change(change) or self.parser_revision == get_parser_revision()
-        ]
+        same_parser = self.parser_revision == get_parser_revision()
+        return [str(change) for change in changes if same_parser or not is_data_change(change)]
 
     def find_minor_changes(self, run: RunSpec) -> list[str]:
         """Format the differences that only make the run stale: site names and values parsed from data files."""

@@ -38,10 +38,10 @@ def is_rerun(path: Path) -> bool:
 
 def supersede(path: Path) -> Path:
     """Move a run into the sibling `superseded` directory and return its new path."""
-    folder = path.with_name(SUPERSEDED)
-    folder.mkdir(exist_ok=True)
+    root = path.with_name(SUPERSEDED)
+    root.mkdir(exist_ok=True)
     name = f"{get_current_path(path).name.replace('=', '')}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
-    candidates = (folder / (name if number == 1 else f"{name}-{number}") for number in count(1))
+    candidates = (root / (name if number == 1 else f"{name}-{number}") for number in count(1))
     return path.rename(next(candidate for candidate in candidates if not os.path.lexists(candidate)))
 
 
@@ -53,9 +53,9 @@ def swap_in(rerun: Path) -> None:
     rerun.rename(current)
 
 
-def find_superseded(folder: Path) -> Iterator[Path]:
+def find_superseded(root: Path) -> Iterator[Path]:
     """Yield the superseded runs below a directory."""
-    for parent, names, _ in os.walk(folder):
+    for parent, names, _ in os.walk(root):
         names[:] = sorted(name for name in names if not name.startswith((".", _CURRENT)))
         if Path(parent).resolve().name == SUPERSEDED:
             yield from (Path(parent, name) for name in names if re.fullmatch(r"seed-?\d+-\d{8}T\d{6}Z(-\d+)?", name))

@@ -29,13 +29,7 @@ TABLES: dict[str, dict[str, str]] = {
         "worst": "float64",
         "distance": "float64",
     },
-    "by_worker": {
-        "time": "float64",
-        "node": "string",
-        "worker": "string",
-        "loss": "float64",
-        "accuracy": "float64",
-    },
+    "by_worker": {"time": "float64", "node": "string", "worker": "string", "loss": "float64", "accuracy": "float64"},
     "spans": {
         "node": "string",
         "phase": "string",
@@ -62,13 +56,7 @@ TABLES: dict[str, dict[str, str]] = {
         "queue": "float64",
         "utilisation": "float64",
     },
-    "connections": {
-        "node": "string",
-        "peer": "string",
-        "bytes": "int64",
-        "again": "int64",
-        "segments": "int64",
-    },
+    "connections": {"node": "string", "peer": "string", "bytes": "int64", "again": "int64", "segments": "int64"},
     "changes": {
         "time": "float64",
         "port": "string",
@@ -79,18 +67,8 @@ TABLES: dict[str, dict[str, str]] = {
         "jitter": "float64",
         "discipline": "string",
     },
-    "classes": {
-        "node": "string",
-        "label": "int64",
-        "samples": "int64",
-    },
-    "notes": {
-        "time": "float64",
-        "node": "string",
-        "name": "string",
-        "peer": "string",
-        "value": "float64",
-    },
+    "classes": {"node": "string", "label": "int64", "samples": "int64"},
+    "notes": {"time": "float64", "node": "string", "name": "string", "peer": "string", "value": "float64"},
 }
 """Columns of every table, in file order, and their Arrow types."""
 
@@ -138,17 +116,16 @@ def get_schema(table: str) -> Any:
     """Return the `pyarrow.Schema` of a table. Only floats are nullable, e.g. `arrived` of an undelivered message."""
     import pyarrow as pa
 
-    return pa.schema(
-        [pa.field(name, pa.type_for_alias(kind), nullable=kind == "float64") for name, kind in TABLES[table].items()]
-    )
+    columns = TABLES[table].items()
+    return pa.schema([pa.field(name, pa.type_for_alias(dtype), nullable=dtype == "float64") for name, dtype in columns])
 
 
-def find_parts(folder: Path, table: str) -> list[Path]:
+def find_parts(run_dir: Path, table: str) -> list[Path]:
     """Return the JSONL parts of a table in a run directory, sorted by name."""
-    return sorted((folder / "records").glob(f"*-{table}.jsonl"))
+    return sorted((run_dir / "records").glob(f"*-{table}.jsonl"))
 
 
-def jsonl_to_parquet(folder: Path, table: str) -> ConversionStats:
+def jsonl_to_parquet(run_dir: Path, table: str) -> ConversionStats:
     """Merge the parts of a table into `<table>.parquet`, without deleting them.
 
     Truncated final lines are dropped and counted. If there are no parts, an existing Parquet file is kept; otherwise an
@@ -157,8 +134,8 @@ def jsonl_to_parquet(folder: Path, table: str) -> ConversionStats:
     Raises:
         ValueError: If any other line is not a valid row.
     """
-    sources = find_parts(folder, table)
-    target = folder / f"{table}.parquet"
+    sources = find_parts(run_dir, table)
+    target = run_dir / f"{table}.parquet"
     if not sources and target.exists():
         import pyarrow.parquet as pq
 

@@ -53,14 +53,13 @@ def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, liste
     workload = simulated.workload.to_workload()
     size = get_model_bytes(workload.model, workload.data)
     size += workload.padding(size, size)
+    probe_dir = results / simulated.name / PROBES_DIR
     batches = []
     for experiment, runs in experiments.values():
         complete_swaps(results / experiment.name)
         seed_runs = select_first_seed(runs)
         batches.append(find_pending_runs(seed_runs, results, rerun_stale=True))
-        batches.append(
-            find_pending_runs(build_probes(seed_runs[0], size), results / simulated.name / PROBES_DIR, rerun_stale=True)
-        )
+        batches.append(find_pending_runs(build_probes(seed_runs[0], size), probe_dir, rerun_stale=True))
     with ExitStack() as locks:  # locking creates directories, so validate first
         for experiment, _ in experiments.values():
             locks.enter_context(lock_experiment(results / experiment.name))
@@ -82,15 +81,15 @@ def _compare(results: Path, experiment: Experiment, virtual_name: str, failed: i
     from testbed.analysis.measures.sim_caveats import format_sim_caveat
     from testbed.record import load_results
 
-    folder = results / experiment.name
+    root = results / experiment.name
     runs = [(choice.label, experiment.seeds[0]) for choice in experiment.algorithms]
     run_results = [load_results(results, name, runs) for name in (experiment.name, virtual_name)]
-    probe_dir = folder / PROBES_DIR
+    probe_dir = root / PROBES_DIR
     probe_results = [load_results(probe_dir, engine) for engine in ("sim", "virtual") if (probe_dir / engine).is_dir()]
     log_incomplete_runs(*run_results, *probe_results)
     if (run_results[0].done["seed"] != experiment.seeds[0]).all():
         return CalibrationResult(failed, None, "", ())  # the reason was logged above
     calibration = compare_engines(run_results, probe_results, experiment.seeds[0])
-    path = write_calibration(folder, calibration)
+    path = write_calibration(root, calibration)
     records = load_results(results, experiment.name).only(list_expected_runs(experiment))
-    return CalibrationResult(failed, calibration, format_sim_caveat(records), (path, *save_comparison(records, folder)))
+    return CalibrationResult(failed, calibration, format_sim_caveat(records), (path, *save_comparison(records, root)))

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
     Parts: TypeAlias = Sequence[tuple[Mapping[str, str], Results]]
-    """Axis values and results of each matrix combination."""
+    """Axis values and results of each matrix configuration."""
 
 log = logging.getLogger(__name__)
 LOG_INTERVAL = 5.0
@@ -85,13 +85,13 @@ class ExperimentComparison:
         from testbed.analysis.figures.energy import save_energy_figure
         from testbed.analysis.report.build import write_report
 
-        folder = self.folder / self.target
-        folder.mkdir(exist_ok=True)
-        page = write_report(self.results, folder / "report.html", self.summary, _collect_descriptions(self.results))
+        out_dir = self.folder / self.target
+        out_dir.mkdir(exist_ok=True)
+        page = write_report(self.results, out_dir / "report.html", self.summary, _collect_descriptions(self.results))
         if not self.results.metrics.empty:
-            yield from save_comparison(self.results, folder, self.summary)
-        yield from save_energy_figure(self.results, folder, self.summary)
-        yield from save_class_distribution(self.results, folder)
+            yield from save_comparison(self.results, out_dir, self.summary)
+        yield from save_energy_figure(self.results, out_dir, self.summary)
+        yield from save_class_distribution(self.results, out_dir)
         yield page
 
     def write_paper(self) -> tuple[Path, int]:
@@ -99,19 +99,19 @@ class ExperimentComparison:
         from testbed.analysis.exports import export
         from testbed.analysis.figures.render import render_figures
 
-        folder = self.folder / self.target / "paper"
+        out_dir = self.folder / self.target / "paper"
         with convert_write_errors(WRITE_HINT):
-            return folder, len([*export(self.results, folder), *render_figures(self.results, folder)])
+            return out_dir, len([*export(self.results, out_dir), *render_figures(self.results, out_dir)])
 
 
 @dataclass(frozen=True)
 class SweepComparison:
-    """Comparison across all combinations of a matrix."""
+    """Comparison across all configurations of a matrix."""
 
     folder: Path
     swept: SweepSummary
     parts: Parts
-    """Combinations with at least one finished run."""
+    """Configurations with at least one finished run."""
     unlike: tuple[str, ...] = ()
     """Warnings about runs whose code differs from that of the latest run."""
     target: str = ""
@@ -119,13 +119,13 @@ class SweepComparison:
 
     @property
     def answer(self) -> str:
-        """Headline result: the fastest algorithm and the number of combinations that it wins."""
+        """Headline result: the fastest algorithm and the number of configurations that it wins."""
         from testbed.analysis.text.sweep import format_sweep_headline
 
         return format_sweep_headline(self.swept)
 
-    def _build_example(self) -> Results:
-        """Return the first combination with the warnings of the entire sweep, for use in captions."""
+    def _get_caption_data(self) -> Results:
+        """Return the first configuration with the warnings of the entire sweep, for use in captions."""
         from testbed.record.scale_error import ScaleEstimate
 
         first = self.parts[0][1]
@@ -138,37 +138,33 @@ class SweepComparison:
         """Plot the time to target across the matrix."""
         from testbed.analysis.figures.sweep import plot_sweep_screen
 
-        return plot_sweep_screen(self.swept, self._build_example())
+        return plot_sweep_screen(self.swept, self._get_caption_data())
 
     def files(self) -> Iterator[Path]:
-        """Write the sweep's tables and figure, yielding each path. Per-combination reports are not written."""
+        """Write the sweep's tables and figure, yielding each path. Per-configuration reports are not written."""
         from testbed.analysis.exports import escape_formulas
         from testbed.analysis.figures.comparison import save_figure
         from testbed.analysis.measures.link_speed import build_bandwidth_frame
         from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdown
 
-        folder = self.folder / self.target
-        folder.mkdir(exist_ok=True)
-        yield write_atomically(folder / "sweep.csv", escape_formulas(self.swept.to_frame()).to_csv(index=False))
-        if self.swept.bandwidth_curves:
+        out_dir = self.folder / self.target
+        out_dir.mkdir(exist_ok=True)
+        yield write_atomically(out_dir / "sweep.csv", escape_formulas(self.swept.to_frame()).to_csv(index=False))
+        if curves := self.swept.bandwidth_curves:
             caveats = "".join(f"\n{line}.\n" for line in self.swept.caveats)
-            yield write_atomically(
-                folder / TABLE_FILE, format_bandwidth_markdown(self.swept.bandwidth_curves) + caveats
-            )
-            yield write_atomically(
-                folder / "link_speed.csv",
-                escape_formulas(build_bandwidth_frame(self.swept.bandwidth_curves)).to_csv(index=False),
-            )
-        yield from save_figure(self.figure(), folder, "sweep")
+            yield write_atomically(out_dir / TABLE_FILE, format_bandwidth_markdown(curves) + caveats)
+            frame = escape_formulas(build_bandwidth_frame(curves))
+            yield write_atomically(out_dir / "link_speed.csv", frame.to_csv(index=False))
+        yield from save_figure(self.figure(), out_dir, "sweep")
 
     def write_paper(self) -> tuple[Path, int]:
         """Write the publication figure, and return its directory and the file count."""
         from testbed.analysis.figures.render import write_figures
         from testbed.analysis.figures.sweep import plot_sweep
 
-        folder, example = self.folder / self.target / "paper", self._build_example()
+        out_dir, example = self.folder / self.target / "paper", self._get_caption_data()
         with convert_write_errors(WRITE_HINT):
-            return folder, len(write_figures({"sweep": partial(plot_sweep, self.swept, example)}, folder))
+            return out_dir, len(write_figures({"sweep": partial(plot_sweep, self.swept, example)}, out_dir))
 
 
 Comparison: TypeAlias = ExperimentComparison | SweepComparison
@@ -191,15 +187,15 @@ def retarget_comparison(comparison: Comparison, target: str) -> Comparison:
         metric, value = parse_target_option(target, horizon.metric)
     except ValueError as error:
         raise UserError(f"--target: {error}") from None
-    goal = re.sub(r"[^\w.]+", "-", METRICS[metric].format_target(value)).strip("-")  # a "%" begins a comment in LaTeX
-    folder = f"target={goal}"
+    slug = re.sub(r"[^\w.]+", "-", METRICS[metric].format_target(value)).strip("-")  # a "%" begins a comment in LaTeX
+    subdir = f"target={slug}"
     try:
-        parts = [(values, retarget(results, metric, value)) for values, results in comparison.parts]
+        configs = [(values, retarget(results, metric, value)) for values, results in comparison.parts]
         if isinstance(comparison, SweepComparison):
-            swept = summarise_sweep(comparison.swept.name, parts)
-            return replace(comparison, swept=swept, parts=parts, target=folder)
-        results = parts[0][1]
-        return replace(comparison, results=results, summary=summarise(results), target=folder)
+            summary = summarise_sweep(comparison.swept.name, configs)
+            return SweepComparison(comparison.folder, summary, configs, comparison.unlike, subdir)
+        results = configs[0][1]
+        return ExperimentComparison(comparison.folder, results, summarise(results), subdir)
     except ValueError as error:
         raise UserError(str(error)) from None
 
@@ -214,7 +210,7 @@ def compare(sweep: Sweep, results: Path) -> Comparison | None:
     return compare_sweep(sweep, results) if sweep.has_matrix else compare_experiment(results / sweep.name, sweep.runs)
 
 
-def compare_experiment(folder: Path, expected: Sequence[RunSpec] = ()) -> ExperimentComparison | None:
+def compare_experiment(root: Path, expected: Sequence[RunSpec] = ()) -> ExperimentComparison | None:
     """Compare the finished runs in an experiment directory, or return None if there are none.
 
     If `expected` is given, other runs are ignored.
@@ -224,14 +220,14 @@ def compare_experiment(folder: Path, expected: Sequence[RunSpec] = ()) -> Experi
     """
     from testbed.analysis.measures.summary import summarise
 
-    if (folder / "sweep.csv").is_file():
-        log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", folder)
-    records = _load(folder.parent, folder.name, expected)
+    if (root / "sweep.csv").is_file():
+        log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", root)
+    records = _load(root.parent, root.name, expected)
     log_incomplete_runs(records)
     if not len(records.done):
         return None
     try:
-        return ExperimentComparison(folder, records, summarise(records))
+        return ExperimentComparison(root, records, summarise(records))
     except ValueError as error:
         raise UserError(f"{error}; move the differing runs to a separate directory") from None
 
@@ -244,19 +240,19 @@ def _load(results: Path, name: str, expected: Sequence[RunSpec] = ()) -> Results
     return add_stale_warnings(records, expected)
 
 
-def compare_folder(folder: Path) -> Comparison | None:
+def compare_folder(root: Path) -> Comparison | None:
     """Compare the finished runs in an experiment or sweep directory, or return None if there are none."""
-    if any(folder.glob("*/seed=*")):
-        return compare_experiment(folder)
-    parts = {run.parents[1].name for run in folder.glob("*/*/seed=*") if "=" in run.parents[1].name}
-    axis_values = _read_axis_values(folder)
-    names = [name for name in axis_values if name in parts] + sorted(parts - axis_values.keys())
+    if any(root.glob("*/seed=*")):
+        return compare_experiment(root)
+    configs = {run.parents[1].name for run in root.glob("*/*/seed=*") if "=" in run.parents[1].name}
+    axis_values = _read_axis_values(root)
+    names = [name for name in axis_values if name in configs] + sorted(configs - axis_values.keys())
     values = [axis_values.get(name) or dict(axis.split("=", 1) for axis in name.split(",")) for name in names]
-    return _compare_parts(folder, [(axes, _load(folder, name)) for axes, name in zip(values, names, strict=True)])
+    return _compare_configs(root, [(axes, _load(root, name)) for axes, name in zip(values, names, strict=True)])
 
 
-def _read_axis_values(folder: Path) -> dict[str, dict[str, str]]:
-    """Return the axis values of each combination in matrix order, keyed by directory name.
+def _read_axis_values(root: Path) -> dict[str, dict[str, str]]:
+    """Return the axis values of each configuration in matrix order, keyed by directory name.
 
     The values are read from `sweep.csv`, because directory names are sanitised.
     """
@@ -265,9 +261,9 @@ def _read_axis_values(folder: Path) -> dict[str, dict[str, str]]:
     from testbed.analysis.exports import unescape_formula
     from testbed.spec.matrix import format_cell_name
 
-    if not (folder / "sweep.csv").is_file():
+    if not (root / "sweep.csv").is_file():
         return {}
-    table = pd.read_csv(folder / "sweep.csv", dtype=str, keep_default_na=False)
+    table = pd.read_csv(root / "sweep.csv", dtype=str, keep_default_na=False)
     axes = table.loc[:, :"algorithm"].drop(columns="algorithm").drop_duplicates()
     rows = [
         {str(axis).removesuffix("_matrix"): unescape_formula(value) for axis, value in row.items()}
@@ -277,46 +273,46 @@ def _read_axis_values(folder: Path) -> dict[str, dict[str, str]]:
 
 
 def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
-    """Compare the finished runs of all combinations; None if there are none."""
-    parts, missing = [], []
+    """Compare the finished runs of all configurations; None if there are none."""
+    configs, missing = [], []
     runs: dict[str, list[RunSpec]] = {}
     for run in sweep.runs:
         runs.setdefault(run.experiment, []).append(run)
-    for part in _log_progress(sweep.parts, "read"):
-        if (results / part.experiment.name).is_dir():
-            parts.append((part.values, _load(results, part.experiment.name, runs[part.experiment.name])))
+    for config in _log_progress(sweep.parts, "read"):
+        if (results / config.experiment.name).is_dir():
+            configs.append((config.values, _load(results, config.experiment.name, runs[config.experiment.name])))
         else:
-            missing.append(part.experiment.name)
+            missing.append(config.experiment.name)
     if missing:
         log.warning("%d of %d combinations have no results, e.g. %s", len(missing), len(sweep.parts), missing[0])
-    return _compare_parts(results / sweep.name, parts)
+    return _compare_configs(results / sweep.name, configs)
 
 
-def _log_progress(combinations: Sequence[T], verb: str) -> Iterator[T]:
-    """Iterate over combinations, logging progress every few seconds."""
+def _log_progress(items: Sequence[T], verb: str) -> Iterator[T]:
+    """Iterate over configurations, logging progress every few seconds."""
     last_log = time.monotonic()
-    for index, combination in enumerate(combinations):
+    for index, item in enumerate(items):
         if time.monotonic() > last_log + LOG_INTERVAL:
-            log.info("%d of %d combinations %s", index, len(combinations), verb)
+            log.info("%d of %d combinations %s", index, len(items), verb)
             last_log = time.monotonic()
-        yield combination
+        yield item
 
 
-def _compare_parts(folder: Path, parts: Parts) -> SweepComparison | None:
+def _compare_configs(root: Path, configs: Parts) -> SweepComparison | None:
     from testbed.analysis.measures.sweep import summarise_sweep
 
-    log_incomplete_runs(*(records for _, records in parts))
-    warnings = list_provenance_warnings([records for _, records in parts])
+    log_incomplete_runs(*(records for _, records in configs))
+    warnings = list_provenance_warnings([records for _, records in configs])
     for line in warnings:
         log.warning(line)
-    done = [(values, records) for values, records in parts if len(records.done)]
+    done = [(values, records) for values, records in configs if len(records.done)]
     if not done:
         return None
     try:
-        swept = summarise_sweep(folder.name, _log_progress(done, "compared"))
+        summary = summarise_sweep(root.name, _log_progress(done, "compared"))
     except ValueError as error:
         raise UserError(f"{error}; move the differing runs to a separate directory") from None
-    return SweepComparison(folder, swept, done, tuple(warnings))
+    return SweepComparison(root, summary, done, tuple(warnings))
 
 
 def write_report(comparison: Comparison) -> Iterator[Path]:

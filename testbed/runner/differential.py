@@ -55,10 +55,10 @@ def run_temporarily(run: RunSpec) -> Iterator[RunFolder]:
     run = replace(run, torch=Torch(processes=1))
     require_memory([run])
     with TemporaryDirectory() as results:
-        folder = RunFolder.for_run(Path(results), run)
-        if LocalExecutor(require_engines([run]), 1, TIMEOUT).run([(run, folder)], lambda _: None, keep_going=False):
-            raise RuntimeError(f"{run.experiment}: {folder.failure}")
-        yield folder
+        run_dir = RunFolder.for_run(Path(results), run)
+        if LocalExecutor(require_engines([run]), 1, TIMEOUT).run([(run, run_dir)], lambda _: None, keep_going=False):
+            raise RuntimeError(f"{run.experiment}: {run_dir.failure}")
+        yield run_dir
 
 
 def measure_case(case: Case) -> Measurement:
@@ -72,9 +72,9 @@ def measure_case(case: Case) -> Measurement:
 
 
 def _time_transfers(case: Case, engine: str) -> tuple[float, int]:
-    with run_temporarily(case.build_run(engine)) as folder:
-        messages = [row for row in read_rows(folder.table("messages")) if row["tag"] == "data"]
-        drops = {row["port"]: row["drops"] for row in read_rows(folder.table("links"))}
+    with run_temporarily(case.build_run(engine)) as run_dir:
+        messages = [row for row in read_rows(run_dir.table("messages")) if row["tag"] == "data"]
+        drops = {row["port"]: row["drops"] for row in read_rows(run_dir.table("links"))}
     if len(messages) != (expected := sum(map(len, case.route_messages()))):
         raise RuntimeError(f"case {case.seed}: {len(messages)} of {expected} messages arrived on the {engine} engine")
     return max(row["arrived"] for row in messages) - min(row["sent"] for row in messages), sum(drops.values())

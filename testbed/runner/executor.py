@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from testbed.engines.host.resources import count_cpus
 from testbed.engines.registry import create_engine
 from testbed.errors import UserError
+from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
 from testbed.record.run_dir import RunFolder
 from testbed.runner.events import Batch, Listener, ProgressCallback
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     Work: TypeAlias = Sequence[tuple[RunSpec, RunFolder]]
     """Runs to execute and their directories."""
 
+event_log = logging.getLogger("testbed.events")
+"""Logger for the plan and for run starts and ends. The CLI prints its records only with `--log-level`."""
 log = logging.getLogger(__name__)
 
 
@@ -62,14 +65,14 @@ class LocalExecutor:
 
     def run(self, work: Work, on_progress: ProgressCallback, keep_going: bool) -> int:
         """Execute runs that share an engine, and return the number of failures."""
-        timeout, failed = self.timeout, 0
+        timeout, num_failed = self.timeout, 0
         if ENGINES[work[0][0].engine].real_time:
             timeout += max(run.horizon.time for run, _ in work)
-        for programs in (False, True):
-            if group := [(run, folder) for run, folder in work if bool(run.algorithm.programs) == programs]:
+        for has_programs in (False, True):
+            if group := [(run, run_dir) for run, run_dir in work if bool(run.algorithm.programs) == has_programs]:
                 engine = create_engine(group[0][0], on_progress, self.kernel, self.jobs, timeout, keep_going)
-                failed += engine.run(group)
-        return failed
+                num_failed += engine.run(group)
+        return num_failed
 
 
 @contextmanager
@@ -102,7 +105,7 @@ def execute_batch(
     forecast: Forecast | None = None,
     longest_first: bool = False,
     keep_going: bool = False,
-    has_result: Callable[[RunFolder], bool] = lambda folder: folder.done,
+    has_result: Callable[[RunFolder], bool] = lambda run_dir: run_dir.done,
 ) -> int:
     """Execute a batch of runs and return the number that produced no result.
 
@@ -129,5 +132,22 @@ def execute_batch(
     reruns = Reruns(work, has_result)
     reporter = Reporter(reruns.work, eta=countdown.estimate_remaining)
     with listener.running(Batch(runs, countdown.estimate_remaining)) as on_progress:
-        executor.run(reruns.work, countdown.wrap(reporter.wrap(reruns.wrap(on_progress))), keep_going)
+        callback = reruns.wrap(_add_logging(on_progress))
+        executor.run(reruns.work, countdown.wrap(reporter.wrap(callback)), keep_going)
     return reruns.finish()
+
+
+def _add_logging(on_progress: ProgressCallback) -> ProgressCallback:
+    """Wrap a progress callback so that the start and end of each run are logged."""
+    started = set()
+
+    def wrapper(progress: Progress) -> None:
+        name = f"{progress.label} seed {progress.seed}"
+        if progress.state in ("done", "failed"):
+            event_log.info("%s ended after %.1f s (%s)", name, progress.machine_seconds, progress.state)
+        elif name not in started:
+            started.add(name)
+            event_log.info("%s started", name)
+        on_progress(progress)
+
+    return wrapper

@@ -17,7 +17,7 @@ from testbed.record.provenance.invocation import choose_reproduction_dir, read_c
 from testbed.record.run_dir import lock_experiment
 from testbed.runner.comparison import Comparison, compare, retarget_comparison, write_report
 from testbed.runner.events import Listener
-from testbed.runner.executor import execute_batch, open_executor
+from testbed.runner.executor import event_log, execute_batch, open_executor
 from testbed.runner.forecast import build_forecast, format_timeout_warning
 from testbed.runner.loading import build_no_results_error, contains_runs, read_experiment, warn_about_ignored_settings
 from testbed.runner.planning import find_missing_or_stale
@@ -102,13 +102,13 @@ def plan_experiment(sweep: Sweep, results: Path, options: Options) -> Plan:
     sweep = sweep if trials else apply_tuning(sweep, results)
     check_sweep_conflicts(sweep, results)
     runs = apply_stored_rates(assume_finalists(sweep), results) if trials else sweep.runs
-    planned = Plan(trials, find_missing_or_stale(runs, results, options.rerun_stale), sweep)
-    log.debug("plan for %s: %d trials, %d of %d runs", sweep.name, len(trials), len(planned.runs), len(runs))
-    require_reproducible(options.cluster, planned.specs)
-    validate_jobs(planned.specs, options.jobs)
+    plan = Plan(trials, find_missing_or_stale(runs, results, options.rerun_stale), sweep)
+    event_log.info("plan for %s: %d trials, %d of %d runs", sweep.name, len(trials), len(plan.runs), len(runs))
+    require_reproducible(options.cluster, plan.specs)
+    validate_jobs(plan.specs, options.jobs)
     if not options.cluster:
-        require_memory(planned.specs, options.jobs)
-    return planned
+        require_memory(plan.specs, options.jobs)
+    return plan
 
 
 def run_experiment(sweep: Sweep, results: Path, options: Options, listener: Listener) -> Outcome:
@@ -117,52 +117,57 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     Raises:
         UserError: If a requirement is missing, existing results conflict, or a custom algorithm fails its smoke test.
             These checks precede any output.
-        Unfinished: If the connection to the cluster is lost.
+        IncompleteError: If the connection to the cluster is lost.
     """
     from testbed.engines.preflight import require_engines
     from testbed.runner.scale_check import preview_scale_warning
 
     for name in {sweep.name, sweep.trials or sweep.name}:
         complete_swaps(results / name)
-    planned = plan_experiment(sweep, results, options)
-    kernel = require_engines(planned.specs)
-    run_smoke_tests(planned.specs)
+    plan = plan_experiment(sweep, results, options)
+    kernel = require_engines(plan.specs)
+    run_smoke_tests(plan.specs)
     warn_about_ignored_settings(sweep)
-    if planned.specs and (scaling := preview_scale_warning(sweep, results)):
-        log.warning("%s.", scaling)
-    folder, trials = results / sweep.name, results / sweep.trials
+    if plan.specs and (scale_warning := preview_scale_warning(sweep, results)):
+        log.warning("%s.", scale_warning)
+    root, trials_dir = results / sweep.name, results / sweep.trials
     with (
-        restore_ownership(folder, trials, get_cache_dir()),
-        open_executor(planned.specs, kernel, options.cluster, options.jobs, options.timeout) as executor,
+        restore_ownership(root, trials_dir, get_cache_dir()),
+        open_executor(plan.specs, kernel, options.cluster, options.jobs, options.timeout) as executor,
     ):
-        sweep, work = planned.sweep, planned.runs
-        if pending := planned.trials:
-            with lock_experiment(trials):
+        sweep, work = plan.sweep, plan.runs
+        if pending := plan.trials:
+            with lock_experiment(trials_dir):
+                if any(run_dir.path.exists() for _, run_dir in pending):  # another command may have run them
+                    pending = find_pending_trials(sweep, results, options.rerun_stale)
                 while pending:
                     run_trials(pending, results, executor, listener, options.keep_going)
                     previous, pending = pending, find_pending_trials(sweep, results)
                     if pending == previous:
-                        problem = f"{trials}: the tuning trials are stale as soon as they finish"
+                        problem = f"{trials_dir}: the tuning trials are stale as soon as they finish"
                         raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
             sweep = apply_tuning(sweep, results)
             work = find_missing_or_stale(sweep.runs, results, options.rerun_stale)
         write_rates(sweep, results)
-        failed = 0
+        num_failed = 0
         if work:
             finished = Event()
             Thread(target=_import_analysis, args=(finished,), name="imports", daemon=True).start()
             forecast = build_forecast(sweep.runs, results)
             if warning := format_timeout_warning([run for run, _ in work], forecast, options.timeout):
                 log.warning(warning)
-            with lock_experiment(folder):
+            with lock_experiment(root):
+                if any(run_dir.done for _, run_dir in work):  # another command may have run them since planning
+                    check_sweep_conflicts(sweep, results)
+                    work = find_missing_or_stale(sweep.runs, results, options.rerun_stale)
                 _record_command(sweep, results, options)
-                failed = execute_batch(work, executor, listener, forecast, sweep.has_matrix, options.keep_going)
+                num_failed = execute_batch(work, executor, listener, forecast, sweep.has_matrix, options.keep_going)
             finished.set()
         else:
             log.info("all runs of %s are already done", sweep.name)
-            if not read_command(folder):
+            if not read_command(root):
                 _record_command(sweep, results, options)
-        return Outcome(failed, report_experiment(sweep, results, listener))
+        return Outcome(num_failed, report_experiment(sweep, results, listener))
 
 
 def _record_command(sweep: Sweep, results: Path, options: Options) -> None:

@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
+from testbed.record.provenance.collect import diff_provenance, hash_user_files
+from testbed.record.run_dir import RunFolder
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -25,25 +27,23 @@ def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
 
 def update_targets(sweep: Sweep, results: Path) -> None:
     """Store the current target in finished runs. It only affects the analysis, so no rerun is needed."""
-    from testbed.record.run_dir import RunFolder
-
     for run in sweep.runs:
-        folder = RunFolder.for_run(results, run)
+        run_dir = RunFolder.for_run(results, run)
         # Damaged runs are reported when they are read.
         with convert_write_errors(), suppress(FileNotFoundError, UnicodeDecodeError):
-            if folder.done:
-                folder.spec.update_target(run.horizon)
+            if run_dir.done:
+                run_dir.spec.update_target(run.horizon)
 
 
 def update_power(sweep: Sweep, results: Path) -> None:
     """Store the current power parameters with the results. They only affect the analysis."""
     from testbed.record.energy import write_power
 
-    for part in sweep.parts:
-        folder = results / part.experiment.name
-        if folder.is_dir():
+    for config in sweep.parts:
+        root = results / config.experiment.name
+        if root.is_dir():
             with convert_write_errors():
-                write_power(folder, part.experiment.power)
+                write_power(root, config.experiment.power)
 
 
 def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Results:
@@ -52,44 +52,38 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
     `runs` are the experiment's current specs. Without them, user files are looked up at their recorded paths.
     """
     from testbed.engines.inputs import collect_user_inputs
-    from testbed.record.provenance.collect import diff_provenance, hash_user_files
-    from testbed.record.run_dir import RunFolder
 
     requested = {run.algorithm.label: run for run in runs}
-    folders = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in records.done.itertuples()}
-    rates = {
-        label: records.specs[label, seed].workload.lr for label, seed in records.done[["algorithm", "seed"]].values
-    }
+    run_dirs = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in records.done.itertuples()}
+    keys = records.done[["algorithm", "seed"]].values
+    rates = {label: records.specs[label, seed].workload.lr for label, seed in keys}
     lines = []
-    for label, folder in folders.items():  # runs with the same label have the same provenance
-        if folder.path.parent.name == label:  # skip runs already relabelled "(earlier)"
+    for label, run_dir in run_dirs.items():  # runs with the same label have the same provenance
+        if run_dir.path.parent.name == label:  # skip runs already relabelled "(earlier)"
             run = requested.get(label) or next(spec for (name, _), spec in records.specs.items() if name == label)
             current = collect_user_inputs(run) if label in requested else hash_user_files(run)
-            if changed := diff_provenance(folder.read_provenance(run), current):
+            if changed := diff_provenance(run_dir.read_provenance(run), current):
                 lines.append(f"{label}: produced by an earlier version of {', '.join(changed)}")
             if label in requested and (old_lr := rates[label]) != run.workload.lr:
                 lines.append(f"{label}: ran with learning rate {old_lr:g}; tuning now selects {run.workload.lr:g}")
-    return replace(records, unlike=(*records.unlike, *lines))
+    return replace(records, unlike=(*records.warnings, *lines))
 
 
-def list_provenance_warnings(parts: Sequence[Results]) -> list[str]:
-    """Return warnings about provenance differences within and between the combinations of a sweep."""
-    from testbed.record.provenance.collect import diff_provenance
-    from testbed.record.run_dir import RunFolder
-
+def list_provenance_warnings(configs: Sequence[Results]) -> list[str]:
+    """Return warnings about provenance differences within and between the configurations of a sweep."""
     latest = []
-    for records in parts:
+    for records in configs:
         done = records.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
         runs = [(RunFolder(Path(path)), records.specs[label, seed]) for label, seed, path in done]
         if runs:
             latest.append(max(runs, key=lambda run: run[0].end_time))
-    provenances = [folder.read_provenance(spec) for folder, spec in latest]
+    provenances = [run_dir.read_provenance(spec) for run_dir, spec in latest]
     newest = provenances[max(range(len(latest)), key=lambda index: latest[index][0].end_time)] if latest else {}
     counts = Counter(", ".join(diff_provenance(entry, newest)) for entry in provenances)
     del counts[""]
-    lines = list(dict.fromkeys(line for records in parts for line in records.unlike))
+    lines = list(dict.fromkeys(line for records in configs for line in records.warnings))
     for changes, count in counts.items():
-        lines.append(f"{count} of {len(parts)} combinations used different code than the latest run: {changes}")
+        lines.append(f"{count} of {len(configs)} combinations used different code than the latest run: {changes}")
     return lines
 
 

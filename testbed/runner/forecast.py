@@ -24,8 +24,8 @@ def build_forecast(runs: Sequence[RunSpec], results: Path) -> Forecast:
 
     forecast = Forecast()
     for run in runs:
-        folder = RunFolder.for_run(results, run)
-        if folder.done and (report := read_report(folder.path / FILE)) is not None:
+        run_dir = RunFolder.for_run(results, run)
+        if run_dir.done and (report := read_report(run_dir.path / FILE)) is not None:
             forecast.update(run, report.progress.machine_seconds)
     return forecast
 
@@ -42,7 +42,8 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: Forecast, timeout:
         return ""
     subject = f"{len(overruns)} of {len(runs)} runs" if len(runs) > 1 else "the run"
     hint = f"use --timeout {ceil(2 * max(overruns) / 3600) * 3600}"
-    return f"{subject} may take up to {format_duration(max(overruns))} but will time out after {format_duration(timeout)}; {hint}"
+    longest = format_duration(max(overruns))
+    return f"{subject} may take up to {longest} but will time out after {format_duration(timeout)}; {hint}"
 
 
 class Countdown:

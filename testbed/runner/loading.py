@@ -41,8 +41,8 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
     if engine is not None and engine not in ENGINES:
         raise UserError(format_unknown(str(engine), "an engine", ENGINES))
     sweep = parse_sweep(document, file, build_catalogue(), [NETWORKS], None if engine is None else str(engine))
-    for part in sweep.parts:
-        _check_engine_limits(part.experiment, document.file)
+    for config in sweep.parts:
+        _check_engine_limits(config.experiment, document.file)
     return sweep
 
 
@@ -50,7 +50,7 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
     """Log a warning for each container setting that the engine ignores."""
     from testbed.spec.expand import list_container_warnings
 
-    for warning in dict.fromkeys(text for part in sweep.parts for text in list_container_warnings(part.experiment)):
+    for warning in dict.fromkeys(text for config in sweep.parts for text in list_container_warnings(config.experiment)):
         logging.getLogger(__name__).warning(warning)
 
 
@@ -76,23 +76,21 @@ def format_run_command(file: Path, engine: str | None, results: Path) -> str:
     return f"testbed run {file}{options}"
 
 
-def contains_runs(folder: Path) -> bool:
+def contains_runs(root: Path) -> bool:
     """Return whether an experiment or sweep directory contains runs in any state, excluding tuning trials."""
-    return any(folder.glob("*/seed=*")) or any(folder.glob("*/*/seed=*"))
+    return any(root.glob("*/seed=*")) or any(root.glob("*/*/seed=*"))
 
 
 def build_no_results_error(sweep: Sweep, file: Path, engine: str | None, results: Path) -> UserError:
     """Build the error for an experiment without results, pointing to results on another engine if there are any."""
-    folder, command = results / sweep.name, format_run_command(file, engine, results)
-    candidates = {
-        "omit --engine": sweep.trials,
-        **{f"use --engine {name}": f"{sweep.trials}-{name}" for name in ENGINES},
-    }
-    problem = "does not contain any runs" if folder.is_dir() else "does not exist"
+    root, command = results / sweep.name, format_run_command(file, engine, results)
+    candidates = {"omit --engine": sweep.trials}
+    candidates |= {f"use --engine {name}": f"{sweep.trials}-{name}" for name in ENGINES}
+    problem = "does not contain any runs" if root.is_dir() else "does not exist"
     for hint, name in candidates.items():
         if contains_runs(results / name):
-            return UserError(f"{folder} {problem}, but {results / name} does: {hint}, or run it first: {command}")
-    return UserError(f"{folder} {problem}; run it first: {command}")
+            return UserError(f"{root} {problem}, but {results / name} does: {hint}, or run it first: {command}")
+    return UserError(f"{root} {problem}; run it first: {command}")
 
 
 def _check_engine_limits(experiment: Experiment, file: str) -> None:

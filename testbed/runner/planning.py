@@ -50,19 +50,19 @@ def find_pending_runs(
     """
     check_conflicts(runs, results)
     if read_only:
-        return [(run, folder) for run, folder in _locate_runs(runs, results) if not folder.intact]
+        return [(run, run_dir) for run, run_dir in _locate_runs(runs, results) if not run_dir.intact]
     return find_missing_or_stale(runs, results, rerun_stale)
 
 
 def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
     """Raise UserError if the directory of any run contains a finished run with different settings."""
     conflicts = []
-    for run, folder in _locate_runs(runs, results):
-        existing = next(path for path in (folder.path, *folder.path.parents) if path.exists())
+    for run, run_dir in _locate_runs(runs, results):
+        existing = next(path for path in (run_dir.path, *run_dir.path.parents) if path.exists())
         if not existing.is_dir():
             raise UserError(f"{existing} is not a directory; remove it, or use another --results directory")
-        if folder.done and (changes := folder.spec.find_conflicts(run)):
-            conflicts.append((folder.path, summarise_changes(changes)))
+        if run_dir.done and (changes := run_dir.spec.find_conflicts(run)):
+            conflicts.append((run_dir.path, summarise_changes(changes)))
     if conflicts:
         path, description = conflicts[0]
         raise UserError(
@@ -77,38 +77,37 @@ def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: b
     A finished run is repeated if its tuned learning rate or its custom algorithm, model, data or image has changed.
     Other stale runs are kept unless `rerun_stale` is set or they would be pooled with new runs.
     """
-    curves: dict[tuple[str, str], Work] = {}
-    for run, folder in _locate_runs(runs, results):
-        curves.setdefault(_get_group_key(run), []).append((run, folder))
+    groups: dict[tuple[str, str], Work] = {}
+    for run, run_dir in _locate_runs(runs, results):
+        groups.setdefault(_get_group_key(run), []).append((run, run_dir))
     pending: set[Path] = set()
     warnings: dict[tuple[bool, str], list[Path]] = {}
     checker = _StalenessChecker()
-    for curve in curves.values():
-        stored = {folder.path: folder.read_provenance(run) for run, folder in curve if folder.intact}
-        keep = not rerun_stale and can_keep([*stored.values()], incomplete=len(stored) < len(curve))
-        for run, folder in curve:
-            if folder.path not in stored:
-                if folder.done:
-                    _warn_once(f"{folder.find_damage()}; the run will be repeated")
-                pending.add(folder.path)
+    for group in groups.values():
+        stored = {run_dir.path: run_dir.read_provenance(run) for run, run_dir in group if run_dir.intact}
+        keep = not rerun_stale and can_keep([*stored.values()], incomplete=len(stored) < len(group))
+        for run, run_dir in group:
+            if run_dir.path not in stored:
+                if run_dir.done:
+                    _warn_once(f"{run_dir.find_damage()}; the run will be repeated")
+                pending.add(run_dir.path)
                 continue
-            cause, forced = checker.check(run, folder, stored[folder.path])
+            cause, forced = checker.check(run, run_dir, stored[run_dir.path])
             rerun = forced or not keep
             hint = "different versions cannot be pooled" if rerun else "use --rerun-stale to rerun"
-            if not cause and (edited := checker.find_local_edits(run, folder)):
+            if not cause and (edited := checker.find_local_edits(run, run_dir)):
                 cause, rerun = f"an earlier version of {edited} with the same revision", rerun_stale
                 hint = "if the edit changes results, use --rerun-stale or increment it in testbed/record/revisions.py"
             if cause:
-                log.debug("%s is stale: produced by %s", folder.path, cause)
-                warnings.setdefault((rerun, cause if forced or rerun_stale else f"{cause}; {hint}"), []).append(
-                    folder.path
-                )
+                log.debug("%s is stale: produced by %s", run_dir.path, cause)
+                message = cause if forced or rerun_stale else f"{cause}; {hint}"
+                warnings.setdefault((rerun, message), []).append(run_dir.path)
                 if rerun:
-                    pending.add(folder.path)
+                    pending.add(run_dir.path)
     for (rerun, cause), paths in warnings.items():
         count = f"{len(paths)} runs" if len(paths) > 1 else "1 run"
         _warn_once(f"{os.path.commonpath(paths)}: {'repeating' if rerun else 'keeping'} {count} produced by {cause}")
-    return [(run, folder) for run, folder in _locate_runs(runs, results) if folder.path in pending]
+    return [(run, run_dir) for run, run_dir in _locate_runs(runs, results) if run_dir.path in pending]
 
 
 class _StalenessChecker:
@@ -130,21 +129,21 @@ class _StalenessChecker:
             self._current[key] = compute_provenance(run, metadata | describe_inputs(run))
         return self._current[key]
 
-    def check(self, run: RunSpec, folder: RunFolder, stored: Provenance) -> tuple[str, bool]:
+    def check(self, run: RunSpec, run_dir: RunFolder, stored: Provenance) -> tuple[str, bool]:
         """Return the reason why a run is stale (empty if it is not), and whether that reason forces a rerun."""
-        if rates := folder.spec.find_conflicts(run):
-            return f"an earlier choice of learning rates ({summarise_changes(rates)})", True
-        changed = [*diff_provenance(stored, self._get_current(run)), *folder.spec.find_minor_changes(run)]
+        if lr_changes := run_dir.spec.find_conflicts(run):
+            return f"an earlier choice of learning rates ({summarise_changes(lr_changes)})", True
+        changed = [*diff_provenance(stored, self._get_current(run)), *run_dir.spec.find_minor_changes(run)]
         if user_changes := diff_provenance(stored, self._get_user_inputs(run)):
             return f"an earlier version of {summarise_changes(user_changes)}", True
         return f"a different version ({summarise_changes(changed)})" if changed else "", False
 
-    def find_local_edits(self, run: RunSpec, folder: RunFolder) -> str:
+    def find_local_edits(self, run: RunSpec, run_dir: RunFolder) -> str:
         """Return the names of built-in algorithms that were edited since the run without a change of version.
 
         Regression tests guard the revisions of released versions, but not local edits.
         """
-        key, stored = (run.algorithm.name, run.algorithm.file), read_json(folder.path / "env.json")
+        key, stored = (run.algorithm.name, run.algorithm.file), read_json(run_dir.path / "env.json")
         if key not in self._built_in:
             self._built_in[key] = hash_built_in_algorithms(run)
         edited = find_changed_keys(stored.get("built_in_sources") or {}, self._built_in[key])
@@ -174,14 +173,13 @@ def _find_kernel() -> Path | None:
 
 
 def _locate_runs(runs: Sequence[RunSpec], results: Path) -> Work:
-
     return [(run, RunFolder.for_run(results, run)) for run in runs]
 
 
 def _get_group_key(run: RunSpec) -> tuple[str, str]:
     """Return the key of a group of runs that are kept or repeated together: an algorithm's seeds, or its trials."""
-    trial = "/trials/" in run.experiment
-    return re.sub(r"lr=[^,/]*$", "", run.experiment) if trial else run.experiment, run.algorithm.label
+    is_trial = "/trials/" in run.experiment
+    return re.sub(r"lr=[^,/]*$", "", run.experiment) if is_trial else run.experiment, run.algorithm.label
 
 
 @cache  # the plan is recomputed after each tuning phase

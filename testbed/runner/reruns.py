@@ -31,16 +31,16 @@ class Reruns:
     def __init__(self, work: Sequence[tuple[RunSpec, RunFolder]], has_result: Callable[[RunFolder], bool]) -> None:
         self.work: list[tuple[RunSpec, RunFolder]] = []
         self._has_result = has_result
-        self._final = {(run.title, run.seed): folder for run, folder in work}
+        self._final_dirs = {(run.title, run.seed): run_dir for run, run_dir in work}
         self._pending: dict[tuple[str, int], RunFolder] = {}
-        self._swapped = 0
-        for run, folder in work:
-            rerun = RunFolder(get_rerun_path(folder.path))
+        self._num_swapped = 0
+        for run, run_dir in work:
+            rerun = RunFolder(get_rerun_path(run_dir.path))
             with convert_write_errors():
                 rerun.clear()
-            if has_result(folder):
-                folder = self._pending[run.title, run.seed] = rerun
-            self.work.append((run, folder))
+            if has_result(run_dir):
+                run_dir = self._pending[run.title, run.seed] = rerun
+            self.work.append((run, run_dir))
 
     def wrap(self, on_progress: ProgressCallback) -> ProgressCallback:
         """Wrap a progress callback so that each rerun is swapped in as soon as it ends with a result."""
@@ -58,23 +58,23 @@ class Reruns:
                 with defer_signals():
                     swap_in(self._pending[key].path)
                     del self._pending[key]
-                    self._swapped += 1
+                    self._num_swapped += 1
             except OSError as error:
                 log.warning("%s cannot be moved into place: %s", self._pending[key].path, error)
 
     def finish(self) -> int:
         """Log replaced runs and failed reruns, and return the number of runs that produced no result."""
-        if self._swapped:
-            runs = "the replaced run" if self._swapped == 1 else f"the {self._swapped} replaced runs"
+        if self._num_swapped:
+            runs = "the replaced run" if self._num_swapped == 1 else f"the {self._num_swapped} replaced runs"
             log.info("kept %s in <algorithm>/%s; to delete: testbed clean --superseded", runs, SUPERSEDED)
         for rerun in self._pending.values():
             if not rerun.done:
                 current = get_current_path(rerun.path)
                 log.warning("%s still holds the previous run, as its rerun failed; see %s/FAILED", current, rerun.path)
-        return sum(key in self._pending or not self._has_result(folder) for key, folder in self._final.items())
+        return sum(key in self._pending or not self._has_result(run_dir) for key, run_dir in self._final_dirs.items())
 
 
-def complete_swaps(folder: Path) -> None:
+def complete_swaps(root: Path) -> None:
     """Swap in the finished reruns that a killed command has left in an experiment's directory.
 
     Raises:
@@ -82,9 +82,9 @@ def complete_swaps(folder: Path) -> None:
     """
 
     def find_finished() -> list[Path]:
-        return [path for path in find_run_folders(folder, reruns=True) if is_rerun(path) and RunFolder(path).intact]
+        return [path for path in find_run_folders(root, reruns=True) if is_rerun(path) and RunFolder(path).intact]
 
     if find_finished():
-        with lock_experiment(folder), convert_write_errors(), defer_signals():
+        with lock_experiment(root), convert_write_errors(), defer_signals():
             for path in find_finished():
                 swap_in(path)

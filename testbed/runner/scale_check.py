@@ -50,18 +50,18 @@ def update_scale_errors(sweep: Sweep, results: Path) -> None:
     for start in range(0, len(pairs), BATCH_SIZE):
         batch = pairs[start : start + BATCH_SIZE]
         for (scaled, _), error in zip(batch, _estimate(batch, results), strict=True):
-            folder, label = results / scaled.experiment, scaled.algorithm.label
-            if (stored := read_scale_errors(folder)).get(label) != error:
+            root, label = results / scaled.experiment, scaled.algorithm.label
+            if (stored := read_scale_errors(root)).get(label) != error:
                 with suppress(OSError):  # outputs of read-only results then report the error as unknown
-                    write_scale_errors(folder, {**stored, label: error})
+                    write_scale_errors(root, {**stored, label: error})
 
 
 def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
-    """Return the scaled and the full-size run of each communicating algorithm in each scaled combination."""
+    """Return the scaled and the full-size run of each communicating algorithm in each scaled configuration."""
     pairs: list[tuple[RunSpec, RunSpec]] = []
-    for part in sweep.parts:
-        if sweep.estimate_scaling and part.experiment.workload.scale != 1:
-            scaled = part.experiment.model_copy(update={"seeds": part.experiment.seeds[:1]})
+    for config in sweep.parts:
+        if sweep.estimate_scaling and config.experiment.workload.scale != 1:
+            scaled = config.experiment.model_copy(update={"seeds": config.experiment.seeds[:1]})
             full = scaled.model_copy(update={"workload": scaled.workload.model_copy(update={"scale": 1.0})})
             pairs += zip(expand(scaled), expand(full), strict=True)
     return [(scaled, full) for scaled, full in pairs if scaled.algorithm.name != CONTROL or scaled.algorithm.file]
@@ -80,7 +80,7 @@ def _estimate(pairs: Sequence[tuple[RunSpec, RunSpec]], results: Path) -> list[S
 
 
 def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
-    """Hash what an estimate depends on. Learning rates are excluded, so that tuning keeps it valid."""
+    """Hash the inputs of an estimate. Learning rates are excluded, so tuning does not invalidate it."""
     algorithm, workload = replace(full.algorithm, lr=None), replace(scaled.workload, lr=0.0)
     run = replace(full, experiment="", algorithm=algorithm, workload=workload)
     return hashlib.sha256(repr((run, hash_algorithm(algorithm), get_revision(FLOW_MODEL))).encode()).hexdigest()[:16]
@@ -89,10 +89,9 @@ def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
 def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleEstimate]:
     """Compute estimates in a subprocess to isolate user code. A crash or timeout truncates the list."""
     command = [sys.executable, "-m", "testbed.runner.scale_simulation"]
+    request, timeout = pickle.dumps(pairs), TIMEOUT * len(pairs)
     try:
-        output = subprocess.run(
-            command, input=pickle.dumps(pairs), capture_output=True, timeout=TIMEOUT * len(pairs), check=False
-        ).stdout
+        output = subprocess.run(command, input=request, capture_output=True, timeout=timeout, check=False).stdout
     except subprocess.TimeoutExpired as error:
         output = error.stdout or b""
     return [ScaleEstimate(**json.loads(line)) for line in output.splitlines()]

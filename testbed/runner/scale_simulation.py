@@ -38,10 +38,10 @@ CPU_TIMEOUT = 30.0
 class _CountingObjective(SyntheticObjective):
     """Synthetic objective that counts gradients and computes only one per `train` call."""
 
-    gradients = 0
+    num_gradients = 0
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
-        self.gradients += 1
+        self.num_gradients += 1
         return super().gradient(model, rank, first, batch)
 
     def train(
@@ -97,17 +97,17 @@ def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
     max_gradients = max(3 * workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
     remaining = MODELS_PER_WORKER * workers * (run.workload.payload or 0) * run.workload.scale
     messages: list[dict[str, Any]] = []
-    counted = 0
+    num_seen = 0
 
     def attach(_: float, results: SimulationResult) -> None:
         nonlocal messages
         messages = results.rows.setdefault("messages", [])
 
     def is_finished() -> bool:
-        nonlocal remaining, counted
-        remaining -= sum(row["bytes"] for row in messages[counted:])
-        counted = len(messages)
-        return remaining <= 0 or counted >= MAX_MESSAGES or objective.gradients >= max_gradients
+        nonlocal remaining, num_seen
+        remaining -= sum(row["bytes"] for row in messages[num_seen:])
+        num_seen = len(messages)
+        return remaining <= 0 or num_seen >= MAX_MESSAGES or objective.num_gradients >= max_gradients
 
     simulate(run, lambda: make_algorithm(run.algorithm), objective, lambda _: None, attach, finished=is_finished)
     return messages

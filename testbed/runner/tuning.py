@@ -2,7 +2,7 @@
 
 All algorithms try the same learning rates with the same seeds, which are disjoint from those of the main runs. The rate
 with the shortest median time to target wins; if none reaches the target, the best final score wins. Each matrix
-combination is tuned separately. With `tune.finalists`, only its fastest algorithms advance to the main runs.
+configuration is tuned separately. With `tune.finalists`, only its fastest algorithms advance to the main runs.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ def check_sweep_conflicts(sweep: Sweep, results: Path) -> None:
 
 def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return all runs, giving each finished run of a tuned experiment its stored learning rate."""
-    runs, tuned_names = [], {part.experiment.name for part in sweep.parts if part.experiment.tune is not None}
+    runs, tuned_names = [], {config.experiment.name for config in sweep.parts if config.experiment.tune is not None}
     for run in sweep.runs:
-        folder = RunFolder.for_run(results, run)
-        if run.experiment in tuned_names and folder.done and not folder.matches_spec(run):
+        run_dir = RunFolder.for_run(results, run)
+        if run.experiment in tuned_names and run_dir.done and not run_dir.matches_spec(run):
             with suppress(OSError, ValueError, SpecError):
-                stored = read_spec_yaml((folder.path / "spec.yaml").read_text())
+                stored = read_spec_yaml((run_dir.path / "spec.yaml").read_text())
                 run = replace(run, workload=replace(run.workload, lr=stored.workload.lr))
         runs.append(run)
     return runs
@@ -64,65 +64,63 @@ def apply_tuning(sweep: Sweep, results: Path) -> Sweep:
     Raises:
         UserError: If trials are missing or corrupt.
     """
-    if all(part.experiment.tune is None for part in sweep.parts):
+    if all(config.experiment.tune is None for config in sweep.parts):
         return sweep
-    fractions, outcomes, parts = {}, {}, []
-    for part in sweep.parts:
-        if part.experiment.tune is not None:
-            name, single = part.experiment.name, replace(sweep, parts=(part,))
-            fractions[name], cached = find_current_stage(single, results)
-            if pending := filter_pending_trials(build_trial_runs(single, fractions), results):
-                for _, folder in pending:
-                    if folder.done and (damage := folder.find_damage()):
-                        raise UserError(f"{damage}; rerun the experiment to repeat that trial")
+    fractions, outcomes, configs = {}, {}, []
+    for config in sweep.parts:
+        if config.experiment.tune is not None:
+            name, subsweep = config.experiment.name, replace(sweep, parts=(config,))
+            fractions[name], cached = find_current_stage(subsweep, results)
+            if pending := filter_pending_trials(build_trial_runs(subsweep, fractions), results):
+                for _, run_dir in pending:
+                    if run_dir.done and (message := run_dir.find_damage()):
+                        raise UserError(f"{message}; rerun the experiment to repeat that trial")
                 raise UserError(f"learning rate tuning of {sweep.name} is incomplete; run the experiment first")
-            outcomes[name] = cached or load_trial_results(single, results, fractions)[name]
+            outcomes[name] = cached or load_trial_results(subsweep, results, fractions)[name]
     is_legacy = any(is_legacy_trial(RunFolder.for_run(results, run)) for run in build_trial_runs(sweep, fractions))
     if is_legacy:
         problem = f"{sweep.name}: an earlier version tuned these learning rates on the test set"
         log.warning("%s; to tune on a validation split, use another --results directory", problem)
-    for part in sweep.parts:
-        if (tune := part.experiment.tune) is None:
-            parts.append(part)
+    for config in sweep.parts:
+        if (tune := config.experiment.tune) is None:
+            configs.append(config)
             continue
-        rates = _select_finalists(outcomes[part.experiment.name], tune.finalists, part.experiment.controls)
-        log.debug("tuned learning rates of %s: %s", part.experiment.name, rates)
-        finalists = [choice for choice in part.experiment.algorithms if choice.programs or choice.label in rates]
+        rates = _select_finalists(outcomes[config.experiment.name], tune.finalists, config.experiment.controls)
+        log.debug("tuned learning rates of %s: %s", config.experiment.name, rates)
+        finalists = [choice for choice in config.experiment.algorithms if choice.programs or choice.label in rates]
         choices = tuple(replace(choice, lr=rates.get(choice.label)) for choice in finalists)  # None for programs
         changes: dict[str, object] = {"algorithms": choices}
         if is_legacy:
             changes["tune"] = tune.model_copy(update={"validation": 0.0})
-        parts.append(replace(part, experiment=part.experiment.model_copy(update=changes)))
-    return replace(sweep, parts=tuple(parts))
+        configs.append(replace(config, experiment=config.experiment.model_copy(update=changes)))
+    return replace(sweep, parts=tuple(configs))
 
 
 def assume_finalists(sweep: Sweep) -> Sweep:
     """Return the sweep with only its first `tune.finalists` algorithms, as placeholders until tuning is complete."""
-    parts = []
-    for part in sweep.parts:
-        tune, choices = part.experiment.tune, part.experiment.algorithms
+    configs = []
+    for config in sweep.parts:
+        tune, choices = config.experiment.tune, config.experiment.algorithms
         if tune is not None and tune.finalists is not None:
             first = [choice for choice in choices if not choice.programs and not choice.is_control][: tune.finalists]
             selected = tuple(choice for choice in choices if choice.programs or choice.is_control or choice in first)
-            part = replace(part, experiment=part.experiment.model_copy(update={"algorithms": selected}))
-        parts.append(part)
-    return replace(sweep, parts=tuple(parts))
+            config = replace(config, experiment=config.experiment.model_copy(update={"algorithms": selected}))
+        configs.append(config)
+    return replace(sweep, parts=tuple(configs))
 
 
 def write_rates(sweep: Sweep, results: Path) -> None:
     """Write the selected learning rates and the tuning settings to the results directory."""
-    experiments = [part.experiment for part in sweep.parts if part.experiment.tune is not None]
+    experiments = [config.experiment for config in sweep.parts if config.experiment.tune is not None]
     if not experiments:
         return
     rates = {exp.name: {choice.label: choice.lr for choice in exp.algorithms if choice.lr} for exp in experiments}
     settings = {exp.name: exp.tune.model_dump() for exp in experiments if exp.tune is not None}
-    for path, content in {
-        results / sweep.name / RATES_FILE: rates,
-        results / sweep.name / TUNING_FILE: settings,
-    }.items():
-        with convert_write_errors():
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(json.dumps(content, indent=1) + "\n")
+    root = results / sweep.name
+    with convert_write_errors():
+        root.mkdir(parents=True, exist_ok=True)
+        for name, content in ((RATES_FILE, rates), (TUNING_FILE, settings)):
+            (root / name).write_text(json.dumps(content, indent=1) + "\n")
 
 
 def _select_finalists(

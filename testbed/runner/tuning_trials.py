@@ -74,8 +74,8 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
         UserError: If the training samples outside the validation split cannot be partitioned among the workers.
     """
     grid = []
-    for part in sweep.parts:
-        experiment = part.experiment
+    for config in sweep.parts:
+        experiment = config.experiment
         if experiment.tune is None:
             continue
         _check_partition(experiment, experiment.tune.validation)
@@ -110,7 +110,10 @@ def find_horizon_fractions(sweep: Sweep, results: Path) -> dict[str, float]:
 
     This is the shortest length whose trials are either incomplete or yield enough finalists.
     """
-    return {part.experiment.name: find_current_stage(replace(sweep, parts=(part,)), results)[0] for part in sweep.parts}
+    return {
+        config.experiment.name: find_current_stage(replace(sweep, parts=(config,)), results)[0]
+        for config in sweep.parts
+    }
 
 
 def find_current_stage(sweep: Sweep, results: Path) -> tuple[float, Outcomes | None]:
@@ -136,22 +139,19 @@ def _iter_fractions(experiment: Experiment) -> Iterator[float]:
     """Yield the candidate horizon fractions in increasing order, ending with 1."""
     horizon, tune = experiment.horizon, experiment.tune
     if tune is not None and tune.finalists is not None:  # otherwise slow algorithms must be tuned too
-        yield from (
-            fraction
-            for fraction in HORIZON_FRACTIONS[:-1]
-            if fraction * horizon.time >= MIN_EVALUATIONS * horizon.evaluate_every
-        )
+        min_time = MIN_EVALUATIONS * horizon.evaluate_every
+        yield from (fraction for fraction in HORIZON_FRACTIONS[:-1] if fraction * horizon.time >= min_time)
     yield HORIZON_FRACTIONS[-1]
 
 
 def list_staged_trials(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return the trial runs of all stages up to and including the current one."""
     last, runs = find_horizon_fractions(sweep, results), []
-    for part in sweep.parts:
-        name = part.experiment.name
-        for fraction in _iter_fractions(part.experiment):
+    for config in sweep.parts:
+        name = config.experiment.name
+        for fraction in _iter_fractions(config.experiment):
             if fraction <= last[name]:
-                runs += build_trial_runs(replace(sweep, parts=(part,)), {name: fraction})
+                runs += build_trial_runs(replace(sweep, parts=(config,)), {name: fraction})
     return runs
 
 
@@ -159,12 +159,8 @@ def build_trial_runs(sweep: Sweep, fractions: Mapping[str, float] | None = None)
     """Expand the result of `build_trials` into runs."""
     from testbed.spec.expand import expand
 
-    return [
-        _set_validation(run, trial.tune.validation)
-        for _, _, trial in build_trials(sweep, fractions)
-        if trial.tune is not None
-        for run in expand(trial)
-    ]
+    trials = [trial for _, _, trial in build_trials(sweep, fractions)]
+    return [_set_validation(run, trial.tune.validation) for trial in trials if trial.tune for run in expand(trial)]
 
 
 def _set_validation(run: RunSpec, fraction: float) -> RunSpec:
@@ -173,9 +169,8 @@ def _set_validation(run: RunSpec, fraction: float) -> RunSpec:
 
 def find_pending_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) -> Work:
     """Return the missing and stale trials of the current stage."""
-    return filter_pending_trials(
-        build_trial_runs(sweep, find_horizon_fractions(sweep, results)), results, rerun_stale, read_only=False
-    )
+    runs = build_trial_runs(sweep, find_horizon_fractions(sweep, results))
+    return filter_pending_trials(runs, results, rerun_stale, read_only=False)
 
 
 def filter_pending_trials(
@@ -190,25 +185,24 @@ def filter_pending_trials(
     if not rerun_stale:
         diverged = [run for run in runs if _has_diverged(run, results)]
         skipped |= {RunFolder.for_run(results, run) for run in diverged if read_only or not _is_stale(run, results)}
-    pending = find_pending_runs(
-        [run for run in runs if RunFolder.for_run(results, run) not in skipped], results, rerun_stale, read_only
-    )
+    remaining = [run for run in runs if RunFolder.for_run(results, run) not in skipped]
+    pending = find_pending_runs(remaining, results, rerun_stale, read_only)
     return [*pending, *((run, RunFolder.for_run(results, run)) for run in legacy)]
 
 
 def _has_diverged(run: RunSpec, results: Path) -> bool:
     """Return whether a stored trial with this spec failed by diverging."""
-    folder = RunFolder.for_run(results, run)
-    return _failed_by_divergence(folder) and folder.matches_spec(run)
+    run_dir = RunFolder.for_run(results, run)
+    return _has_divergence_error(run_dir) and run_dir.matches_spec(run)
 
 
-def _has_result(folder: RunFolder) -> bool:
+def _has_result(run_dir: RunFolder) -> bool:
     """Return whether a trial finished or diverged. Both are valid results for its learning rate."""
-    return folder.done or _failed_by_divergence(folder)
+    return run_dir.done or _has_divergence_error(run_dir)
 
 
-def _failed_by_divergence(folder: RunFolder) -> bool:
-    if (reason := folder.failure) is None:
+def _has_divergence_error(run_dir: RunFolder) -> bool:
+    if (reason := run_dir.failure) is None:
         return False
     from testbed.workload.objective import DIVERGENCE_PATTERN  # slow import
 
@@ -222,10 +216,10 @@ def _is_stale(run: RunSpec, results: Path) -> bool:
     return bool(diff_provenance(RunFolder.for_run(results, run).read_provenance(run), collect_user_inputs(run)))
 
 
-def is_legacy_trial(folder: RunFolder) -> bool:
+def is_legacy_trial(run_dir: RunFolder) -> bool:
     """Return whether a directory contains a finished trial from version 0.1.0, which had no validation split."""
     try:
-        return folder.done and "\n  validation: " not in (folder.path / "spec.yaml").read_text()
+        return run_dir.done and "\n  validation: " not in (run_dir.path / "spec.yaml").read_text()
     except (OSError, UnicodeDecodeError):
         return False
 
@@ -245,11 +239,8 @@ def run_trials(trials: Work, results: Path, executor: Executor, listener: Listen
 def load_trial_results(sweep: Sweep, results: Path, fractions: Mapping[str, float]) -> dict[str, Outcomes]:
     """Load the trial results of each experiment at the given horizon fractions."""
     by_experiment: dict[str, Outcomes] = {}
-    diverged = {
-        (run.experiment, run.algorithm.label)
-        for run in build_trial_runs(sweep, fractions)
-        if _has_diverged(run, results)
-    }
+    runs = build_trial_runs(sweep, fractions)
+    diverged = {(run.experiment, run.algorithm.label) for run in runs if _has_diverged(run, results)}
     for name, rate, trial in build_trials(sweep, fractions):
         by_label = by_experiment.setdefault(name, {})
         stable = tuple(choice for choice in trial.algorithms if (trial.name, choice.label) not in diverged)

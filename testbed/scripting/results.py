@@ -33,15 +33,15 @@ class Results:
     def __init__(self, comparison: Comparison) -> None:
         self.folder = comparison.folder
         """Directory that contains the results and `report.html`."""
-        self._parts, self._comparison = comparison.parts, comparison
+        self._configs, self._comparison = comparison.parts, comparison
 
     def _get_table(self, name: str) -> pd.DataFrame:
         return self._concat(attrgetter(name))
 
     def _concat(self, table: Callable[[Records], pd.DataFrame]) -> pd.DataFrame:
-        """Concatenate a table across combinations, adding a column per matrix axis."""
+        """Concatenate a table across configurations, adding a column per matrix axis."""
         frames: list[pd.DataFrame] = []
-        for values, records in self._parts:
+        for values, records in self._configs:
             frame = table(records)
             axes = {get_axis_column(axis, frame.columns): value for axis, value in values.items()}
             frames.append(pd.DataFrame(axes, index=frame.index).join(frame) if axes else frame)
@@ -118,12 +118,12 @@ class Results:
         """The underlying `testbed.record.Results`, as accepted by the functions in `testbed.analysis`.
 
         Raises:
-            ValueError: If the results cover several matrix combinations.
+            ValueError: If the results cover several matrix configurations.
         """
-        if len(self._parts) > 1:
-            example = self.folder / self._parts[0][1].experiment.rpartition("/")[2]
+        if len(self._configs) > 1:
+            example = self.folder / self._configs[0][1].experiment.rpartition("/")[2]
             raise ValueError(f"a matrix has several experiments; load a single combination, e.g. {example}")
-        return self._parts[0][1]
+        return self._configs[0][1]
 
     @property
     def answer(self) -> str:

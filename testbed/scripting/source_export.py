@@ -14,6 +14,7 @@ import re
 import symtable
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from textwrap import dedent
 from types import FunctionType, ModuleType
@@ -66,9 +67,9 @@ def _write_source(value: Definition) -> Path:
     header = f'"""{value.__name__}, as it was defined in Python."""\n\nfrom __future__ import annotations'
     text = "\n\n".join([header, *collector.fragments]) + "\n"
     name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", value.__name__).lower()
-    folder = get_cache_dir() / "from-python" / hashlib.sha256(text.encode()).hexdigest()[:16]
-    folder.mkdir(parents=True, exist_ok=True)
-    file = folder / f"{name}.py"
+    out_dir = get_cache_dir() / "from-python" / hashlib.sha256(text.encode()).hexdigest()[:16]
+    out_dir.mkdir(parents=True, exist_ok=True)
+    file = out_dir / f"{name}.py"
     file.write_text(text, encoding="utf-8")
     return file
 
@@ -119,11 +120,9 @@ def _format_literal(name: str, value: Any, owner: Definition) -> str:
     Raises:
         UserError: If the value has no literal form.
     """
-    try:
+    with suppress(ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
         if ast.literal_eval(repr(value)) == value:
             return repr(value)
-    except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
-        pass
     problem = f"{owner.__name__} uses the global {name} of type {type(value).__name__}, which cannot be exported"
     raise UserError(f"{problem}; create it inside {owner.__name__}, or {_HINT}")
 

@@ -43,7 +43,8 @@ class _ConsoleHandler(logging.Handler):
     """Default log handler: plain messages, with warnings and errors on stderr and the rest on stdout."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        print(record.getMessage(), file=sys.stderr if record.levelno >= logging.WARNING else sys.stdout, flush=True)
+        if record.name != "testbed.events":  # these duplicate the progress display
+            print(record.getMessage(), file=sys.stderr if record.levelno >= logging.WARNING else sys.stdout, flush=True)
 
 
 def configure_logging() -> None:

@@ -22,37 +22,32 @@ class Tracker:
     requirement: str
     """The pip requirement that provides `packages`."""
     view_command: str
-    """Command template for viewing the export in `{folder}`."""
+    """Command template for viewing the export in `{path}`."""
 
     def require_packages(self) -> None:
         """Raise UserError if a package is missing."""
         if any(find_spec(package) is None for package in self.packages):
             from testbed.engines.host.dependencies import format_install_command
 
-            raise UserError(
-                f"--to {self.name} needs {self.requirement}; install it with: {format_install_command(self.requirement)}"
-            )
+            command = format_install_command(self.requirement)
+            raise UserError(f"--to {self.name} needs {self.requirement}; install it with: {command}")
 
-    def write(self, runs: Sequence[TrackedRun], folder: Path) -> None:
+    def write(self, runs: Sequence[TrackedRun], out_dir: Path) -> None:
         """Export runs to a directory.
 
         Raises:
             UserError: If the directory cannot be written.
         """
         try:
-            import_module(f"testbed.trackers.{self.name}").write(runs, folder)
+            import_module(f"testbed.trackers.{self.name}").write(runs, out_dir)
         except OSError as error:
-            message = f"{error.filename or folder} cannot be written: {error.strerror or error}"
-            raise UserError(f"{message}; choose another directory with --into") from None
+            message = f"{error.filename or out_dir} cannot be written: {error.strerror or error}"
+            raise UserError(f"{message}; choose another directory with --output") from None
 
 
-TRACKERS = {
-    tracker.name: tracker
-    for tracker in (
-        Tracker("tensorboard", ("tensorboard",), "tensorboard", "tensorboard --logdir {folder}"),
-        Tracker("wandb", ("wandb",), "wandb", "wandb sync {folder}/wandb/offline-run-*"),
-        Tracker(
-            "mlflow", ("mlflow", "sqlalchemy"), "mlflow", "mlflow ui --backend-store-uri sqlite:///{folder}/mlflow.db"
-        ),
-    )
-}
+_TRACKERS = (
+    Tracker("tensorboard", ("tensorboard",), "tensorboard", "tensorboard --logdir {path}"),
+    Tracker("wandb", ("wandb",), "wandb", "wandb sync {path}/wandb/offline-run-*"),
+    Tracker("mlflow", ("mlflow", "sqlalchemy"), "mlflow", "mlflow ui --backend-store-uri sqlite:///{path}/mlflow.db"),
+)
+TRACKERS = {tracker.name: tracker for tracker in _TRACKERS}

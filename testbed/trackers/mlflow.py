@@ -26,30 +26,29 @@ MAX_RESULTS = 50_000
 """Maximum number of results of an MLflow search."""
 
 
-def write(runs: Sequence[TrackedRun], folder: Path) -> None:
-    """Write runs to the store in `folder`, replacing earlier exports of the same runs."""
+def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
+    """Write runs to the store in `out_dir`, replacing earlier exports of the same runs."""
     # MLflow reads these variables on import.
     os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
     os.environ.setdefault("MLFLOW_LOGGING_LEVEL", "WARNING")  # suppress table creation messages
     from mlflow.exceptions import MlflowException
     from sqlalchemy.exc import SQLAlchemyError
 
-    folder.mkdir(parents=True, exist_ok=True)
+    out_dir.mkdir(parents=True, exist_ok=True)
+    path = out_dir / STORE_FILE
     try:
-        with closing(sqlite3.connect(folder / STORE_FILE)) as store:  # MLflow retries an unreadable store for minutes
+        with closing(sqlite3.connect(path)) as store:  # MLflow retries an unreadable store for minutes
             store.execute("PRAGMA schema_version")
-        _write_experiments(runs, folder)
+        _write_experiments(runs, out_dir)
     except (MlflowException, SQLAlchemyError, sqlite3.Error) as error:
         cause = str(error).partition("\n")[0].rstrip(".")
-        raise UserError(
-            f"{folder / STORE_FILE} cannot be written: {cause}; choose another directory with --into"
-        ) from None
+        raise UserError(f"{path} cannot be written: {cause}; choose another directory with --output") from None
 
 
-def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
+def _write_experiments(runs: Sequence[TrackedRun], out_dir: Path) -> None:
     from mlflow.tracking import MlflowClient
 
-    client = MlflowClient(f"sqlite:///{folder.resolve() / STORE_FILE}", registry_uri=str(folder.resolve()))
+    client = MlflowClient(f"sqlite:///{out_dir.resolve() / STORE_FILE}", registry_uri=str(out_dir.resolve()))
     for name in dict.fromkeys(run.experiment for run in runs):
         existing = client.get_experiment_by_name(name)
         if existing and existing.lifecycle_stage == "deleted":
@@ -57,7 +56,7 @@ def _write_experiments(runs: Sequence[TrackedRun], folder: Path) -> None:
             client.restore_experiment(existing.experiment_id)
             for restored in client.search_runs([existing.experiment_id], max_results=MAX_RESULTS):
                 client.delete_run(restored.info.run_id)
-        artifacts = (folder / "files").resolve().as_uri()
+        artifacts = (out_dir / "files").resolve().as_uri()
         experiment_id = existing.experiment_id if existing else client.create_experiment(name, artifacts)
         stored = client.search_runs([experiment_id], max_results=MAX_RESULTS)
         run_ids = {run.data.tags.get(RUN_TAG): run.info.run_id for run in stored}

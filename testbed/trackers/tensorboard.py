@@ -16,28 +16,27 @@ if TYPE_CHECKING:
     from torch.utils.tensorboard import SummaryWriter
 
 
-def write(runs: Sequence[TrackedRun], folder: Path) -> None:
-    """Write runs to `folder`, replacing earlier exports of the same runs."""
+def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
+    """Write runs to `out_dir`, replacing earlier exports of the same runs."""
     for run in runs:
-        _write_run(
-            run, folder / run.experiment / run.combination.replace("/", "-") / run.algorithm / f"seed={run.seed}"
-        )
+        root = out_dir / run.experiment / run.combination.replace("/", "-")
+        _write_run(run, root / run.algorithm / f"seed={run.seed}")
     figures = {run.experiment: file for run in runs for file in run.files if file.suffix == ".png"}
     for experiment, figure in figures.items():
-        _write_figure(figure, folder / experiment / "comparison", runs[0].end_time)
+        _write_figure(figure, out_dir / experiment / "comparison", runs[0].end_time)
 
 
-def _write_run(run: TrackedRun, folder: Path) -> None:
+def _write_run(run: TrackedRun, out_dir: Path) -> None:
     from torch.utils.tensorboard.summary import hparams
 
-    with _open_writer(folder) as writer:
+    with _open_writer(out_dir) as writer:
         for name in CURVES:
             if name in run.curve:
                 for point in run.curve.to_dict("records"):
                     writer.add_scalar(name, point[name], int(point["samples"]), run.start_time + point["time"])
-        for name, value in run.results.items():
-            writer.add_scalar(f"results/{name}", value, 0, run.end_time)
         results = {f"results/{name}": value for name, value in run.results.items()}
+        for tag, value in results.items():
+            writer.add_scalar(tag, value, 0, run.end_time)
         # TensorBoard applies the first schema that it finds to all runs. Without any, it derives one from all of
         # them, including those of other experiments in the same directory.
         _schema, *session = hparams(run.parameters, results)  # type: ignore[no-untyped-call]
@@ -45,16 +44,16 @@ def _write_run(run: TrackedRun, folder: Path) -> None:
             writer.file_writer.add_summary(summary, walltime=run.end_time)
 
 
-def _write_figure(figure: Path, folder: Path, timestamp: float) -> None:
+def _write_figure(figure: Path, out_dir: Path, timestamp: float) -> None:
     from matplotlib.image import imread
 
-    with _open_writer(folder) as writer:
+    with _open_writer(out_dir) as writer:
         writer.add_image("comparison", imread(figure), 0, timestamp, dataformats="HWC")
 
 
-def _open_writer(folder: Path) -> SummaryWriter:
+def _open_writer(out_dir: Path) -> SummaryWriter:
     from torch.utils.tensorboard import SummaryWriter
 
-    for old_file in folder.glob("events.out.tfevents.*"):
+    for old_file in out_dir.glob("events.out.tfevents.*"):
         old_file.unlink()
-    return SummaryWriter(str(folder))
+    return SummaryWriter(str(out_dir))

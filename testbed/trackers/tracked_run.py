@@ -32,7 +32,7 @@ class TrackedRun:
 
     experiment: str
     combination: str
-    """Matrix combination, e.g. "rate=10 Mbit/s"; empty if there is no matrix."""
+    """Matrix configuration, e.g. "rate=10 Mbit/s"; empty if there is no matrix."""
     algorithm: str
     seed: int
     end_time: float
@@ -60,11 +60,11 @@ class TrackedRun:
 def build_tracked_runs(
     experiment: str, values: Mapping[str, str], records: Results, figure: Path
 ) -> Iterator[TrackedRun]:
-    """Yield the finished runs of an experiment, or of the matrix combination given by `values`."""
+    """Yield the finished runs of an experiment, or of the matrix configuration given by `values`."""
     curves = _build_curves(records)
     target_costs = milestones(records).set_index(["algorithm", "seed"])
     for run in records.done.to_dict("records"):
-        label, seed, folder = run["algorithm"], run["seed"], RunFolder(Path(run["path"]))
+        label, seed, run_dir = run["algorithm"], run["seed"], RunFolder(Path(run["path"]))
         rows = curves[(curves["algorithm"] == label) & (curves["seed"] == seed)]
         curve = rows.drop(columns=["algorithm", "seed"]).dropna(axis="columns", how="all").reset_index(drop=True)
         costs = target_costs.loc[(label, seed)]
@@ -73,9 +73,9 @@ def build_tracked_runs(
         results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in CURVES if name in curve}
         tags = {"degraded": run["degraded"]} if run["degraded"] else {}
         tags |= {f"matrix.{axis}": value for axis, value in values.items()}
-        files = (folder.path / "spec.yaml", figure)
+        files = (run_dir.path / "spec.yaml", figure)
         yield TrackedRun(
-            experiment, ", ".join(f"{axis}={value}" for axis, value in values.items()), label, seed, folder.end_time,
+            experiment, ", ".join(f"{axis}={value}" for axis, value in values.items()), label, seed, run_dir.end_time,
             {**tags, **flatten_spec(records.specs[label, seed])},
             curve, {name: value for name, value in results.items() if math.isfinite(value)},
             tuple(file for file in files if file.is_file()),
@@ -85,17 +85,14 @@ def build_tracked_runs(
 def _build_curves(records: Results) -> pd.DataFrame:
     """Return the curves of all runs, with a column for each of `AXES`."""
     accuracy, loss = (
-        compute_scores(records.metrics, metric=METRICS[name], score=records.horizon.score).rename(
-            columns={"score": name}
-        )
-        for name in CURVES
+        compute_scores(records.metrics, metric=METRICS[name], score=records.horizon.score) for name in CURVES
     )
+    accuracy, loss = accuracy.rename(columns={"score": "accuracy"}), loss.rename(columns={"score": "loss"})
     curves = accuracy.merge(loss, on=["algorithm", "seed", "time"])
     runs = pd.MultiIndex.from_frame(curves[RUN_KEY])
     for name in CURVES:  # regression tasks have no accuracy, and programs may not report a loss
-        curves[name] = curves[name].where(
-            runs.isin(pd.MultiIndex.from_frame(records.metrics.dropna(subset=[name])[RUN_KEY]))
-        )
+        recorded = pd.MultiIndex.from_frame(records.metrics.dropna(subset=[name])[RUN_KEY])
+        curves[name] = curves[name].where(runs.isin(recorded))
     return add_bytes_sent(add_progress(curves, records.metrics), get_network_messages(records))
 
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from testbed.trackers.tracked_run import CURVES, TrackedRun
 
 
-def write(runs: Sequence[TrackedRun], folder: Path) -> None:
-    """Write runs to `<folder>/wandb`, replacing earlier exports of the same runs."""
+def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
+    """Write runs to `<out_dir>/wandb`, replacing earlier exports of the same runs."""
     os.environ["WANDB_ERROR_REPORTING"] = "false"  # read when wandb is imported
     import wandb
 
@@ -21,13 +21,13 @@ def write(runs: Sequence[TrackedRun], folder: Path) -> None:
         mode="offline", silent=True, console="off", disable_git=True, save_code=False, x_disable_stats=True,
         x_disable_meta=True, x_disable_machine_info=True,
     )  # fmt: skip
-    folder.mkdir(parents=True, exist_ok=True)
+    out_dir.mkdir(parents=True, exist_ok=True)
     for run in runs:
         run_id = hashlib.sha256(f"{run.experiment}/{run.name}".encode()).hexdigest()[:16]
-        for old_dir in (folder / "wandb").glob(f"offline-run-*-{run_id}"):
+        for old_dir in (out_dir / "wandb").glob(f"offline-run-*-{run_id}"):
             shutil.rmtree(old_dir)
         with wandb.init(
-            id=run_id, dir=folder, project=re.sub(r"[/\\#?%:]", "-", run.experiment), group=run.algorithm,
+            id=run_id, dir=out_dir, project=re.sub(r"[/\\#?%:]", "-", run.experiment), group=run.algorithm,
             name=run.name, config=run.parameters, settings=settings,
         ) as wandb_run:  # fmt: skip
             for name in CURVES:

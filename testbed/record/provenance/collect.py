@@ -52,9 +52,8 @@ def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
     """Return the provenance entries of `env.json` for a new run."""
     sources = _read_algorithm_sources(run)
     if is_user_code(run.workload.model):
-        sources |= {
-            name: text for name, text in read_function_sources(run.workload.model).items() if name not in sources
-        }
+        for name, text in read_function_sources(run.workload.model).items():
+            sources.setdefault(name, text)
     components = _list_all_components(run, filter(None, map(find_algorithm_component, sources)))
     digests = {name: hash_code(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return {
@@ -74,7 +73,7 @@ def _deserialise(environment: Mapping[str, Any], run: RunSpec) -> Provenance:
 def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
     """Return a run's components, and those that the built-in algorithms among `keys` would use with its settings.
 
-    A subclass of a built-in algorithm thereby becomes stale with any fix to its base class.
+    A subclass of a built-in algorithm therefore becomes stale when its base class is fixed.
     """
     components = list_components(run)
     for key in keys:
@@ -98,9 +97,8 @@ def hash_user_files(run: RunSpec) -> Provenance:
 
 def hash_built_in_algorithms(run: RunSpec) -> Provenance:
     """Return source digests of the built-in algorithms that a run uses. They do not affect pooling."""
-    return {
-        name: hash_code(text) for name, text in _read_algorithm_sources(run).items() if find_algorithm_component(name)
-    }
+    sources = _read_algorithm_sources(run)
+    return {name: hash_code(text) for name, text in sources.items() if find_algorithm_component(name)}
 
 
 def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
@@ -134,11 +132,8 @@ def _read_algorithm_sources(run: RunSpec) -> dict[str, bytes]:
 def _list_libraries(sources: Iterable[bytes]) -> dict[str, str]:
     """Return the versions of the third-party libraries that `sources` import directly."""
     modules = {module.partition(".")[0] for source in sources for module in find_imports(source)}
-    return {
-        name: release
-        for name in sorted(modules - {*BUILT_IN_PACKAGES, _BOUNDS_PACKAGE})
-        if (release := _get_version(name))
-    }
+    modules -= {*BUILT_IN_PACKAGES, _BOUNDS_PACKAGE}
+    return {name: release for name in sorted(modules) if (release := _get_version(name))}
 
 
 @cache

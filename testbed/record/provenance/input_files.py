@@ -23,20 +23,19 @@ def find_inputs(run: RunSpec) -> dict[str, Path]:
     """Return the paths referenced by program arguments and by string literals in scripts, by provenance key."""
     model = Path(run.workload.model.rpartition(":")[0])
     if run.algorithm.programs:
-        folder, scripts = Path(run.algorithm.folder), find_program_files(run.algorithm)
+        root, scripts = Path(run.algorithm.folder), find_program_files(run.algorithm)
     else:
-        folder, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
+        root, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
     arguments = [token for program in run.algorithm.programs for token in program.words]
-    literals = [
-        text for script in scripts for source in read_with_imports(script).items() for text in list_literals(*source)
-    ]
+    sources = [source for script in scripts for source in read_with_imports(script).items()]
+    literals = [text for source in sources for text in list_literals(*source)]
     inputs = {}
     for token in (*arguments, *literals):
         for name in (token, token.partition("=")[2]):
-            path = Path(os.path.normpath(folder / name))
+            path = Path(os.path.normpath(root / name))
             is_data_file = os.path.isfile(path) and not (path in scripts and path.suffix in (".py", ".sh"))
-            is_data_folder = token in arguments and folder in path.parents and os.path.isdir(path)
-            if (is_data_file or is_data_folder) and not str(path).startswith(SYSTEM_FOLDERS):
+            is_data_dir = token in arguments and root in path.parents and os.path.isdir(path)
+            if (is_data_file or is_data_dir) and not str(path).startswith(SYSTEM_FOLDERS):
                 inputs[f"{INPUT_PREFIX}{os.path.normpath(name)}"] = path
     return inputs
 
@@ -74,8 +73,8 @@ def _list_files(path: Path) -> list[Path]:
     if not path.is_dir():
         return [path]
     files = []
-    for parent, folders, names in os.walk(path):
-        folders[:] = [name for name in folders if not name.startswith((".", "__pycache__"))]
+    for parent, dirs, names in os.walk(path):
+        dirs[:] = [name for name in dirs if not name.startswith((".", "__pycache__"))]
         files += [Path(parent, name) for name in names if not name.startswith(".")]
     return sorted(filter(os.path.isfile, files))
 

@@ -16,11 +16,11 @@ def choose_reproduction_dir(results: Path) -> str:
     return "again-2" if results.resolve().name == "again" else "again"
 
 
-def write_command(folder: Path, command: str) -> None:
+def write_command(root: Path, command: str) -> None:
     """Record the shell command or Python call that reproduces an experiment."""
-    write_atomically(folder / FILE, json.dumps({"repeat": command}, indent=1) + "\n")
+    write_atomically(root / FILE, json.dumps({"repeat": command}, indent=1) + "\n")
 
 
-def read_command(folder: Path) -> str:
+def read_command(root: Path) -> str:
     """Return the recorded command, or an empty string if there is none."""
-    return str(read_json(folder / FILE).get("repeat", ""))
+    return str(read_json(root / FILE).get("repeat", ""))

@@ -35,7 +35,7 @@ def find_user_files(run: RunSpec) -> dict[str, Path]:
 
 def find_program_files(choice: AlgorithmChoice) -> list[Path]:
     """Return the files referenced by program commands, in order. Directories expand to their Python files."""
-    paths = dict.fromkeys(Path(choice.folder, word) for program in choice.programs for word in program.words)
+    paths = dict.fromkeys(Path(choice.folder, arg) for program in choice.programs for arg in program.words)
     files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
     return [file for file in files if file.is_file() and file.stat().st_size <= MAX_SOURCE_BYTES]
 
@@ -47,9 +47,8 @@ def align_paths(run: RunSpec, reference: RunSpec) -> RunSpec:
         moved = replace(choice, file=original.file or choice.file, folder=original.folder or choice.folder)
         run = replace(run, algorithm=moved)
     if run.container and reference.container and run.container.image.startswith("/"):  # a path rather than a tag
-        run = replace(
-            run, container=replace(run.container, image=_relocate(run.container.image, reference.container.image))
-        )
+        image = _relocate(run.container.image, reference.container.image)
+        run = replace(run, container=replace(run.container, image=image))
     workload, other = run.workload, reference.workload
     data, model = _relocate(workload.data, other.data), _relocate(workload.model, other.model)
     return replace(run, workload=replace(workload, data=data, model=model))
@@ -105,10 +104,10 @@ def find_imports(source: bytes) -> Iterator[str]:
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
 
 
-def is_library(module: str, folder: Path) -> bool:
+def is_library(module: str, user_dir: Path) -> bool:
     """Return whether a module resolves outside the user's directory, which is last on the search path."""
     if module in sys.stdlib_module_names:
         return True
-    search_path = [entry for entry in sys.path if Path(entry).resolve() != folder.resolve()]
+    search_path = [entry for entry in sys.path if Path(entry).resolve() != user_dir.resolve()]
     spec = PathFinder.find_spec(module, search_path)
     return spec is not None and spec.origin is not None

@@ -1,6 +1,6 @@
 """Search for the fastest algorithm on a network (`testbed advise`).
 
-Each stage is a separate experiment whose results are kept:
+Each stage is a separate experiment whose results are stored under the following suffix:
 
     race     all algorithms on the sim engine, with a growing horizon until enough reach the target
     steps    the best three, with different learning rates and numbers of local steps
@@ -85,7 +85,7 @@ def build_sections(network: str, payload: str, step: str) -> Sections:
     """Build an experiment, without algorithms, that trains a small model with the given payload size and step time."""
     from testbed.spec.network.topology import to_network_section
 
-    megabytes, seconds = _parse_option("--payload", payload, SIZE) / 1e6, _parse_option("--step", step, DURATION)
+    megabytes, seconds = _parse_option("--payload", payload, SIZE) / 1e6, _parse_option("--step-time", step, DURATION)
     sections: dict[str, Any] = {
         "network": to_network_section(network),
         "workload": {
@@ -106,14 +106,12 @@ def build_sections(network: str, payload: str, step: str) -> Sections:
         for link in run.network.links for channel in link.ports.values()
     ]  # fmt: skip
     typical, slowest = median(transfer_times), max(transfer_times)  # seconds to send a model in both directions
-    sections["horizon"] |= {
-        "time": f"{HORIZON_ROUNDS * (10 * seconds + slowest):.0f} s", "evaluate_every": f"{seconds + typical / 2:.3g} s",
-    }  # fmt: skip
+    sections["horizon"]["time"] = f"{HORIZON_ROUNDS * (10 * seconds + slowest):.0f} s"
+    sections["horizon"]["evaluate_every"] = f"{seconds + typical / 2:.3g} s"
     return sections
 
 
 def _parse_option(option: str, text: str, kind: Quantity) -> float:
-
     try:
         return parse_quantity(text, kind)
     except ValueError as error:
@@ -163,13 +161,13 @@ def read_sections(file: Path) -> Sections | None:
 
 
 def advise(
-    sections: Sections, name: str, folder: Path, results: Path, options: Options, listener: Listener,
+    sections: Sections, name: str, base_dir: Path, results: Path, options: Options, listener: Listener,
     names: Sequence[str] = (),
 ) -> Advice:  # fmt: skip
     """Find the algorithm with the shortest time to target.
 
     By default, the candidates are all applicable built-in algorithms and the experiment's custom ones. Paths in
-    `sections` are relative to `folder`.
+    `sections` are relative to `base_dir`.
 
     Raises:
         UserError: If the experiment is invalid or no algorithm reaches the target.
@@ -185,7 +183,7 @@ def advise(
 
         If `fraction` is given, the horizon is shortened by that factor.
         """
-        sweep = _build_sweep({**settings, "algorithms": algorithms}, f"{name}-{stage}", folder)
+        sweep = _build_sweep({**settings, "algorithms": algorithms}, f"{name}-{stage}", base_dir)
         sweep = sweep if fraction is None else _shorten_horizon(sweep, fraction)
         sweep = replace(sweep, estimate_scaling=ENGINES[sweep.first.engine].emulated)
         result = run_experiment(sweep, results, options, listener).comparison
@@ -194,20 +192,21 @@ def advise(
         entries = {choice.label: _build_entry(choice) for choice in sweep.first.algorithms}
         return result, [entries[row.algorithm] for row in result.summary.ranked if math.isfinite(row.time.value)]
 
-    candidates = [entry for entry in names or _list_candidates(untuned, name, folder) if entry != CONTROL]
+    candidates = [entry for entry in names or _list_candidates(untuned, name, base_dir) if entry != CONTROL]
     try:
-        _build_sweep({**untuned, "algorithms": candidates}, name, folder)
+        _build_sweep({**untuned, "algorithms": candidates}, name, base_dir)
     except SpecError as error:  # the other sections are already validated
         raise UserError("\n".join(f"--algorithms: {item.message}" for item in error.diagnostics)) from None
     if len(candidates) < 2:
         raise UserError("at least two algorithms are required; add more, or omit --algorithms to compare all")
     log.info("screening %d algorithms on the simulated network", len(candidates))
-    for number, fraction in enumerate(HORIZON_FRACTIONS, 1):
-        screening, fastest = compare(f"race-{number}", {**untuned, "engine": "sim"}, candidates, fraction)
+    for attempt, fraction in enumerate(HORIZON_FRACTIONS, 1):
+        screening, fastest = compare(f"race-{attempt}", {**untuned, "engine": "sim"}, candidates, fraction)
         if len(fastest) >= min(SHORTLIST_SIZE, len(candidates)):
             break
+    target = screening.summary.goal
     if not fastest:
-        raise UserError(f"no algorithm reaches {screening.summary.goal} within the horizon; increase horizon.time")
+        raise UserError(f"no algorithm reaches {target} within the horizon; increase horizon.time")
     best = fastest[:SHORTLIST_SIZE]
     log.info("tuning the learning rate and local steps of %s", ", ".join(entry["label"] for entry in best))
     variants = [variant for entry in best for variant in _list_variants(entry)]
@@ -218,9 +217,7 @@ def advise(
     finalists.append(_build_control(finalists))
     validation, confirmed = compare("proof", {**common, "engine": "virtual", "seeds": SEEDS}, finalists)
     if not confirmed:
-        raise UserError(
-            f"no algorithm reaches {screening.summary.goal} on the emulated network; see {validation.folder}"
-        )
+        raise UserError(f"no algorithm reaches {target} on the emulated network; see {validation.folder}")
     rates = {label: run.workload.lr for (label, _), run in validation.results.specs.items()}
     label = confirmed[0].pop("label")
     return Advice(label, {**confirmed[0], "lr": rates[label]}, len(candidates), validation)
@@ -233,27 +230,28 @@ def _build_control(others: Sequence[Entry]) -> Entry:
 
 def _shorten_horizon(sweep: Sweep, fraction: float) -> Sweep:
     """Shorten the horizon of a single-experiment sweep, keeping at least ten evaluations."""
-    (part,) = sweep.parts
-    horizon = part.experiment.horizon
+    (config,) = sweep.parts
+    horizon = config.experiment.horizon
     time = fraction * horizon.time
     interval = min(horizon.evaluate_every, time / 10)
     shorter = horizon.model_copy(update={"time": float(f"{time:.6g}"), "evaluate_every": float(f"{interval:.6g}")})
-    return replace(sweep, parts=(replace(part, experiment=part.experiment.model_copy(update={"horizon": shorter})),))
+    return replace(
+        sweep, parts=(replace(config, experiment=config.experiment.model_copy(update={"horizon": shorter})),)
+    )
 
 
-def _build_sweep(sections: Sections, name: str, folder: Path) -> Sweep:
+def _build_sweep(sections: Sections, name: str, base_dir: Path) -> Sweep:
+    return read_document(Document(name, {"name": name, **sections}), base_dir / "experiment.yaml")
 
-    return read_document(Document(name, {"name": name, **sections}), folder / "experiment.yaml")
 
-
-def _list_candidates(common: Sections, name: str, folder: Path) -> list[Any]:
+def _list_candidates(common: Sections, name: str, base_dir: Path) -> list[Any]:
     """Return the built-in and custom algorithms that are valid for the experiment."""
     from testbed.node.algorithm_loader import list_algorithm_names
 
     custom = [entry for entry in common.get("algorithms", ()) if _is_custom(entry)]
     entries = [*list_algorithm_names(), *custom]
     try:
-        _build_sweep({**common, "algorithms": entries}, name, folder)
+        _build_sweep({**common, "algorithms": entries}, name, base_dir)
     except SpecError as error:
         paths = [item.loc for item in error.diagnostics]
         if any(path[:1] != ("algorithms",) or len(path) < 2 for path in paths):
@@ -281,11 +279,11 @@ def _list_variants(entry: Entry) -> list[Entry]:
     fields = {field.name: field.default for field in dataclasses.fields(cls.Hyper)}
     if "local_steps" not in fields:
         return [entry]
-    hyper = {key: value for key, value in entry.items() if key in fields}
+    hparams = {key: value for key, value in entry.items() if key in fields}
 
     def is_valid(steps: int) -> bool:
         try:
-            cls.Hyper(**{**hyper, "local_steps": steps})
+            cls.Hyper(**{**hparams, "local_steps": steps})
         except ValueError:  # incompatible with the other hyperparameters
             return False
         return True

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, listener: Listener) -> list[Standing]:
-    """Run an algorithm in every combination of a suite and return its rank in each.
+    """Run an algorithm in every configuration of a suite and return its rank in each.
 
     `algorithm` is a built-in name or a path, with or without ".py". The baseline is the CSV file next to the suite, a
     copy of the suite's `sweep.csv`.
@@ -33,19 +33,17 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     from testbed.spec.experiment import derive_name
     from testbed.spec.parsing.yaml_loader import Document, read_yaml
 
-    combinations, table = [part.values for part in _read_suite(file).parts], file.with_suffix(".csv")
+    configs, table = [config.values for config in _read_suite(file).parts], file.with_suffix(".csv")
     if not table.is_file():
         raise UserError(f"{table} does not exist; run {file} and copy its sweep.csv to that path")
     try:
-        baseline = read_reference_times(table, combinations)
+        baseline = read_reference_times(table, configs)
     except ValueError as error:
         raise UserError(f"{table} {error}; run {file} and copy its sweep.csv to that path") from None
     if algorithm not in list_algorithm_names() and Path(f"{algorithm}.py").is_file():
         algorithm = f"{algorithm}.py"
     name = f"{derive_name(file)}-{derive_name(Path(algorithm))}"
-    entry = (
-        str(Path(algorithm).resolve()) if is_path(algorithm) else algorithm
-    )  # otherwise it would be resolved relative to the suite
+    entry = str(Path(algorithm).resolve()) if is_path(algorithm) else algorithm  # relative to the CWD, not the suite
     sections = {key: section for key, section in read_yaml(file).value.items() if key != "programs"}
     try:
         sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [entry]}), file)
@@ -66,7 +64,7 @@ def _read_suite(file: Path, engine: str | None = None) -> Sweep:
 
 
 def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None) -> None:
-    """Write a Markdown page with the fastest algorithm in each combination of a suite.
+    """Write a Markdown page with the fastest algorithm in each configuration of a suite.
 
     Raises:
         UserError: If runs are missing.
@@ -81,5 +79,5 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     figure = f"{page.stem}/winners.png"
     command = format_run_command(display_path, engine, Path("results"))  # the page always shows the default directory
     limits = file.with_suffix(".limits.md")
-    chapters = render_atlas(comparison.swept, suite, figure, command, read_text(limits) if limits.is_file() else "")
-    write_markdown(page, TITLE, chapters, {figure: figure_file}, "choose another --output")
+    sections = render_atlas(comparison.swept, suite, figure, command, read_text(limits) if limits.is_file() else "")
+    write_markdown(page, TITLE, sections, {figure: figure_file}, "choose another --output")

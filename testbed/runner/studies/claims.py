@@ -67,10 +67,8 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
         _require_finalists(score_claim.final, summary, score_claim.experiment, file)
         parts += markdown.render_final_scores(score_claim, summary)
         final = {item.algorithm: item.final for item in summary.algorithms}
-        labels = [
-            f"{label} {markdown.evaluate_final_score(score, final[label])}"
-            for label, score in score_claim.final.items()
-        ]
+        scores = score_claim.final.items()
+        labels = [f"{label} {markdown.evaluate_final_score(score, final[label])}" for label, score in scores]
         verdicts.append(f"{score_claim.claim}: {', '.join(labels)}")
     for study in claims.studies:
         parts += markdown.render_study(study, studies[study.experiment])
@@ -87,8 +85,8 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
 
 
 def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
-    """Check that the experiment has the combination and the algorithms that a claim refers to."""
-    match = next((part for part in sweep.parts if claim.matches(part.values)), None)
+    """Check that the experiment has the configuration and the algorithms that a claim refers to."""
+    match = next((config for config in sweep.parts if claim.matches(config.values)), None)
     if match is None:
         example = dict(sweep.parts[0].values)
         raise UserError(f"{file}: {claim.experiment} has no combination {claim.where}; set `where` to e.g. {example}")
@@ -97,23 +95,20 @@ def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
     _require_labels((claim.algorithm, *claim.faster_than), match.experiment, claim.experiment, file)
 
 
-def _check_score_claim(score_claim: QualityClaim, sweep: Sweep, file: Path) -> None:
+def _check_score_claim(claim: QualityClaim, sweep: Sweep, file: Path) -> None:
     """Check that a final-score claim has valid scores and refers to algorithms of a single experiment."""
     if sweep.has_matrix:
-        raise UserError(f"{file}: {score_claim.experiment} has a matrix; use an experiment without one")
+        raise UserError(f"{file}: {claim.experiment} has a matrix; use an experiment without one")
     metric = METRICS[sweep.first.horizon.target[0]]
-    lowest, highest = min(score_claim.final.values()), max(score_claim.final.values())
+    lowest, highest = min(claim.final.values()), max(claim.final.values())
     if metric.higher_is_better and highest > 1:
         raise UserError(f'{file}: accuracy must be at most 1, got {highest:g}; use e.g. "{min(highest, 100):g}%"')
     if metric.name == "perplexity" and lowest < 1:
-        raise UserError(
-            f"{file}: {score_claim.experiment} measures perplexity, which must be at least 1, got {lowest:g}"
-        )
-    _require_labels(score_claim.final, sweep.first, score_claim.experiment, file)
+        raise UserError(f"{file}: {claim.experiment} measures perplexity, which must be at least 1, got {lowest:g}")
+    _require_labels(claim.final, sweep.first, claim.experiment, file)
 
 
 def _require_labels(required: Iterable[str], experiment: Experiment, name: str, file: Path) -> None:
-
     labels = [choice.label for choice in experiment.algorithms]
     for label in required:
         if label not in labels:
@@ -127,23 +122,23 @@ def _require_finalists(required: Iterable[str], summary: Summary, name: str, fil
             raise UserError(f"{file}: {label} was eliminated during tuning in {name}; remove tune.finalists")
 
 
-def _get_summary(claim: Claim, swept: SweepSummary) -> Summary:
-    return next(summary for values, summary in swept.parts if claim.matches(values))
+def _get_summary(claim: Claim, sweep: SweepSummary) -> Summary:
+    return next(summary for values, summary in sweep.parts if claim.matches(values))
 
 
 def _pair_with_simulated(
-    studies: dict[str, StudySummary], folder: Path, results: Path
+    studies: dict[str, StudySummary], root: Path, results: Path
 ) -> list[tuple[StudySummary, StudySummary]]:
     """Pair each experiment with its simulated version, if that was run too."""
     pairs = []
     for name, reference in studies.items():
         try:
-            sweep = read_experiment(folder / name, SIM_ENGINE)
+            sweep = read_experiment(root / name, SIM_ENGINE)
         except UserError:  # unsupported by the sim engine
             continue
         if reference.engine != SIM_ENGINE and (results / sweep.name).is_dir():
             try:
-                pairs.append((reference, summarise_study(shorten_path(folder / name), sweep, results, SIM_ENGINE, [])))
+                pairs.append((reference, summarise_study(shorten_path(root / name), sweep, results, SIM_ENGINE, [])))
             except UserError as error:  # this comparison is optional
                 log.warning("not compared with the %s engine: %s", SIM_ENGINE, error)
     return pairs

@@ -47,13 +47,13 @@ def require_finished(file: Path, sweep: Sweep, results: Path, engine: str | None
     Raises:
         UserError: If runs are unfinished or have different settings, or the figure is missing or stale.
     """
-    command, folder = format_run_command(file, engine, results), results / sweep.name
-    if not folder.is_dir():
+    command, root = format_run_command(file, engine, results), results / sweep.name
+    if not root.is_dir():
         raise build_no_results_error(sweep, file, engine, results)
     sweep = apply_tuning(sweep, results)
     if pending := find_pending_runs(sweep.runs, results):  # also checks for conflicts
         raise UserError(f"{len(pending)} runs of {sweep.name} are not finished; continue with: {command}")
-    figure = folder / ("sweep.png" if sweep.has_matrix else "time_to_accuracy.png")
+    figure = root / ("sweep.png" if sweep.has_matrix else "time_to_accuracy.png")
     if not figure.is_file():
         raise UserError(f"{figure} does not exist; redraw it with: {command}")
     if not all(RunFolder.for_run(results, run).spec.has_target(run.horizon) for run in sweep.runs):
@@ -77,14 +77,12 @@ def summarise_study(file: Path, sweep: Sweep, results: Path, engine: str | None,
     hours = math.fsum(report.progress.machine_seconds for report in reports if report is not None) / 3600
     update_scale_errors(sweep, results)
     update_targets(sweep, results)
-    parts = [(part.values, load_complete_results(part.experiment, results)) for part in sweep.parts]
-    warnings += [f"{sweep.name}: {line}" for line in list_provenance_warnings([records for _, records in parts])]
+    configs = [(config.values, load_complete_results(config.experiment, results)) for config in sweep.parts]
+    warnings += [f"{sweep.name}: {line}" for line in list_provenance_warnings([records for _, records in configs])]
     digest = hashlib.sha256("".join(map(write_spec_yaml, sweep.runs)).encode()).hexdigest()[:16]
-    arguments = f"{file} --engine {engine}" if engine else str(file)
-    summary, first = summarise_sweep(sweep.name, parts), sweep.first
-    return StudySummary(
-        arguments, summary, first.engine, figure, len(sweep.runs), len(trials), hours, digest, first.tune
-    )
+    args = f"{file} --engine {engine}" if engine else str(file)
+    summary, first = summarise_sweep(sweep.name, configs), sweep.first
+    return StudySummary(args, summary, first.engine, figure, len(sweep.runs), len(trials), hours, digest, first.tune)
 
 
 def write_markdown(page: Path, title: str, parts: Iterable[str], figures: Mapping[str, Path], hint: str) -> None:

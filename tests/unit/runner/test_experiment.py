@@ -1,16 +1,19 @@
 """Tests for the phases of an experiment."""
 
 import logging
+import re
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import MagicMock, patch
 
 import pytest
 
+from testbed.errors import UserError
 from testbed.runner import experiment
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, report_experiment, run_experiment
+from testbed.runner.experiment import Options, plan_experiment, report_experiment, run_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.planning import find_missing_or_stale
+from tests.support.cli import command
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -35,3 +38,39 @@ def test_plans_once_per_phase(tune: str, num_phases: int, tmp_path: Path, caplog
             assert run_experiment(sweep, tmp_path, Options(), Listener()).failed == 0
         assert planner.call_count == expected
     assert "plan for x: 0 trials, 0 of 1 runs" in caplog.messages
+
+
+def run_after_concurrent_command(root: Path, text: str, concurrent_text: str) -> MagicMock:
+    """Run an experiment while another command completes between planning and locking, and return its listener."""
+    sweeps = []
+    for content in (text, concurrent_text):
+        (root / "x.yaml").write_text(content)
+        sweeps.append(read_experiment(root / "x.yaml"))
+    plan, listener = plan_experiment(sweeps[0], root, Options()), MagicMock()
+    with patch.object(experiment, report_experiment.__name__):
+        run_experiment(sweeps[1], root, Options(), Listener())
+        with patch.object(experiment, plan_experiment.__name__, return_value=plan):
+            assert run_experiment(sweeps[0], root, Options(), listener).failed == 0
+    return listener
+
+
+@pytest.mark.parametrize("tune", ["", "tune: {lr: [0.1, 0.2], seeds: [1001]}\n"])
+def test_skips_runs_finished_since_planning(tune: str, tmp_path: Path) -> None:
+    text = EXPERIMENT + tune
+    listener = run_after_concurrent_command(tmp_path, f"{text}seeds: [1, 2]", f"{text}seeds: [1]")
+    assert [run.seed for call in listener.running.call_args_list for run in call.args[0].runs] == [2]
+
+
+def test_rejects_conflicting_run_finished_since_planning(tmp_path: Path) -> None:
+    with pytest.raises(UserError, match=r"workload\.lr: 0\.2 -> 0\.1"):
+        run_after_concurrent_command(tmp_path, EXPERIMENT, EXPERIMENT.replace("lr: 0.1", "lr: 0.2"))
+
+
+def test_logs_events_only_with_log_level(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    default = command(tmp_path, "run", "x.yaml", "--dry-run")
+    assert default.returncode == 0 and "plan for" not in default.stdout + default.stderr
+    stderr = command(tmp_path, "run", "x.yaml", "--log-level", "info").stderr
+    plan, start, end = re.findall(r"INFO testbed\.events: (.*)", stderr)
+    assert (plan, start) == ("plan for x: 0 trials, 1 of 1 runs", "ssgd seed 1 started")
+    assert re.fullmatch(r"ssgd seed 1 ended after [\d.]+ s \(done\)", end)

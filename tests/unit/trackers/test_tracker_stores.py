@@ -50,5 +50,5 @@ def test_rejects_corrupt_mlflow_store(tmp_path: Path, monkeypatch: pytest.Monkey
     monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
     pytest.importorskip("mlflow")
     (tmp_path / "mlflow.db").write_text("my notes")
-    with pytest.raises(UserError, match=r"mlflow\.db cannot be written: file is not a database; .* --into"):
+    with pytest.raises(UserError, match=r"mlflow\.db cannot be written: file is not a database; .* --output"):
         TRACKERS["mlflow"].write([make_run("x", "a")], tmp_path)
