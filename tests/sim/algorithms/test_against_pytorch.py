@@ -23,16 +23,16 @@ Trajectories = dict[str, np.ndarray]
 
 @pytest.fixture(scope="module")
 def pytorch(tmp_path_factory: pytest.TempPathFactory) -> Trajectories:
-    folder = tmp_path_factory.mktemp("pytorch")
+    directory = tmp_path_factory.mktemp("pytorch")
     objective = Objective(Workload("digits", "mlp", BATCH, lr=0.1), WORKERS, SEED)
     streams = [BatchSampler(part, BATCH, SEED, rank) for rank, part in enumerate(objective.parts)]
     samples, data = np.array([[stream[step] for step in range(STEPS)] for stream in streams]), objective.data
     inputs = ((data.train_inputs[samples] / data.scale - data.mean) / data.deviation).astype(np.float32)
     labels = data.train_labels[samples].astype(np.int64)
-    np.savez(folder / "inputs.npz", initial=objective.initial, inputs=inputs, labels=labels)
-    command = [sys.executable, "-m", "tests.support.pytorch_reference", str(folder)]
+    np.savez(directory / "inputs.npz", initial=objective.initial, inputs=inputs, labels=labels)
+    command = [sys.executable, "-m", "tests.support.pytorch_reference", str(directory)]
     subprocess.run(command, cwd=Path(__file__).parents[3], check=True, timeout=360)
-    return dict(np.load(folder / "models.npz"))
+    return dict(np.load(directory / "models.npz"))
 
 
 def assert_matches(expected: np.ndarray, name: str, settings: str, **hyper: Any) -> None:

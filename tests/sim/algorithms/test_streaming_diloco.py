@@ -51,9 +51,9 @@ def test_four_bit_size_and_error() -> None:
         ] * 24  # 2 (N - 1) messages per worker
     # Half a bin is 1/14 of the largest entry. The sum is quantised again, then scaled by the outer step.
     first = problem.initial.astype(np.float64)
-    largest = max(np.abs(first - problem.after(first, rank, 4)).max() for rank in range(4))
+    max_delta = max(np.abs(first - problem.after(first, rank, 4)).max() for rank in range(4))
     error = np.abs(models(result, "w1")[1] - models(baseline, "w1")[1]).max()
-    assert 0 < error <= 0.4 * (1 + 0.9) * largest / 14 * (1 + 15 / 14)
+    assert 0 < error <= 0.4 * (1 + 0.9) * max_delta / 14 * (1 + 15 / 14)
 
 
 def test_rejects_delay_beyond_interval() -> None:

@@ -14,10 +14,10 @@ from testbed.api import (
     Node,
     NoHyper,
     PeerLostError,
-    count_largest,
     count_sparse_bytes,
-    largest,
+    count_top_k,
     sparse_vector,
+    top_k,
 )
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Tcp
@@ -98,9 +98,9 @@ def test_named_payload_matches_real_model_sizes(name: str, hyper: dict[str, Any]
 @pytest.mark.parametrize(("size", "count"), [(5, 9), (4096, 1), (4099, 7), (50_000, 333)])
 def test_sparse_byte_count_matches_encoder(size: int, count: int, bits: int | None) -> None:
     vector = np.random.default_rng(0).standard_normal(size, np.float32)
-    indices = largest(vector, count)
+    indices = top_k(vector, count)
     message = sparse_vector(indices, vector[indices], bits=bits)
-    assert count_sparse_bytes(count_largest(size, count), size, bits=bits) == message.nbytes
+    assert count_sparse_bytes(count_top_k(size, count), size, bits=bits) == message.nbytes
 
 
 def test_payload_shapes_are_stored_and_compared_if_present() -> None:

@@ -42,7 +42,7 @@ def execute_runs(results: Path) -> int:
 @pytest.mark.parametrize("index", range(2))
 @pytest.mark.parametrize("name", sorted(TABLES))
 def test_results_are_independent_of_hash_seed(repeated_runs: list[list[RunFolder]], name: str, index: int) -> None:
-    first, second = (folders[index].table(name).read_bytes() for folders in repeated_runs)
+    first, second = (directories[index].table(name).read_bytes() for directories in repeated_runs)
     assert first == second
 
 
@@ -51,14 +51,14 @@ def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFold
     """Run directories from two processes with different hash seeds."""
     run_dirs = []
     for seed in ("1", "77"):
-        folder = tmp_path_factory.mktemp(f"hash{seed}")
-        (folder / "script.py").write_text(SCRIPT)
+        directory = tmp_path_factory.mktemp(f"hash{seed}")
+        (directory / "script.py").write_text(SCRIPT)
         environment = {**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": str(Path(__file__).resolve().parents[3])}
         subprocess.run(
-            [sys.executable, str(folder / "script.py"), str(folder)], env=environment, check=True, timeout=120
+            [sys.executable, str(directory / "script.py"), str(directory)], env=environment, check=True, timeout=120
         )
-        run_dirs.append([RunFolder.for_run(folder, run) for run in build_runs()])
-    assert all(folder.done for folders in run_dirs for folder in folders)
+        run_dirs.append([RunFolder.for_run(directory, run) for run in build_runs()])
+    assert all(directory.done for directories in run_dirs for directory in directories)
     return run_dirs
 
 

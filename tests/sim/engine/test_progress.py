@@ -13,6 +13,6 @@ from tests.support.small_runs import make_small_run
 
 def test_progress_matches_records(tmp_path: Path) -> None:
     run = make_small_run("asgd", engine="sim")
-    folder, updates = RunFolder.for_run(tmp_path, run), list[Progress]()
-    SimEngine(updates.append).run([(run, folder)])
-    assert_progress_matches(run, folder, updates[-1])
+    run_dir, updates = RunFolder.for_run(tmp_path, run), list[Progress]()
+    SimEngine(updates.append).run([(run, run_dir)])
+    assert_progress_matches(run, run_dir, updates[-1])

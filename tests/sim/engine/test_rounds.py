@@ -16,16 +16,16 @@ from tests.support.small_runs import make_small_run
 
 def test_stops_at_round_limit(tmp_path: Path) -> None:
     run = make_small_run("diloco", hyper={"local_steps": 5}, horizon=ROUNDS.horizon, engine="sim")
-    folder = RunFolder.for_run(tmp_path, run)
-    SimEngine(lambda progress: None).run([(run, folder)])
-    assert_round_limit(folder)
+    run_dir = RunFolder.for_run(tmp_path, run)
+    SimEngine(lambda progress: None).run([(run, run_dir)])
+    assert_round_limit(run_dir)
 
 
 def test_stops_at_sample_limit(tmp_path: Path) -> None:
     run = replace(SAMPLES, engine="sim")
-    folder = RunFolder.for_run(tmp_path, run)
-    SimEngine(lambda progress: None).run([(run, folder)])
-    assert_sample_limit(folder)
+    run_dir = RunFolder.for_run(tmp_path, run)
+    SimEngine(lambda progress: None).run([(run, run_dir)])
+    assert_sample_limit(run_dir)
 
 
 @pytest.mark.parametrize(("engine", "expected"), [("sim", 3), ("virtual", None)])

@@ -86,10 +86,10 @@ class BrokenHandler(Algorithm[NoHyper]):
 """
 
 
-def write_experiment(folder: Path, **algorithms: str) -> None:
+def write_experiment(directory: Path, **algorithms: str) -> None:
     for name, text in algorithms.items():
-        (folder / f"{name}.py").write_text(text)
-    (folder / "x.yaml").write_text(EXPERIMENT % ", ".join(f"./{name}.py" for name in algorithms))
+        (directory / f"{name}.py").write_text(text)
+    (directory / "x.yaml").write_text(EXPERIMENT % ", ".join(f"./{name}.py" for name in algorithms))
 
 
 def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
