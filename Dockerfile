@@ -1,7 +1,7 @@
-# The testbed and all that it needs. docker-compose.yml says how it is run.
+# Image with the testbed and its dependencies. See docker-compose.yml for usage.
 
-# The guest's kernel is compiled in a stage of its own, so that the image has no compiler. Whoever hands the image on
-# hands on a kernel under GPL-2.0: its source is the distribution's package linux-source, and guest.patch.
+# The guest kernel is built in a separate stage to keep the compiler out of the image. Redistributing the image
+# redistributes a GPL-2.0 kernel, whose source is Debian's linux-source package plus guest.patch.
 FROM debian:bookworm-slim AS kernel
 WORKDIR /wan-testbed
 COPY testbed/setup/packages.sh testbed/setup/steps.sh testbed/setup/
@@ -18,7 +18,7 @@ WORKDIR /wan-testbed
 COPY testbed/setup/packages.sh testbed/setup/steps.sh testbed/setup/
 RUN testbed/setup/packages.sh network data environment && rm -rf /var/lib/apt/lists/*
 
-# Which PyTorch, and where pip finds its CPU build: testbed/setup/environment.sh explains.
+# PyTorch version and package sources; see testbed/setup/environment.sh.
 ARG TORCH
 ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
@@ -31,14 +31,14 @@ RUN PIP_NO_CACHE_DIR=1 TESTBED_VENV=/opt/venv TESTBED_EXTRAS=sdn,notebook,cluste
 
 COPY --from=kernel /kernel /opt/kernel
 COPY testbed testbed
-# Byte code is made here because a guest that had to make it would take other virtual times. HOME is for users that
-# the image does not know.
+# Precompile, because compiling bytecode in a guest would affect virtual time. HOME is set for users without a passwd
+# entry.
 RUN python3 -m compileall -q testbed
 ENV HOME=/tmp PATH=/opt/venv/bin:$PATH PYTHONPATH=/wan-testbed TESTBED_KERNEL=/opt/kernel/linux
 ENTRYPOINT ["/wan-testbed/testbed/setup/as_owner.sh"]
 CMD ["testbed", "--help"]
 
-# For machines where nothing can be mounted, like those of a cluster.
+# Self-contained image for hosts without bind mounts, such as cluster nodes.
 FROM testbed AS whole
 COPY algorithms algorithms
 COPY topologies topologies

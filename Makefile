@@ -1,39 +1,39 @@
-# Sets up what is missing, then runs an experiment or the tests. `make help` lists the targets.
+# Setup, experiments and tests. Run `make help` for a list of targets.
 
 SHELL := /bin/sh
 BIN := .venv/bin
 
-# The Python that the environment is made with, 3.11 or later.
+# Interpreter for the virtual environment (3.11 or later).
 PYTHON ?= /usr/bin/python3
-# The PyTorch that pip is asked for. testbed/setup/environment.sh tells how to get the CPU build.
+# PyTorch requirement for pip. See testbed/setup/environment.sh for how to get the CPU build.
 TORCH ?= torch==2.13.0
 EXPERIMENT ?= experiments/default.yaml
-# More arguments for pytest, for example PYTEST='-k fedavg'.
+# Extra pytest arguments, for example PYTEST='-k fedavg'.
 PYTEST ?=
 
 export PYTHON TORCH
 
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
 .PHONY: clean test test-fast test-guests test-alone test-long test-containers
-# The steps of the set-up need each other in this order, and each prints its own progress.
+# The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
 
 help:
 	@echo 'make run-experiment [EXPERIMENT=FILE]  set up, then run an experiment ($(EXPERIMENT))'
-	@echo 'make programs [EXPERIMENT=FILE]        the same for torchrun, MPI and Flower (experiments/programs/)'
-	@echo 'make test [PYTEST=ARGUMENTS]           set up, check, then run every test'
-	@echo 'make test-fast, -guests, -alone, -long one part of them: without guests, in guests, in real time, commands'
+	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
+	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests'
+	@echo 'make test-fast, -guests, -alone, -long run one suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
-	@echo 'make claims [QUICK=1]                  hold what papers claim against runs of our own (hours, or minutes)'
+	@echo 'make claims [QUICK=1]                  check published claims (hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on eight networks, for docs/atlas.md (hours)'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
-	@echo 'make docs                              the manual as a website, in site/; fails on broken links'
-	@echo 'make check                             style, types and the direction of imports'
-	@echo 'make setup                             packages, Python environment, kernel, data sets'
-	@echo 'make constraints                       renew the versions of Python packages that the set-up installs'
-	@echo 'make clean                             remove .venv and caches; results stay'
+	@echo 'make docs                              build the documentation in site/; fails on broken links'
+	@echo 'make check                             check style, types and import layering'
+	@echo 'make setup                             install system packages, .venv, the guest kernel and datasets'
+	@echo 'make constraints                       update the pinned Python dependencies'
+	@echo 'make clean                             remove .venv and caches, but keep results'
 	@echo
-	@echo 'Variables: PYTHON, TORCH, TESTBED_KERNEL (a ready kernel instead of one built here).'
+	@echo 'Variables: PYTHON, TORCH, TESTBED_KERNEL (path to a prebuilt guest kernel).'
 
 setup: packages
 	@testbed/setup/build.sh
@@ -44,7 +44,7 @@ packages:
 environment: packages
 	@testbed/setup/environment.sh
 
-# The newest versions within the ranges of pyproject.toml, for every Python that it allows, and the lowest ones.
+# Pin the newest versions that pyproject.toml allows, for all supported Python versions, and the oldest in lowest.txt.
 constraints: environment
 	@$(BIN)/python -m pip install --quiet uv
 	@$(BIN)/uv pip compile pyproject.toml --quiet --upgrade --universal --python-version 3.11 --all-extras \
@@ -60,28 +60,28 @@ kernel: environment
 data: environment
 	@testbed/setup/data.sh
 
-# The tests need more libraries, which `make test` adds.
+# These targets do not need the test dependencies.
 run-experiment claims atlas notebook: export TESTBED_EXTRAS := basics
 
 run-experiment: packages
 	@testbed/setup/build.sh $(EXPERIMENT)
 	@$(BIN)/testbed run $(EXPERIMENT)
 
-# Whoever has activated an environment with torchrun, mpi4py or Flower needs nothing but testbed run.
+# If torchrun, mpi4py or Flower is already in the active environment, `testbed run` is sufficient.
 programs: setup
 	@testbed/setup/programs.sh
 	@for file in $(if $(filter file,$(origin EXPERIMENT)),experiments/programs/*.yaml,$(EXPERIMENT)); do \
 		PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/testbed run $$file || exit 1; done
 
-# Hours on two cores. With QUICK=1 it takes minutes: the claims alone, on a model of the network, with a page of its own.
+# Takes hours on two cores. QUICK=1 runs only the claims, on the sim engine, in minutes, and writes a separate page.
 QUICK ?=
-CLAIMED := $(shell sed -n 's/^ *experiment: *//p' experiments/claims.yaml | sort -u)
+CLAIM_EXPERIMENTS := $(shell sed -n 's/^ *experiment: *//p' experiments/claims.yaml | sort -u)
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
-$(error ENGINE does nothing here; write QUICK=1 for the sim engine)
+$(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif
 ifeq ($(filter-out 0,$(QUICK)),)
 claims: setup
-	@for file in $(CLAIMED); do $(BIN)/testbed run experiments/$$file || exit 1; done
+	@for file in $(CLAIM_EXPERIMENTS); do $(BIN)/testbed run experiments/$$file || exit 1; done
 	@for file in nbsync netmax; do $(BIN)/testbed run experiments/paper/$$file.yaml --engine sim || exit 1; done
 	@$(BIN)/testbed claims
 else
@@ -90,23 +90,23 @@ claims: setup
 	@$(BIN)/testbed claims experiments/claims-quick.yaml
 endif
 
-# The table is what `testbed atlas --add` compares with.
+# experiments/atlas.csv is the baseline for `testbed atlas --add`.
 atlas: setup
 	@$(BIN)/testbed run experiments/atlas.yaml
-	@$(BIN)/testbed atlas --page docs/atlas.md
+	@$(BIN)/testbed atlas --output docs/atlas.md
 	@cp results/atlas/sweep.csv experiments/atlas.csv
 
-# Runs what is missing of the default experiment first.
+# Completes any missing runs of the default experiment first.
 notebook: environment
 	@$(BIN)/python -c 'import jupyterlab' 2>/dev/null || $(BIN)/python -m pip install --quiet -e '.[notebook]'
 	@$(MAKE) --no-print-directory run-experiment
 	@$(BIN)/jupyter lab --allow-root results/analysis.ipynb
 
-# `zensical serve` shows it with its search, which browsers forbid for pages opened from a folder.
+# Search requires `zensical serve`, because browsers block it on file:// pages.
 docs: environment
 	@$(BIN)/python docs/generate_api.py
 	@$(BIN)/zensical build --clean --strict
-	@echo 'site/index.html; with the search: $(BIN)/zensical serve'
+	@echo 'built site/index.html; to enable search, run: $(BIN)/zensical serve'
 
 check: environment
 	@$(BIN)/ruff check .
@@ -116,35 +116,35 @@ check: environment
 
 test: test-fast test-guests test-alone test-long
 
-# pytest ends with 5 where $(PYTEST) chooses none of the tests.
-SIDE_BY_SIDE := $(BIN)/pytest -n auto --dist worksteal
+# pytest exits with 5 if $(PYTEST) selects no tests.
+PYTEST_PARALLEL := $(BIN)/pytest -n auto --dist worksteal
 
-# Tests start hundreds of processes, each of which would compile the project where PYTHONDONTWRITEBYTECODE is set.
+# Precompile: with PYTHONDONTWRITEBYTECODE set, each of the hundreds of test subprocesses would compile the project.
 test-fast: setup check
 	@$(BIN)/python -m compileall -q testbed algorithms
-	@$(SIDE_BY_SIDE) tests/unit tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
+	@$(PYTEST_PARALLEL) tests/unit tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
 
-# Tests that measure this machine, or want its cores.
-ALONE := tests/virtual/test_real_time.py tests/virtual/test_cluster.py tests/virtual/test_doctor.py tests/live
+# Tests that are timing-sensitive or need all CPUs.
+SERIAL_TESTS := tests/virtual/test_real_time.py tests/virtual/test_cluster.py tests/virtual/test_doctor.py tests/live
 test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
-# A file stays in one process, as most have guests that all of their tests look at.
+# Distribute by file, because most files share guests through module-scoped fixtures.
 test-guests: setup
-	@$(BIN)/pytest -n auto --dist loadfile tests/virtual $(ALONE:%=--ignore=%) $(PYTEST) || [ $$? -eq 5 ]
+	@$(BIN)/pytest -n auto --dist loadfile tests/virtual $(SERIAL_TESTS:%=--ignore=%) $(PYTEST) || [ $$? -eq 5 ]
 
 test-alone: setup
-	@$(BIN)/pytest $(ALONE) $(PYTEST) || [ $$? -eq 5 ]
+	@$(BIN)/pytest $(SERIAL_TESTS) $(PYTEST) || [ $$? -eq 5 ]
 
 test-long: setup
 	@testbed/setup/programs.sh
-	@$(SIDE_BY_SIDE) tests/e2e $(PYTEST) || [ $$? -eq 5 ]
+	@$(PYTEST_PARALLEL) tests/e2e $(PYTEST) || [ $$? -eq 5 ]
 
-# Without Docker the tests are skipped and say why.
+# These tests are skipped if Docker is unavailable.
 test-containers: setup
 	@testbed/setup/packages.sh containers || true
 	@$(BIN)/pytest tests/containers $(PYTEST) || [ $$? -eq 5 ]
 
-# Only what the project itself makes inside its folder. Results are the user's, the kernel serves others.
+# Keep the results, and the cached kernel, which other checkouts may share.
 clean:
 	@rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	@find algorithms testbed tests topologies -name __pycache__ -type d -prune -exec rm -rf {} +
-	@echo 'removed .venv and caches; results/ and the kernel in the cache folder stay'
+	@echo 'removed .venv and caches; kept results/ and the cached guest kernel'

@@ -1,21 +1,21 @@
-# docker compose up               runs an experiment; http://localhost:8000 shows how it goes, and then its report
-# docker compose up jupyter       opens the results in Jupyter, at the address that it prints
-# docker compose up live          runs an experiment in real time, on this machine's own kernel
+# docker compose up               run an experiment, with progress and the report at http://localhost:8000
+# docker compose up jupyter       start Jupyter on the results and print its URL
+# docker compose up live          run an experiment in real time on the host kernel
 #
-# EXPERIMENT names another file:  EXPERIMENT=experiments/non-iid.yaml docker compose up
+# To run a different experiment:  EXPERIMENT=experiments/non-iid.yaml docker compose up
 #
-# CLUSTER=tcp://scheduler:8786 docker compose --profile cluster up --scale worker=3    sends the runs to three workers;
-# with the address of another scheduler, and without the profile, to that one's
+# To run on three Dask workers:   CLUSTER=tcp://scheduler:8786 docker compose --profile cluster up --scale worker=3
+# To use an existing cluster, set CLUSTER to its scheduler's address and omit the profile.
 
 x-container: &container
   image: wan-testbed
   read_only: true
-  # A container starts as root and at once becomes whoever owns results/ (testbed/setup/as_owner.sh). That takes these
-  # three, and what runs then has none.
+  # The entrypoint (testbed/setup/as_owner.sh) needs these capabilities to switch from root to the owner of results/.
+  # It drops them before running the command.
   cap_drop: [ALL]
   cap_add: [SETUID, SETGID, SETPCAP]
   security_opt: ["no-new-privileges:true"]
-  # A guest's memory is a file that programs run from.
+  # Guest memory is backed by a file in /tmp, which is mapped executable.
   tmpfs: ["/tmp:exec"]
   environment:
     XDG_CACHE_HOME: /wan-testbed/results/.cache
@@ -31,14 +31,14 @@ services:
     build: &build
       context: .
       target: testbed
-      # As set by whoever builds: which PyTorch, and where pip finds it (testbed/setup/environment.sh).
+      # PyTorch version and package sources, taken from the environment (see testbed/setup/environment.sh).
       args: [TORCH, PIP_INDEX_URL, PIP_EXTRA_INDEX_URL, PIP_FIND_LINKS]
     command: testbed run ${EXPERIMENT:-experiments/default.yaml}
     environment:
       XDG_CACHE_HOME: /wan-testbed/results/.cache
       TESTBED_CLUSTER: ${CLUSTER:-}
 
-  # An image for other machines, which holds the user's own folders as they are: docker compose build whole
+  # Self-contained image that includes algorithms/, topologies/ and experiments/: docker compose build whole
   whole:
     image: wan-testbed-whole
     profiles: [whole]
@@ -46,12 +46,12 @@ services:
 
   reports:
     <<: *container
-    pull_policy: never    # the image is the one built for `testbed`
+    pull_policy: never    # reuse the image built for `testbed`
     depends_on: [testbed]
     command: testbed serve --host 0.0.0.0 --port ${REPORTS_PORT:-8000}
     ports: ["127.0.0.1:${REPORTS_PORT:-8000}:${REPORTS_PORT:-8000}"]
 
-  # Whoever reaches a scheduler can have its workers run anything, so its port is open to these containers alone.
+  # Access to the scheduler allows arbitrary code execution on the workers, so its port is not published.
   scheduler:
     <<: *container
     pull_policy: never
@@ -81,7 +81,7 @@ services:
     profiles: [live]
     entrypoint: [testbed/setup/as_owner.sh, --networks]
     command: testbed run --engine live ${EXPERIMENT:-experiments/real-time.yaml}
-    # One right more, which its command keeps: to make a namespace for the network, in which it may do what root may.
+    # The command retains SYS_ADMIN to create the namespaces in which it configures the network.
     cap_add: [SETUID, SETGID, SETPCAP, SYS_ADMIN]
-    # Where there is AppArmor, Docker's profile forbids a network's settings.
+    # Docker's default AppArmor profile blocks writes to network sysctls.
     security_opt: ["no-new-privileges:true", "apparmor=unconfined"]

@@ -1,14 +1,14 @@
 #!/bin/sh
-# The first program in a container: runs a command as whoever owns the folder of results, so that what it writes belongs
-# to the caller, whose number no image can know. A container that was started with --user stays what it is.
-#   as_owner.sh [--networks] COMMAND...    with the right to make namespaces for networks, or with no rights at all
+# Container entrypoint. Runs a command as the owner of results/, so that output files belong to the host user, whose
+# UID is unknown at build time. A container started with --user keeps that user.
+# Usage: as_owner.sh [--networks] COMMAND...    (drops all capabilities; --networks keeps CAP_SYS_ADMIN)
 set -eu
-rights=-all
+caps=-all
 if [ "$1" = --networks ]; then
     shift
-    rights=-all,+sys_admin
-    mount -o remount,rw /proc/sys    # a network has settings, which Docker makes read-only
+    caps=-all,+sys_admin
+    mount -o remount,rw /proc/sys    # Docker mounts the network sysctls read-only
 fi
 [ "$(id -u)" -eq 0 ] || exec "$@"
 exec setpriv --reuid "$(stat -c %u results)" --regid "$(stat -c %g results)" --clear-groups \
-    --inh-caps="$rights" --ambient-caps="$rights" --bounding-set="$rights" --no-new-privs -- "$@"
+    --inh-caps="$caps" --ambient-caps="$caps" --bounding-set="$caps" --no-new-privs -- "$@"

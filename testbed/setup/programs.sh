@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs what the programs in experiments/programs/ need: Open MPI and its Python package, and Flower. Flower has an
-# environment of its own, .venv/flower, as it wants other versions of some libraries than the project does.
+# Installs Open MPI, mpi4py and Flower for experiments/programs/. Flower gets a separate environment, .venv/flower,
+# because its dependencies conflict with the project's.
 set -eu
 cd "$(dirname "$0")/../.."
 testbed/setup/packages.sh programs
@@ -9,14 +9,14 @@ step=programs
 
 FLOWER='flwr>=1.30,<2'
 if [ -x .venv/flower/bin/flwr ] && .venv/bin/python -c 'import mpi4py' 2>/dev/null; then
-    say "up to date"
+    report_status "up to date"
     exit 0
 fi
-note "installing mpi4py and $FLOWER"
+log_info "installing mpi4py and $FLOWER"
 install() {
     .venv/bin/python -m pip install --quiet --disable-pip-version-check 'mpi4py>=4' &&
         "${PYTHON:-/usr/bin/python3}" -m venv .venv/flower &&
         .venv/flower/bin/python -m pip install --quiet --disable-pip-version-check "$FLOWER" scikit-learn
 }
-quietly install || { show_log; fail 1 "pip could not install them" "What pip said stands above."; }
-say installed
+run_logged install || { show_log; fail 1 "pip could not install mpi4py and Flower" "See the output above."; }
+report_status installed

@@ -1,25 +1,25 @@
-# What the set-up's steps share: how they time themselves, report, and fail. Read by them, not run.
-# A step sets `step` to its name first.
+# Timing, logging and error helpers for the setup scripts.
+# Set `step` to the name of the step before sourcing this file.
 
 log=$(mktemp "${TMPDIR:-/tmp}/wan-testbed-${step:?}.XXXXXX")
 ticker=
-began=$(date +%s%N)
+start_ns=$(date +%s%N)
 trap 'stop_ticker; rm -f "$log"' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# say STATE: one line that is the step's outcome, with the seconds it took.
-say() {
-    took=$(( ($(date +%s%N) - began) / 100000000 ))
-    printf '%-12s %-12s %6d.%d s\n' "$step" "$1" $((took / 10)) $((took % 10))
+# report_status STATUS: print the outcome of the step and the elapsed time.
+report_status() {
+    tenths=$(( ($(date +%s%N) - start_ns) / 100000000 ))
+    printf '%-12s %-12s %6d.%d s\n' "$step" "$1" $((tenths / 10)) $((tenths % 10))
 }
 
-# note TEXT: what the step is about to do.
-note() {
+# log_info TEXT: print a progress message.
+log_info() {
     printf '%-12s %s\n' "$step" "$1"
 }
 
-# fail CODE PROBLEM REMEDY...: ends the step. Each further argument is a line of its own.
+# fail CODE MESSAGE [HINT...]: print an error and one line per hint, then exit.
 fail() {
     code=$1
     printf '%-12s failed: %s\n' "$step" "$2" >&2
@@ -28,8 +28,8 @@ fail() {
     exit "$code"
 }
 
-# quietly COMMAND...: runs it with its output in the log, and a sign of life every 15 s.
-quietly() {
+# run_logged COMMAND...: run a command with its output redirected to the log, printing a heartbeat every 15 s.
+run_logged() {
     start_ticker
     status=0
     "$@" >>"$log" 2>&1 </dev/null || status=$?
@@ -37,7 +37,7 @@ quietly() {
     return "$status"
 }
 
-# The ticker ends by itself when the step was killed, and holds nobody's output open.
+# The ticker exits if the script is killed. Its sleep is redirected so that it cannot keep an output pipe open.
 start_ticker() {
     (
         waited=0
@@ -49,13 +49,13 @@ start_ticker() {
     ticker=$!
 }
 
-# SIGKILL, because a shell that has only just been forked can lose any other signal.
+# Use SIGKILL, because a newly forked shell can miss other signals.
 stop_ticker() {
     [ -z "$ticker" ] || kill -KILL "$ticker" 2>/dev/null || true
     ticker=
 }
 
-# The last lines of what the command that failed said.
+# Print the end of the log to stderr.
 show_log() {
     tail -n 20 "$log" | sed 's/^/    | /' >&2
 }

@@ -1,4 +1,4 @@
-"""The set-up's scripts: skipped when up to date, and clear about what to do when they cannot go on."""
+"""Tests of the setup scripts: idempotence and error messages."""
 
 from __future__ import annotations
 
@@ -35,20 +35,20 @@ def run(command: list[str], **options: Any) -> subprocess.CompletedProcess[str]:
     )
 
 
-class Machine:
-    """A PATH of its own: the ordinary tools, and programs that are played."""
+class FakeMachine:
+    """An isolated PATH with basic utilities and stub executables."""
 
-    def __init__(self, folder: Path) -> None:
-        self.bin = folder / "bin"
+    def __init__(self, root: Path) -> None:
+        self.bin = root / "bin"
         self.bin.mkdir()
         for tool in TOOLS:
-            found = shutil.which(tool)
-            assert found
-            (self.bin / tool).symlink_to(found)
-        self.play("id", "echo 1000")
-        self.play("apt-get", 'echo "apt-get $*"')
+            path = shutil.which(tool)
+            assert path
+            (self.bin / tool).symlink_to(path)
+        self.stub("id", "echo 1000")
+        self.stub("apt-get", 'echo "apt-get $*"')
 
-    def play(self, name: str, script: str) -> None:
+    def stub(self, name: str, script: str) -> None:
         program = self.bin / name
         program.write_text(f"#!/bin/sh\n{script}\n")
         program.chmod(0o755)
@@ -59,65 +59,65 @@ class Machine:
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Machine:
-    return Machine(tmp_path)
+def machine(tmp_path: Path) -> FakeMachine:
+    return FakeMachine(tmp_path)
 
 
-def test_packages_are_left_alone_when_all_are_there(machine: Machine) -> None:
-    machine.play("dpkg-query", ALL_INSTALLED)
-    machine.play("apt-get", "exit 1")
-    done = machine.run(SETUP / "packages.sh")
-    assert done.returncode == 0, done.stderr
-    assert "up to date" in done.stdout
-    assert [entry.name for entry in machine.bin.parent.iterdir()] == ["bin"]  # no log stays
+def test_skips_installed_packages(machine: FakeMachine) -> None:
+    machine.stub("dpkg-query", ALL_INSTALLED)
+    machine.stub("apt-get", "exit 1")
+    result = machine.run(SETUP / "packages.sh")
+    assert result.returncode == 0, result.stderr
+    assert "up to date" in result.stdout
+    assert [entry.name for entry in machine.bin.parent.iterdir()] == ["bin"]  # the log was removed
 
 
-def test_without_root_and_sudo_the_command_is_given(machine: Machine) -> None:
-    machine.play("dpkg-query", WITHOUT_FLEX_AND_BC)
-    done = machine.run(SETUP / "packages.sh")
-    assert done.returncode == 2
-    assert "not installed: flex bc" in done.stderr
-    lines = [line.strip() for line in done.stderr.splitlines()]
+def test_prints_install_command_without_root_or_sudo(machine: FakeMachine) -> None:
+    machine.stub("dpkg-query", WITHOUT_FLEX_AND_BC)
+    result = machine.run(SETUP / "packages.sh")
+    assert result.returncode == 2
+    assert "not installed: flex bc" in result.stderr
+    lines = [line.strip() for line in result.stderr.splitlines()]
     assert "apt-get update && apt-get install -y --no-install-recommends flex bc" in lines
 
 
-def test_only_what_is_missing_is_installed_and_the_lists_first(machine: Machine) -> None:
-    mark, asked = machine.bin / "installed", machine.bin / "asked"
-    machine.play("dpkg-query", f"if [ -e {mark} ]; then {ALL_INSTALLED}; else {WITHOUT_FLEX_AND_BC}; fi")
-    machine.play("sudo", f'echo "$*" >>{asked}; case "$*" in *install*) : >{mark}; esac')
-    done = machine.run(SETUP / "packages.sh")
-    assert done.returncode == 0, done.stderr
-    commands = [line.split("Timeout=300 ")[1] for line in asked.read_text().splitlines() if "apt-get" in line]
+def test_updates_index_then_installs_missing_packages(machine: FakeMachine) -> None:
+    marker, sudo_log = machine.bin / "installed", machine.bin / "sudo.log"
+    machine.stub("dpkg-query", f"if [ -e {marker} ]; then {ALL_INSTALLED}; else {WITHOUT_FLEX_AND_BC}; fi")
+    machine.stub("sudo", f'echo "$*" >>{sudo_log}; case "$*" in *install*) : >{marker}; esac')
+    result = machine.run(SETUP / "packages.sh")
+    assert result.returncode == 0, result.stderr
+    commands = [line.split("Timeout=300 ")[1] for line in sudo_log.read_text().splitlines() if "apt-get" in line]
     assert commands == ["update", "install --no-install-recommends flex bc"]
-    assert "installing flex bc" in done.stdout
+    assert "installing flex bc" in result.stdout
 
 
-def test_a_failed_installation_shows_what_apt_get_said(machine: Machine) -> None:
-    machine.play("dpkg-query", WITHOUT_FLEX_AND_BC)
-    machine.play("sudo", 'case "$*" in *install*) echo "E: Unable to locate package flex"; exit 100; esac')
-    done = machine.run(SETUP / "packages.sh")
-    assert done.returncode == 1
-    assert "E: Unable to locate package flex" in done.stderr
-    assert "universe" in done.stderr
+def test_failed_install_shows_apt_output(machine: FakeMachine) -> None:
+    machine.stub("dpkg-query", WITHOUT_FLEX_AND_BC)
+    machine.stub("sudo", 'case "$*" in *install*) echo "E: Unable to locate package flex"; exit 100; esac')
+    result = machine.run(SETUP / "packages.sh")
+    assert result.returncode == 1
+    assert "E: Unable to locate package flex" in result.stderr
+    assert "universe" in result.stderr
 
 
-def test_another_distribution_is_told(machine: Machine) -> None:
+def test_rejects_unsupported_distribution(machine: FakeMachine) -> None:
     (machine.bin / "apt-get").unlink()
-    done = machine.run(SETUP / "packages.sh")
-    assert done.returncode == 2
-    assert "Debian" in done.stderr
+    result = machine.run(SETUP / "packages.sh")
+    assert result.returncode == 2
+    assert "Debian" in result.stderr
 
 
 class Project:
-    """A copy of what the environment's step reads, and a Python that only pretends to install."""
+    """A copy of the inputs of environment.sh, with a stub Python that logs pip calls."""
 
-    def __init__(self, folder: Path, machine: Machine) -> None:
-        self.folder = folder / "project"
-        self.script = self.folder / "testbed" / "setup" / "environment.sh"
+    def __init__(self, root: Path, machine: FakeMachine) -> None:
+        self.root = root / "project"
+        self.script = self.root / "testbed" / "setup" / "environment.sh"
         shutil.copytree(SETUP, self.script.parent)
-        shutil.copy(ROOT / "pyproject.toml", self.folder)
+        shutil.copy(ROOT / "pyproject.toml", self.root)
         self._machine = machine
-        machine.play(
+        machine.stub(
             "python",
             f"""
             case "$*" in
@@ -129,83 +129,83 @@ class Project:
         )
 
     def run(self, **variables: str) -> subprocess.CompletedProcess[str]:
-        (self.folder / "pip.log").unlink(missing_ok=True)
+        (self.root / "pip.log").unlink(missing_ok=True)
         return self._machine.run(self.script, **{"PYTHON": "python", **variables})
 
-    def asked(self) -> list[str]:
-        """What pip was asked to install, without its options."""
-        log = self.folder / "pip.log"
+    def read_installs(self) -> list[str]:
+        """Return the requirements of each `pip install` call."""
+        log = self.root / "pip.log"
         lines = log.read_text().splitlines() if log.exists() else []
         return [line.split("version-check ")[1] for line in lines]
 
 
 @pytest.fixture
-def project(tmp_path: Path, machine: Machine) -> Project:
+def project(tmp_path: Path, machine: FakeMachine) -> Project:
     return Project(tmp_path, machine)
 
 
-def test_the_environment_is_made_once(project: Project) -> None:
+def test_creates_environment_once(project: Project) -> None:
     first = project.run(TORCH="torch==2.9.0")
     assert first.returncode == 0, first.stderr
-    assert project.asked() == ["torch==2.9.0+cpu", "-e .[test]"]
+    assert project.read_installs() == ["torch==2.9.0+cpu", "-e .[test]"]
     assert "up to date" in project.run(TORCH="torch==2.9.0").stdout
-    assert project.asked() == []
+    assert project.read_installs() == []
 
 
-def test_further_extras_are_added_to_those_that_are_there(project: Project) -> None:
-    for extras, asked in (("basics", ".[basics]"), ("test", ".[test,basics]")):
+def test_extras_accumulate(project: Project) -> None:
+    for extras, expected in (("basics", ".[basics]"), ("test", ".[test,basics]")):
         assert project.run(TESTBED_EXTRAS=extras).returncode == 0
-        assert project.asked()[-1] == f"-e {asked}"
+        assert project.read_installs()[-1] == f"-e {expected}"
     assert "up to date" in project.run(TESTBED_EXTRAS="basics").stdout
     assert "up to date" in project.run(TESTBED_EXTRAS="basics,test").stdout
 
 
-def test_a_changed_project_or_pytorch_brings_it_up_to_date(project: Project) -> None:
+def test_updates_environment_when_dependencies_change(project: Project) -> None:
     project.run()
-    mark = project.folder / ".venv" / "mark"
-    mark.touch()
+    marker = project.root / ".venv" / "mark"
+    marker.touch()
     for file in ("pyproject.toml", "testbed/setup/constraints.txt"):
-        with (project.folder / file).open("a") as changed:
-            changed.write("# changed\n")
+        with (project.root / file).open("a") as stream:
+            stream.write("# changed\n")
         assert "installed" in project.run().stdout
     assert project.run(TORCH="torch>=2.4").returncode == 0
-    assert project.asked() == ["torch>=2.4", "-e .[test]"]
-    assert mark.exists()  # brought up to date, not made anew
+    assert project.read_installs() == ["torch>=2.4", "-e .[test]"]
+    assert marker.exists()  # updated in place
 
 
-def test_versions_are_those_that_the_project_was_tried_with(project: Project) -> None:
+def test_applies_version_constraints(project: Project) -> None:
     project.run()
-    log = (project.folder / "pip.log").read_text().splitlines()
+    log = (project.root / "pip.log").read_text().splitlines()
     assert log and all("-c testbed/setup/constraints.txt" in line for line in log)
     pinned = {line.partition("==")[0] for line in (SETUP / "constraints.txt").read_text().splitlines()}
     assert {"mypy", "pandas-stubs", "ruff", "pytest", "numpy"} <= pinned
-    assert "torch" not in pinned  # its build is each machine's own choice
+    assert "torch" not in pinned  # the build depends on the machine
 
 
-def test_an_interrupted_installation_is_done_again(project: Project) -> None:
+def test_retries_interrupted_install(project: Project) -> None:
     project.run()
-    (project.folder / ".venv" / "wan-testbed.key").unlink()
+    (project.root / ".venv" / "wan-testbed.key").unlink()
     assert "installed" in project.run().stdout
 
 
-def test_an_old_python_is_refused_with_the_remedy(project: Project, machine: Machine) -> None:
-    machine.play("old", 'case "$*" in *version_info\\[*) echo 3.9.2 ;; *) exit 1 ;; esac')
-    done = project.run(PYTHON="old")
-    assert done.returncode == 2
-    assert "Python 3.9.2, 3.11 or later is needed" in done.stderr
-    assert "make setup PYTHON=" in done.stderr
+def test_rejects_old_python(project: Project, machine: FakeMachine) -> None:
+    machine.stub("old", 'case "$*" in *version_info\\[*) echo 3.9.2 ;; *) exit 1 ;; esac')
+    result = project.run(PYTHON="old")
+    assert result.returncode == 2
+    assert "Python 3.9.2, but 3.11 or later is required" in result.stderr
+    assert "make setup PYTHON=" in result.stderr
 
 
-def test_no_python_is_told(project: Project) -> None:
-    done = project.run(PYTHON="/no/python")
-    assert done.returncode == 2
-    assert "no Python at '/no/python'" in done.stderr
+def test_reports_missing_python(project: Project) -> None:
+    result = project.run(PYTHON="/no/python")
+    assert result.returncode == 2
+    assert "no Python at '/no/python'" in result.stderr
 
 
 def test_makefile_lists_its_targets() -> None:
     if shutil.which("make") is None:
         pytest.skip("make is not installed")
     environment = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
-    done = run(["make", "help"], cwd=ROOT, env=environment)
+    result = run(["make", "help"], cwd=ROOT, env=environment)
     for target in ("run-experiment", "test", "check", "setup", "clean"):
-        assert f"make {target}" in done.stdout
+        assert f"make {target}" in result.stdout
