@@ -1,4 +1,4 @@
-"""For all rings: torch held to the compute service's instruction set, as results are equal bit for bit; no haste."""
+"""Global test configuration. PyTorch uses the compute service's settings, so that results match bit for bit."""
 
 import signal
 
@@ -7,7 +7,7 @@ from hypothesis import settings
 from testbed.compute.determinism import enable_determinism
 
 enable_determinism()
-settings.register_profile("unhurried", deadline=None)  # a machine may be busy
-settings.load_profile("unhurried")
-# A shell's background job ignores ^C, and whatever it starts does, too; some tests interrupt what they start.
+settings.register_profile("no_deadline", deadline=None)  # deadlines are flaky under load
+settings.load_profile("no_deadline")
+# Background jobs ignore SIGINT and their children inherit that, but some tests need to interrupt subprocesses.
 signal.signal(signal.SIGINT, signal.default_int_handler)

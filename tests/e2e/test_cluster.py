@@ -1,4 +1,4 @@
-"""Runs on a cluster: the same results as without one, whoever is lost, and nobody who would make others."""
+"""Tests of cluster runs: reproducibility, worker loss, interrupts and version mismatches."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from tests.support.cli import command
 from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.orphans import ROOT, wait_until
 
-STUCK = '''\
-"""Worker w1 is stuck while a file is there, and leaves its process number. A first try of it is not."""
+BLOCKING_ALGORITHM = '''\
+"""Record the PID and block while the gate file exists, except in the smoke test."""
 
 import os
 import sys
 import time
 from pathlib import Path
 
-from beside import GATE
+from gate_path import GATE
 from testbed.api import Algorithm, Node, NoHyper
 
 
@@ -43,8 +43,8 @@ engine: sim
 """
 MATRIX = "matrix: {workload.lr: [0.1, 0.2, 0.3]}\n"
 
-DATA = '''\
-"""Two classes that a line parts."""
+DATA_LOADER = '''\
+"""Two linearly separable classes."""
 
 import numpy as np
 
@@ -58,26 +58,26 @@ def load():
 
 @pytest.fixture(autouse=True)
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Code and data of these tests do not stay in the user's."""
+    """Keep the tests' code and data out of the user's cache."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    """An experiment with code of the user's own, half of whose runs are stuck as long as there is a gate."""
-    folder = tmp_path / "project"
-    (folder / "entered").mkdir(parents=True)
-    (folder / "gate").touch()
-    (folder / "stuck.py").write_text(STUCK)
-    (folder / "beside.py").write_text(f"from pathlib import Path\n\nGATE = Path({str(folder / 'gate')!r})\n")
-    (folder / "mine.py").write_text(DATA)
-    (folder / "x.yaml").write_text(EXPERIMENT)
-    return folder
+    """An experiment with custom code. Half of its runs block while the gate file exists."""
+    root = tmp_path / "project"
+    (root / "entered").mkdir(parents=True)
+    (root / "gate").touch()
+    (root / "stuck.py").write_text(BLOCKING_ALGORITHM)
+    (root / "gate_path.py").write_text(f"from pathlib import Path\n\nGATE = Path({str(root / 'gate')!r})\n")
+    (root / "mine.py").write_text(DATA_LOADER)
+    (root / "x.yaml").write_text(EXPERIMENT)
+    return root
 
 
 @pytest.fixture
-def other_code(tmp_path: Path) -> Path:
-    """A copy of this project in which one line is another."""
+def modified_source(tmp_path: Path) -> Path:
+    """A copy of the project with one line added."""
     copy = tmp_path / "copy"
     for name in ("testbed", "algorithms", "topologies"):
         shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__"))
@@ -86,81 +86,79 @@ def other_code(tmp_path: Path) -> Path:
     return copy
 
 
-def stuck_processes(project: Path) -> list[int]:
+def list_blocked_pids(project: Path) -> list[int]:
     return [int(path.name) for path in (project / "entered").iterdir()]
 
 
-def files(results: Path) -> dict[str, bytes]:
-    """All that runs leave, but for how they went."""
-    found = {str(path.relative_to(results)): path for path in results.glob("**/seed=*/*")}
-    return {name: path.read_bytes() for name, path in found.items() if path.name != "progress.json"}
+def read_outputs(results: Path) -> dict[str, bytes]:
+    """Read the output files of all runs, except for the non-deterministic progress file."""
+    paths = {str(path.relative_to(results)): path for path in results.glob("**/seed=*/*")}
+    return {name: path.read_bytes() for name, path in paths.items() if path.name != "progress.json"}
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[DaskCluster]:
-    with dask_cluster(tmp_path / "dask", workers=1) as one:
-        yield one
+    with dask_cluster(tmp_path / "dask", workers=1) as instance:
+        yield instance
 
 
-def test_a_sweep_survives_a_worker_that_is_killed(project: Path, tmp_path: Path) -> None:
+def test_sweep_survives_killed_worker(project: Path, tmp_path: Path) -> None:
     (project / "x.yaml").write_text(EXPERIMENT + MATRIX)
-    with dask_cluster(tmp_path / "dask", workers=3) as three:
-        running = ClusterCommand(project, three.address)
-        assert wait_until(lambda: bool(stuck_processes(project)), 120)
-        unlucky = stuck_processes(project)[0]
-        three.worker_of(unlucky).kill()
-        assert "lost Dask worker tcp://127.0.0.1:" in running.complaint()
-        assert wait_until(lambda: not Path(f"/proc/{unlucky}").exists())
+    with dask_cluster(tmp_path / "dask", workers=3) as cluster:
+        client = ClusterCommand(project, cluster.address)
+        assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
+        victim = list_blocked_pids(project)[0]
+        cluster.worker_of(victim).kill()
+        assert "lost Dask worker tcp://127.0.0.1:" in client.complaint()
+        assert wait_until(lambda: not Path(f"/proc/{victim}").exists())
         (project / "gate").unlink()
-        code, said, complaints = running.end()
-    assert (code, complaints) == (0, "")
-    assert said.count(": done, ") == 12  # 2 algorithms, 2 seeds, 3 learning rates: each came back once
+        code, stdout, stderr = client.end()
+    assert (code, stderr) == (0, "")
+    assert stdout.count(": done, ") == 12  # 2 algorithms x 2 seeds x 3 learning rates, each reported once
     assert len(list((project / "results").glob("**/seed=*/DONE"))) == 12
 
-    on_the_cluster = files(project / "results")
+    cluster_outputs = read_outputs(project / "results")
     shutil.rmtree(project / "results")
-    alone = command(project, "run", "x.yaml")
-    assert (alone.returncode, alone.stderr) == (0, "")
-    assert files(project / "results") == on_the_cluster
+    local = command(project, "run", "x.yaml")
+    assert (local.returncode, local.stderr) == (0, "")
+    assert read_outputs(project / "results") == cluster_outputs
 
 
-def test_an_interrupted_command_ends_its_runs_everywhere(project: Path, cluster: DaskCluster) -> None:
+def test_interrupt_stops_remote_runs(project: Path, cluster: DaskCluster) -> None:
     first = ClusterCommand(project, cluster.address)
-    assert wait_until(lambda: bool(stuck_processes(project)), 120)
+    assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     first.interrupt()
-    code, _, complaints = first.end()
-    assert (code, complaints) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
+    code, _, stderr = first.end()
+    assert (code, stderr) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
     assert wait_until(lambda: not cluster.errands() and not cluster.left, 30)
-    assert not any(Path(f"/proc/{pid}").exists() for pid in stuck_processes(project))
+    assert not any(Path(f"/proc/{pid}").exists() for pid in list_blocked_pids(project))
     failed = [path.read_text() for path in (project / "results").glob("**/FAILED")]
     assert failed == ["interrupted: KeyboardInterrupt\n"]
 
     (project / "gate").unlink()
-    code, _, complaints = ClusterCommand(project, cluster.address).end()
-    assert (code, complaints) == (0, "")
+    code, _, stderr = ClusterCommand(project, cluster.address).end()
+    assert (code, stderr) == (0, "")
     assert len(list((project / "results").glob("**/seed=*/DONE"))) == 4
 
 
-def test_a_worker_with_other_code_is_refused_before_anything_is_sent(
-    project: Path, cluster: DaskCluster, other_code: Path
-) -> None:
-    cluster.join(other_code)
+def test_rejects_mismatched_worker_before_dispatch(project: Path, cluster: DaskCluster, modified_source: Path) -> None:
+    cluster.join(modified_source)
     assert wait_until(lambda: cluster.count() == 2, 30)
-    done = command(project, "run", "x.yaml", TESTBED_CLUSTER=cluster.address)
-    assert (done.returncode, done.stdout) == (2, "")
-    machine, _, fault = done.stderr.partition(" (tcp://127.0.0.1:")
+    result = command(project, "run", "x.yaml", TESTBED_CLUSTER=cluster.address)
+    assert (result.returncode, result.stdout) == (2, "")
+    machine, _, error = result.stderr.partition(" (tcp://127.0.0.1:")
     assert machine == os.uname().nodename
-    assert "): testbed/engines/sim/tcp/cwnd.py differs on the worker; " in fault
-    assert not (project / "results").exists() and stuck_processes(project) == []
+    assert "): testbed/engines/sim/tcp/cwnd.py differs on the worker; " in error
+    assert not (project / "results").exists() and list_blocked_pids(project) == []
 
 
-def test_a_worker_with_other_code_that_joins_later_gets_no_run(
-    project: Path, cluster: DaskCluster, other_code: Path
+def test_excludes_mismatched_worker_that_joins_later(
+    project: Path, cluster: DaskCluster, modified_source: Path
 ) -> None:
-    running = ClusterCommand(project, cluster.address)
-    assert wait_until(lambda: bool(stuck_processes(project)), 120)
-    cluster.join(other_code)
-    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in running.complaint()
+    client = ClusterCommand(project, cluster.address)
+    assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
+    cluster.join(modified_source)
+    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.complaint()
     (project / "gate").unlink()
-    code, said, complaints = running.end()
-    assert (code, complaints, said.count(": done, ")) == (0, "", 4)
+    code, stdout, stderr = client.end()
+    assert (code, stderr, stdout.count(": done, ")) == (0, "", 4)

@@ -1,4 +1,4 @@
-"""The testbed's own messages against those of a program that nobody here wrote: PyTorch's gloo, on the same network."""
+"""Comparison of the built-in ring all-reduce with PyTorch's Gloo backend on the same network."""
 
 from __future__ import annotations
 
@@ -21,33 +21,33 @@ RING = """
 import time, torch, torch.distributed as dist
 dist.init_process_group("gloo")
 rank, size = dist.get_rank(), dist.get_world_size()
-parts = [torch.empty(203560 // 4 // size) for _ in range(2 * (size - 1))]
-for turn in range(4):
-    # Each part is expected before it is sent, or gloo would first ask its receiver: half a round trip more.
-    expected = [dist.irecv(part, (rank - 1) % size) for part in parts]
+chunks = [torch.empty(203560 // 4 // size) for _ in range(2 * (size - 1))]
+for _ in range(4):
+    # Post the receives in advance. Otherwise, Gloo's handshake adds half an RTT to each send.
+    requests = [dist.irecv(chunk, (rank - 1) % size) for chunk in chunks]
     dist.barrier()
     time.sleep(1 - time.monotonic() % 1)
     start = time.monotonic()
-    sending = torch.ones_like(parts[0])
-    for part, arrival in zip(parts, expected):
-        sent = dist.isend(sending, (rank + 1) % size)
-        arrival.wait()
-        sent.wait()
-        sending = part
-    print("around", time.monotonic() - start)
+    outgoing = torch.ones_like(chunks[0])
+    for chunk, recv_request in zip(chunks, requests):
+        send_request = dist.isend(outgoing, (rank + 1) % size)
+        recv_request.wait()
+        send_request.wait()
+        outgoing = chunk
+    print("elapsed", time.monotonic() - start)
 dist.destroy_process_group()
 """
 
 
-def test_a_ring_takes_as_long_as_gloos(tmp_path: Path) -> None:
+def test_ring_all_reduce_time_matches_gloo(tmp_path: Path) -> None:
     (tmp_path / "ring.yaml").write_text(EXPERIMENT)
     (tmp_path / "ring.py").write_text(RING)
-    theirs = command(tmp_path, "exec", "ring.yaml", "--step", "0 s", "--", "python", "ring.py", PATH=ACTIVATED)
-    turns = [float(seconds) for seconds in re.findall(r"^w1 \| around (\S+)$", theirs.stdout, re.MULTILINE)]
-    assert len(turns) == 4, theirs.stderr
+    result = command(tmp_path, "exec", "ring.yaml", "--step", "0 s", "--", "python", "ring.py", PATH=ACTIVATED)
+    gloo_times = [float(seconds) for seconds in re.findall(r"^w1 \| elapsed (\S+)$", result.stdout, re.MULTILINE)]
+    assert len(gloo_times) == 4, result.stderr
 
     assert command(tmp_path, "run", "ring.yaml").returncode == 0
     spans = load_results(tmp_path / "results", "ring").spans
     steps = spans[(spans.node == "w1") & (spans.phase == "compute")]
-    ours = steps.start.diff().iloc[-1] - 0.04
-    assert ours == pytest.approx(turns[-1], rel=0.02)
+    testbed_time = steps.start.diff().iloc[-1] - 0.04
+    assert testbed_time == pytest.approx(gloo_times[-1], rel=0.02)

@@ -1,4 +1,4 @@
-"""The package as people install it: from an archive, into an environment and a folder that are theirs."""
+"""Tests of the wheel, installed into a fresh environment and used outside the checkout."""
 
 from __future__ import annotations
 
@@ -33,111 +33,111 @@ print(OURS, *sorted(results.metrics["algorithm"].unique()))
 """
 
 
-class Installed:
-    """A new environment and an empty folder, but for packages called as folders of the project are."""
+class Installation:
+    """A fresh virtual environment, and a user project with its own `algorithms` and `utils` packages."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder, self.environment = folder / "mine", folder / "environment"
+    def __init__(self, root: Path) -> None:
+        self.root, self.environment = root / "mine", root / "environment"
         for package in ("algorithms", "utils"):
-            (self.folder / package).mkdir(parents=True)
-            (self.folder / package / "__init__.py").write_text('OURS = "ours"\n')
-        (self.folder / "regions.csv").write_text(MATRIX)
-        (self.folder / "gitconfig").write_text("[safe]\n\tdirectory = *\n")  # a checkout may belong to somebody else
-        (self.folder / "first.yaml").write_text(EXPERIMENT)
+            (self.root / package).mkdir(parents=True)
+            (self.root / package / "__init__.py").write_text('OURS = "ours"\n')
+        (self.root / "regions.csv").write_text(MATRIX)
+        (self.root / "gitconfig").write_text("[safe]\n\tdirectory = *\n")  # another user may own the checkout
+        (self.root / "first.yaml").write_text(EXPERIMENT)
 
     def install(self, source: str) -> None:
-        """Build an archive of the source and install that; the libraries are those of this environment."""
-        archives = self.environment.with_name("archives")
-        self._done(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "-w", str(archives), source)
-        self._done(sys.executable, "-m", "venv", "--without-pip", str(self.environment))
-        (archive,) = archives.iterdir()
+        """Build and install a wheel, reusing the dependencies of the current environment."""
+        wheel_dir = self.environment.with_name("archives")
+        self._check_output(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "-w", str(wheel_dir), source)
+        self._check_output(sys.executable, "-m", "venv", "--without-pip", str(self.environment))
+        (wheel,) = wheel_dir.iterdir()
         target = self.environment / "bin" / "python"
-        self._done(
-            sys.executable, "-m", "pip", "--python", str(target), "install", "--quiet", "--no-deps", str(archive)
+        self._check_output(
+            sys.executable, "-m", "pip", "--python", str(target), "install", "--quiet", "--no-deps", str(wheel)
         )
         packages = next(self.environment.glob("lib/python*/site-packages"))
-        # What is installed there comes before what the path file adds.
+        # Packages in the new environment take precedence over those added by the .pth file.
         (packages / "libraries.pth").write_text("".join(f"{path}\n" for path in sys.path if "site-packages" in path))
 
-    def install_versions(self, listed: Path) -> None:
-        """Install exactly these versions of libraries."""
+    def install_requirements(self, requirements: Path) -> None:
+        """Install the versions pinned in a requirements file."""
         python = str(self.environment / "bin" / "python")
-        self._done(
-            sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-deps", "-r", str(listed)
+        self._check_output(
+            sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-deps", "-r", str(requirements)
         )
 
     def run(self, *command: str) -> str:
-        """What a program of the environment says."""
-        return self._done(str(self.environment / "bin" / command[0]), *command[1:])
+        """Run an executable from the environment and return its stdout."""
+        return self._check_output(str(self.environment / "bin" / command[0]), *command[1:])
 
-    def _done(self, *command: str) -> str:
-        own = {name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "TESTBED_CLUSTER")}
-        own["GIT_CONFIG_GLOBAL"] = str(self.folder / "gitconfig")
-        done = subprocess.run(
-            command, cwd=self.folder, env=own, capture_output=True, text=True, timeout=240, check=False
+    def _check_output(self, *command: str) -> str:
+        env = {name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "TESTBED_CLUSTER")}
+        env["GIT_CONFIG_GLOBAL"] = str(self.root / "gitconfig")
+        result = subprocess.run(
+            command, cwd=self.root, env=env, capture_output=True, text=True, timeout=240, check=False
         )
-        assert done.returncode == 0, f"{' '.join(command)}\n{done.stdout}\n{done.stderr}"
-        return done.stdout
+        assert result.returncode == 0, f"{' '.join(command)}\n{result.stdout}\n{result.stderr}"
+        return result.stdout
 
 
 @pytest.fixture(scope="module")
-def installed(tmp_path_factory: pytest.TempPathFactory) -> Installed:
-    made = Installed(tmp_path_factory.mktemp("installed"))
-    made.install(f"git+file://{ROOT}" if (ROOT / ".git").is_dir() else str(ROOT))
-    return made
+def installed(tmp_path_factory: pytest.TempPathFactory) -> Installation:
+    installation = Installation(tmp_path_factory.mktemp("installed"))
+    installation.install(f"git+file://{ROOT}" if (ROOT / ".git").is_dir() else str(ROOT))
+    return installation
 
 
-def test_it_has_one_name_and_its_own_files(installed: Installed) -> None:
-    where = installed.run("python", "-c", "import testbed, algorithms; print(testbed.__file__, algorithms.OURS)")
-    assert where == f"{next(installed.environment.glob('lib/python*/site-packages'))}/testbed/__init__.py ours\n"
+def test_wheel_is_self_contained(installed: Installation) -> None:
+    output = installed.run("python", "-c", "import testbed, algorithms; print(testbed.__file__, algorithms.OURS)")
+    assert output == f"{next(installed.environment.glob('lib/python*/site-packages'))}/testbed/__init__.py ours\n"
     assert "ssgd" in installed.run("testbed", "algorithms", "ssgd")
     assert "aws10" in installed.run("testbed", "network", "list")
     assert installed.run("testbed", "--version").startswith("wan-testbed 0.")
 
 
-def test_own_code_and_networks_run_on_both_engines(installed: Installed) -> None:
+def test_custom_algorithm_and_network_run_on_both_engines(installed: Installation) -> None:
     installed.run("testbed", "new", "algorithm", "my_idea")
-    said = installed.run("testbed", "run", "first.yaml", "--engine", "sim")
-    assert "my_idea" in said and "report.html" in said
+    output = installed.run("testbed", "run", "first.yaml", "--engine", "sim")
+    assert "my_idea" in output and "report.html" in output
     if find_kernel() is None:
-        pytest.fail("the guest kernel is not built, and make test should have built it")
+        pytest.fail("the guest kernel is not built; run make setup")
     installed.run("testbed", "run", "first.yaml")
-    assert (installed.folder / "results" / "first" / "report.html").is_file()
+    assert (installed.root / "results" / "first" / "report.html").is_file()
     assert "ssgd" in installed.run("testbed", "report", "results/first")
 
 
-def test_a_script_and_a_notebook_use_it(installed: Installed) -> None:
-    if not (installed.folder / "my_idea.py").exists():
+def test_python_api_works_in_script_and_notebook(installed: Installation) -> None:
+    if not (installed.root / "my_idea.py").exists():
         installed.run("testbed", "new", "algorithm", "my_idea")
-    (installed.folder / "mine.py").write_text(SCRIPT)
+    (installed.root / "mine.py").write_text(SCRIPT)
     assert installed.run("python", "mine.py") == "ours my_idea ssgd\n"
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(SCRIPT), nbformat.v4.new_code_cell("results")])
-    client = NotebookClient(notebook, timeout=240, resources={"metadata": {"path": str(installed.folder)}})
+    client = NotebookClient(notebook, timeout=240, resources={"metadata": {"path": str(installed.root)}})
     client.create_kernel_manager()
     client.km.kernel_cmd = [str(installed.environment / "bin" / "python"), "-m", "ipykernel_launcher", "-f",
                             "{connection_file}"]  # fmt: skip
     client.execute()
-    (shown,) = (output for output in notebook.cells[1]["outputs"] if output["output_type"] == "execute_result")
-    assert "data:image/png;base64," in shown["data"]["text/html"] and "my_idea" in shown["data"]["text/plain"]
+    (result,) = (output for output in notebook.cells[1]["outputs"] if output["output_type"] == "execute_result")
+    assert "data:image/png;base64," in result["data"]["text/html"] and "my_idea" in result["data"]["text/plain"]
 
 
-@pytest.mark.timeout(900)  # it installs all libraries
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the lowest versions are made for Python 3.11")
-def test_the_lowest_versions_that_are_allowed_run_an_experiment(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PYTHONWARNINGS", "error::FutureWarning")  # users would see them between their results
-    lowest = Installed(tmp_path)
-    lowest.install(str(ROOT))
-    lowest.install_versions(ROOT / "testbed" / "setup" / "lowest.txt")
-    listed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    asked = {name: version for name, version in (one.split(">=") for one in listed) if name != "torch"}
-    versions = "import sys; from importlib.metadata import version; print(*map(version, sys.argv[1:]))"
-    installed = lowest.run("python", "-c", versions, *asked).split()
-    assert [*map(Version, installed)] == [*map(Version, asked.values())]
+@pytest.mark.timeout(900)  # installs all dependencies
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the minimum versions require Python 3.11")
+def test_minimum_dependency_versions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONWARNINGS", "error::FutureWarning")  # these would appear in the user's output
+    installation = Installation(tmp_path)
+    installation.install(str(ROOT))
+    installation.install_requirements(ROOT / "testbed" / "setup" / "lowest.txt")
+    requirements = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    minimums = {
+        name: version for name, version in (requirement.split(">=") for requirement in requirements) if name != "torch"
+    }
+    script = "import sys; from importlib.metadata import version; print(*map(version, sys.argv[1:]))"
+    installed = installation.run("python", "-c", script, *minimums).split()
+    assert [*map(Version, installed)] == [*map(Version, minimums.values())]
 
-    lowest.run("testbed", "new", "algorithm", "my_idea")
-    assert "my_idea" in lowest.run("testbed", "run", "first.yaml", "--engine", "sim")
-    assert "my_idea" in lowest.run("testbed", "run", "first.yaml")
-    assert (lowest.folder / "results" / "first" / "report.html").is_file()
-    assert "fashion-mnist" in lowest.run("testbed", "data", "list")
+    installation.run("testbed", "new", "algorithm", "my_idea")
+    assert "my_idea" in installation.run("testbed", "run", "first.yaml", "--engine", "sim")
+    assert "my_idea" in installation.run("testbed", "run", "first.yaml")
+    assert (installation.root / "results" / "first" / "report.html").is_file()
+    assert "fashion-mnist" in installation.run("testbed", "data", "list")

@@ -1,4 +1,4 @@
-"""How runs end that do not end by themselves: the limit, an interrupt; nothing stays behind, and all can go on."""
+"""Tests of timeouts and interrupts, including cleanup and resumption."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ from tests.support.small_runs import make_small_run
 ROOT = Path(__file__).resolve().parents[2]
 INTERRUPTED = "interrupted; finished runs are kept. Rerun the command to resume\n"
 
-STUCK = '''\
-"""Worker w1 is stuck while a file is there, and says so by another. A first try of it is not."""
+BLOCKING_ALGORITHM = '''\
+"""Create a marker file and block while the gate file exists, except in the smoke test."""
 
 import sys
 import time
@@ -59,177 +59,175 @@ engine: sim
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    """An experiment whose second run is stuck as long as there is a gate."""
-    (tmp_path / "stuck.py").write_text(STUCK)
+    """An experiment whose second run blocks while the gate file exists."""
+    (tmp_path / "stuck.py").write_text(BLOCKING_ALGORITHM)
     (tmp_path / "gate").touch()
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     return tmp_path
 
 
-def stuck(project: Path, seed: int = 1) -> tuple[RunSpec, RunFolder]:
+def make_blocking_run(project: Path, seed: int = 1) -> tuple[RunSpec, RunFolder]:
     choice = AlgorithmChoice("stuck", "stuck", {}, str(project / "stuck.py"))
     run = dataclasses.replace(make_small_run(seed=seed, engine="sim"), algorithm=choice)
     return run, RunFolder.for_run(project / "results", run)
 
 
-def wait_for(what: Callable[[], bool]) -> None:
-    """Patience, for what is certain to come."""
+def wait_for(condition: Callable[[], bool]) -> None:
+    """Poll a condition for about a minute, and fail if it stays false."""
     for _ in range(6000):
-        if what():
+        if condition():
             return
         time.sleep(0.01)
-    raise AssertionError("it never came")
+    raise AssertionError("timed out")
 
 
-def gone(pid: int) -> bool:
+def has_exited(pid: int) -> bool:
     return not Path(f"/proc/{pid}").exists()
 
 
-def test_a_run_beyond_the_limit_keeps_its_records(tmp_path: Path) -> None:
+def test_timeout_keeps_partial_results(tmp_path: Path) -> None:
     run = dataclasses.replace(make_small_run(engine="sim"), horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
-    folder = RunFolder.for_run(tmp_path, run)
-    assert SimEngine(lambda progress: None, timeout=15.0).run([(run, folder)]) == 1
-    assert folder.failure == "timed out after 15 s of wall-clock time; increase --timeout\n"
-    shown = pd.read_parquet(folder.table("metrics"))["time"]
-    assert shown.is_monotonic_increasing and 1 < shown.max() < 100_000
-    assert pd.read_parquet(folder.table("messages"))["arrived"].max() > 1
+    run_dir = RunFolder.for_run(tmp_path, run)
+    assert SimEngine(lambda progress: None, timeout=15.0).run([(run, run_dir)]) == 1
+    assert run_dir.failure == "timed out after 15 s of wall-clock time; increase --timeout\n"
+    times = pd.read_parquet(run_dir.table("metrics"))["time"]
+    assert times.is_monotonic_increasing and 1 < times.max() < 100_000
+    assert pd.read_parquet(run_dir.table("messages"))["arrived"].max() > 1
 
 
-def test_the_limit_ends_a_run_that_is_stuck(project: Path) -> None:
-    shown: list[Progress] = []
+def test_timeout_kills_blocked_run(project: Path) -> None:
+    updates: list[Progress] = []
     pids: list[int] = []
 
-    def show(progress: Progress) -> None:
-        shown.append(progress)
+    def on_progress(progress: Progress) -> None:
+        updates.append(progress)
         pids.extend(process.pid or 0 for process in multiprocessing.active_children())
 
-    run, folder = stuck(project)
-    assert SimEngine(show, timeout=1.0).run([(run, folder)]) == 1
-    assert folder.failure == "timed out after 1 s of wall-clock time; increase --timeout\n"
-    assert not folder.done
-    assert [(one.state, one.detail) for one in shown] == [
+    run, run_dir = make_blocking_run(project)
+    assert SimEngine(on_progress, timeout=1.0).run([(run, run_dir)]) == 1
+    assert run_dir.failure == "timed out after 1 s of wall-clock time; increase --timeout\n"
+    assert not run_dir.done
+    assert [(update.state, update.detail) for update in updates] == [
         ("starting", ""),
         ("failed", "timed out after 1 s of wall-clock time; increase --timeout"),
     ]
     assert pids
-    wait_for(lambda: all(map(gone, pids)))
+    wait_for(lambda: all(map(has_exited, pids)))
 
 
-@pytest.mark.parametrize("how_often", [1, 99])
-def test_what_the_showing_raises_ends_every_run(project: Path, how_often: int) -> None:
-    """Also if it raises again when it is told how they ended, as with a terminal that is gone."""
+@pytest.mark.parametrize("max_errors", [1, 99])
+def test_callback_error_aborts_all_runs(project: Path, max_errors: int) -> None:
+    """The callback may raise again during the abort, as it does after a terminal hangup."""
     pids: set[int] = set()
-    raised = 0
+    num_errors = 0
 
-    def show(progress: Progress) -> None:
-        nonlocal raised
+    def on_progress(progress: Progress) -> None:
+        nonlocal num_errors
         pids.update(process.pid or 0 for process in multiprocessing.active_children())
-        if len(pids) == 2 and raised < how_often:
-            raised += 1
+        if len(pids) == 2 and num_errors < max_errors:
+            num_errors += 1
             raise KeyboardInterrupt("enough")
 
-    work = [stuck(project, seed) for seed in (1, 2, 3)]
+    work = [make_blocking_run(project, seed) for seed in (1, 2, 3)]
     with pytest.raises(KeyboardInterrupt, match="enough"):
-        SimEngine(show, jobs=2).run(work)
-    assert [folder.failure for _, folder in work] == [*["interrupted: KeyboardInterrupt enough\n"] * 2, None]
-    assert not work[2][1].path.exists()  # it had not begun
-    wait_for(lambda: all(map(gone, pids)))
+        SimEngine(on_progress, jobs=2).run(work)
+    assert [run_dir.failure for _, run_dir in work] == [*["interrupted: KeyboardInterrupt enough\n"] * 2, None]
+    assert not work[2][1].path.exists()  # never started
+    wait_for(lambda: all(map(has_exited, pids)))
     assert multiprocessing.active_children() == []
 
 
 class Command:
-    """`testbed run x.yaml` in a group of processes of its own, as a terminal starts it."""
+    """A `testbed run x.yaml` process in its own process group, like a shell job."""
 
     def __init__(self, project: Path) -> None:
-        self._mark = str(uuid.uuid4())
+        self._marker = str(uuid.uuid4())
         self._process = subprocess.Popen(
             [sys.executable, "-m", "testbed", "run", "x.yaml", "--jobs", "1"], cwd=project, text=True,
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
-            env={**os.environ, "PYTHONPATH": str(ROOT), "MARK": self._mark},
+            env={**os.environ, "PYTHONPATH": str(ROOT), "MARK": self._marker},
         )  # fmt: skip
 
-    def interrupt(self, number: signal.Signals, everybody: bool) -> None:
-        """A terminal's ^C goes to everybody, a kill to the command alone."""
-        if everybody:
-            os.killpg(self._process.pid, number)
+    def interrupt(self, signum: signal.Signals, to_group: bool) -> None:
+        """Signal the process group, like Ctrl-C, or only the main process, like `kill`."""
+        if to_group:
+            os.killpg(self._process.pid, signum)
         else:
-            self._process.send_signal(number)
+            self._process.send_signal(signum)
 
-    def end(self) -> tuple[int, str]:
-        """Exit code and what was said to stderr."""
-        _, said = self._process.communicate(timeout=120)
-        return self._process.returncode, said
+    def wait(self) -> tuple[int, str]:
+        """Wait for the process and return its exit code and stderr."""
+        _, stderr = self._process.communicate(timeout=120)
+        return self._process.returncode, stderr
 
-    def left_behind(self) -> list[int]:
-        """Processes of this command that still go, whoever has started them."""
-        found = []
+    def list_processes(self) -> list[int]:
+        """Return the PIDs of the command and its descendants, including reparented ones."""
+        pids = []
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit():
                 try:
                     environment = (entry / "environ").read_bytes()
                 except OSError:
-                    continue  # not ours, or it ended while we looked
-                if self._mark.encode() in environment:
-                    found.append(int(entry.name))
-        return found
+                    continue  # the process exited or belongs to another user
+                if self._marker.encode() in environment:
+                    pids.append(int(entry.name))
+        return pids
 
 
 @pytest.mark.parametrize(
-    ("number", "everybody", "reason"),
+    ("signum", "to_group", "reason"),
     [
         (signal.SIGINT, True, "interrupted: KeyboardInterrupt\n"),
         (signal.SIGTERM, False, "interrupted: KeyboardInterrupt signal 15\n"),
     ],
 )
-def test_an_interrupted_command_goes_on_where_it_was(
-    project: Path, number: signal.Signals, everybody: bool, reason: str
-) -> None:
-    places = {(label, seed): RunFolder(project / "results" / "x" / label / f"seed={seed}")
+def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group: bool, reason: str) -> None:
+    run_dirs = {(label, seed): RunFolder(project / "results" / "x" / label / f"seed={seed}")
               for label in ("ssgd", "stuck") for seed in (1, 2)}  # fmt: skip
     first = Command(project)
     wait_for((project / "entered").exists)
-    first.interrupt(number, everybody)
-    assert first.end() == (130, INTERRUPTED)
-    wait_for(lambda: first.left_behind() == [])
-    assert places["ssgd", 1].done
-    assert places["stuck", 1].failure == reason and not places["stuck", 1].done
-    assert [places[label, 2].path.exists() for label in ("ssgd", "stuck")] == [False, False]
+    first.interrupt(signum, to_group)
+    assert first.wait() == (130, INTERRUPTED)
+    wait_for(lambda: first.list_processes() == [])
+    assert run_dirs["ssgd", 1].done
+    assert run_dirs["stuck", 1].failure == reason and not run_dirs["stuck", 1].done
+    assert [run_dirs[label, 2].path.exists() for label in ("ssgd", "stuck")] == [False, False]
     with lock_experiment(project / "results" / "x"):
-        pass  # nobody holds it
+        pass  # the lock was released
 
-    kept = {path: path.stat().st_mtime_ns for path in places["ssgd", 1].path.iterdir()}
+    mtimes = {path: path.stat().st_mtime_ns for path in run_dirs["ssgd", 1].path.iterdir()}
     (project / "gate").unlink()
     second = Command(project)
-    assert second.end() == (0, "")
-    assert all(folder.done and folder.failure is None for folder in places.values())
-    assert {path: path.stat().st_mtime_ns for path in places["ssgd", 1].path.iterdir()} == kept
-    wait_for(lambda: second.left_behind() == [])
+    assert second.wait() == (0, "")
+    assert all(run_dir.done and run_dir.failure is None for run_dir in run_dirs.values())
+    assert {path: path.stat().st_mtime_ns for path in run_dirs["ssgd", 1].path.iterdir()} == mtimes
+    wait_for(lambda: second.list_processes() == [])
 
 
-def test_a_command_that_is_interrupted_while_it_starts_says_so_and_no_more(project: Path) -> None:
+def test_interrupt_during_startup_exits_cleanly(project: Path) -> None:
     command = Command(project)
-    folder = RunFolder(project / "results" / "x" / "ssgd" / "seed=1")
-    wait_for((folder.path / "spec.yaml").exists)  # the process of this run is being started
-    command.interrupt(signal.SIGINT, everybody=True)
-    assert command.end() == (130, INTERRUPTED)
-    assert folder.failure == "interrupted: KeyboardInterrupt\n"
-    wait_for(lambda: command.left_behind() == [])
+    run_dir = RunFolder(project / "results" / "x" / "ssgd" / "seed=1")
+    wait_for((run_dir.path / "spec.yaml").exists)  # the run's process is starting
+    command.interrupt(signal.SIGINT, to_group=True)
+    assert command.wait() == (130, INTERRUPTED)
+    assert run_dir.failure == "interrupted: KeyboardInterrupt\n"
+    wait_for(lambda: command.list_processes() == [])
 
 
-def test_no_process_outlives_a_command_that_is_killed(project: Path) -> None:
-    """Though one of them is stuck, and would stay so for ever."""
+def test_sigkill_leaves_no_orphans(project: Path) -> None:
+    """The blocked run would never exit by itself."""
     command = Command(project)
     wait_for((project / "entered").exists)
-    command.interrupt(signal.SIGKILL, everybody=False)
-    assert command.end() == (-signal.SIGKILL, "")
-    wait_for(lambda: command.left_behind() == [])
+    command.interrupt(signal.SIGKILL, to_group=False)
+    assert command.wait() == (-signal.SIGKILL, "")
+    wait_for(lambda: command.list_processes() == [])
 
 
-def test_a_signal_waits_until_what_is_undisturbed_is_through() -> None:
-    done = []
+def test_defer_signals_delays_interrupt() -> None:
+    events = []
     with pytest.raises(KeyboardInterrupt), defer_signals():
         os.kill(os.getpid(), signal.SIGINT)
-        done.append("all of it")
-    assert done == ["all of it"]
+        events.append("completed")
+    assert events == ["completed"]
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
     assert signal.SIGINT not in signal.pthread_sigmask(signal.SIG_BLOCK, [])

@@ -1,4 +1,4 @@
-"""The notebook that comes with the project runs from top to bottom on whatever a small experiment leaves."""
+"""Tests of the analysis notebook, using the results of a small experiment."""
 
 from __future__ import annotations
 
@@ -31,41 +31,41 @@ engine: sim
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Results like those that the notebook is made for."""
-    place = tmp_path_factory.mktemp("results")
-    (place / "x.yaml").write_text(EXPERIMENT)
-    runs = expand(load_experiment(place / "x.yaml", build_catalogue()))
-    assert SimEngine(lambda progress: None).run([(run, RunFolder.for_run(place, run)) for run in runs]) == 0
-    return place
+def results_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A results directory with the same algorithms as the default experiment."""
+    results = tmp_path_factory.mktemp("results")
+    (results / "x.yaml").write_text(EXPERIMENT)
+    runs = expand(load_experiment(results / "x.yaml", build_catalogue()))
+    assert SimEngine(lambda progress: None).run([(run, RunFolder.for_run(results, run)) for run in runs]) == 0
+    return results
 
 
-def test_it_runs_and_gives_the_answer(folder: Path) -> None:
+def test_notebook_prints_headline_and_plots(results_dir: Path) -> None:
     notebook = nbformat.read(NOTEBOOK, as_version=4)
-    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(folder)}}).execute()
-    said = [
+    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(results_dir)}}).execute()
+    stdout = [
         output["text"]
         for cell in notebook.cells
         for output in cell.get("outputs", [])
         if output.get("name") == "stdout"
     ]
-    assert said == [format_headline(summarise(load(folder / "default"))) + "\n"]
-    pictures = [o for cell in notebook.cells for o in cell.get("outputs", []) if "image/png" in o.get("data", {})]
-    assert len(pictures) == 6
+    assert stdout == [format_headline(summarise(load(results_dir / "default"))) + "\n"]
+    images = [o for cell in notebook.cells for o in cell.get("outputs", []) if "image/png" in o.get("data", {})]
+    assert len(images) == 6
 
 
-def test_it_comes_with_its_pictures() -> None:
+def test_committed_notebook_has_plots_and_no_errors() -> None:
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
     assert sum("image/png" in output.get("data", {}) for output in outputs) == 6
     assert not [output for output in outputs if output["output_type"] == "error" or output.get("name") == "stderr"]
 
 
-def test_figures_display_inline_in_a_fresh_kernel(folder: Path) -> None:
+def test_figures_display_inline_in_a_fresh_kernel(results_dir: Path) -> None:
     sources = [
         "import testbed as tb\nresults = tb.load('default')\nresults.figure",
         "from testbed.analysis.figures.timeline import timeline\ntimeline(results.records, 'fedavg', start=2, end=4)",
     ]
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(source) for source in sources])
-    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(folder)}}).execute()
+    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(results_dir)}}).execute()
     assert ["image/png" in cell.outputs[-1]["data"] for cell in notebook.cells] == [True, True]

@@ -1,4 +1,4 @@
-"""PyTorch programs that know nothing of the testbed: their steps take the time that an experiment gives each worker."""
+"""Tests that the configured step times apply to unmodified PyTorch programs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NETWORK = """
 network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}
 compute: {step: 40 ms, slowdown: [1, 1, 3], changes: [{at: 1 s, worker: w1, slow: 2}]}
 """
-STEPS = """
+SCRIPT = """
 import time, torch
 model = torch.nn.Linear(4, 2)
 optimiser = torch.optim.SGD(model.parameters(), lr=0.1)
@@ -32,16 +32,18 @@ print("took", round(time.monotonic() - start, 3))
 """
 
 
-@pytest.mark.parametrize("launcher", [["python"], ["python", "-u"]], ids=["one import for all", "one each"])
-def test_steps_take_as_long_as_each_workers(tmp_path: Path, launcher: list[str]) -> None:
-    # The clock of a guest begins at its boot, and programs start some 11 s later.
+@pytest.mark.parametrize("launcher", [["python"], ["python", "-u"]], ids=["warm start", "cold start"])
+def test_steps_take_configured_time(tmp_path: Path, launcher: list[str]) -> None:
+    # The guest's clock starts at boot, and programs start about 11 s later.
     (tmp_path / "net.yaml").write_text(NETWORK)
-    (tmp_path / "steps.py").write_text(STEPS.replace("FIRST", "11.1"))
-    done = command(tmp_path, "exec", "net.yaml", "--on", "server,w1,w3", "--", *launcher, "steps.py", PATH=ACTIVATED)
-    assert done.returncode == 0, done.stderr
-    took = {
-        host: [float(seconds) for seconds in re.findall(rf"^{host} *\| took (\S+)$", done.stdout, re.MULTILINE)]
+    (tmp_path / "steps.py").write_text(SCRIPT.replace("FIRST", "11.1"))
+    result = command(
+        tmp_path, "exec", "net.yaml", "--hosts", "server,w1,w3", "--", *launcher, "steps.py", PATH=ACTIVATED
+    )
+    assert result.returncode == 0, result.stderr
+    durations = {
+        host: [float(seconds) for seconds in re.findall(rf"^{host} *\| took (\S+)$", result.stdout, re.MULTILINE)]
         for host in ("server", "w1", "w3")
     }
-    # Five steps: none on the server; 40 ms on w1, and twice that from 1 s on; 120 ms on w3. Evaluating takes no time.
-    assert took == {"server": [0, 0, 0], "w1": [0.2, 0.4, 0], "w3": [0.6, 0.6, 0]}
+    # Five steps of 0 ms on the server, 40 ms on w1 (80 ms after 1 s) and 120 ms on w3. Evaluation takes no time.
+    assert durations == {"server": [0, 0, 0], "w1": [0.2, 0.4, 0], "w3": [0.6, 0.6, 0]}

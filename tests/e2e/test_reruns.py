@@ -1,4 +1,4 @@
-"""A finished run survives, byte for byte, whatever happens to the run that replaces it."""
+"""Tests that a finished run is preserved byte for byte if its rerun fails or is killed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.support.dask_cluster import dask_cluster
 from tests.support.orphans import ROOT
 from tests.virtual.conftest import kernel  # noqa: F401
 
-IDEA = '''"""Local training, with a note that identifies the version of this file."""
+ALGORITHM = '''"""Local training, with a note that identifies the version of this file."""
 
 import os
 
@@ -56,52 +56,52 @@ RUN = "results/x/idea/seed=1"
 CRASH = "raise ValueError('a bug')"
 
 
-def write_idea(folder: Path, edition: int, action: str = "pass") -> None:
-    (folder / "idea.py").write_text(IDEA.format(edition=edition, action=action))
+def write_algorithm(root: Path, edition: int, action: str = "pass") -> None:
+    (root / "idea.py").write_text(ALGORITHM.format(edition=edition, action=action))
 
 
 def read_files(run: Path) -> dict[str, bytes]:
     return {file.name: file.read_bytes() for file in run.iterdir() if file.is_file()}
 
 
-def read_runs(folder: Path, pattern: str = "seed=*") -> list[dict[str, bytes]]:
-    return [read_files(run) for run in sorted(folder.rglob(pattern))]
+def read_runs(root: Path, pattern: str = "seed=*") -> list[dict[str, bytes]]:
+    return [read_files(run) for run in sorted(root.rglob(pattern))]
 
 
-def read_editions(folder: Path) -> set[float]:
-    return set(load(folder / "results/x").notes["value"])
+def read_editions(root: Path) -> set[float]:
+    return set(load(root / "results/x").notes["value"])
 
 
-def run(folder: Path, *options: str, code: int = 0) -> str:
-    done = command(folder, "run", "x.yaml", *options)
-    assert done.returncode == code and "Traceback" not in done.stderr, done.stdout + done.stderr
-    return done.stdout + done.stderr
+def run(root: Path, *options: str, code: int = 0) -> str:
+    result = command(root, "run", "x.yaml", *options)
+    assert result.returncode == code and "Traceback" not in result.stderr, result.stdout + result.stderr
+    return result.stdout + result.stderr
 
 
-def run_until_signal(folder: Path, name: str, event: str, pattern: str, *options: str) -> None:
-    done = subprocess.run(
+def run_until_signal(root: Path, name: str, event: str, pattern: str, *options: str) -> None:
+    result = subprocess.run(
         [sys.executable, "-m", "tests.support.killed_command", name, event, pattern, "run", "x.yaml", *options],
-        cwd=folder, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, timeout=200, check=False,
+        cwd=root, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, timeout=200, check=False,
     )  # fmt: skip
-    assert done.returncode == (-signal.SIGKILL if name == "SIGKILL" else 130), done.stderr
+    assert result.returncode == (-signal.SIGKILL if name == "SIGKILL" else 130), result.stderr
 
 
 @pytest.fixture(scope="module")
-def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("finished")
-    (folder / "x.yaml").write_text(EXPERIMENT)
-    write_idea(folder, 1)
-    run(folder)
-    return folder
+def finished_project(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    root = tmp_path_factory.mktemp("finished")
+    (root / "x.yaml").write_text(EXPERIMENT)
+    write_algorithm(root, 1)
+    run(root)
+    return root
 
 
 @pytest.fixture
-def project(finished: Path, tmp_path: Path) -> Path:
-    return shutil.copytree(finished, tmp_path / "project")
+def project(finished_project: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(finished_project, tmp_path / "project")
 
 
 @pytest.mark.parametrize(
-    ("name", "event", "pattern", "kept_in", "repeated"),
+    ("name", "event", "pattern", "backup_glob", "repeated"),
     [
         pytest.param("SIGKILL", "open", "rerun-seed1/env.json w", "seed=1", True, id="preparing"),
         pytest.param("SIGKILL", "os.rename", "rerun-seed1/progress.json", "seed=1", None, id="running"),
@@ -111,11 +111,11 @@ def project(finished: Path, tmp_path: Path) -> Path:
         pytest.param("SIGKILL", "os.rename", "report.html", "superseded/*", False, id="reporting"),
     ],
 )
-def test_kill(project: Path, name: str, event: str, pattern: str, kept_in: str, repeated: bool | None) -> None:
+def test_kill(project: Path, name: str, event: str, pattern: str, backup_glob: str, repeated: bool | None) -> None:
     original = read_runs(project)
-    write_idea(project, 2)
+    write_algorithm(project, 2)
     run_until_signal(project, name, event, pattern)
-    assert read_runs(project, kept_in) == original
+    assert read_runs(project, backup_glob) == original
     output = run(project)
     assert repeated in (None, "already done" not in output)
     assert read_editions(project) == {2} and read_runs(project, "superseded/*") == original
@@ -125,7 +125,7 @@ def test_kill(project: Path, name: str, event: str, pattern: str, kept_in: str, 
 def test_kill_while_tables_are_written(project: Path) -> None:
     original = read_runs(project)
     hook = "lambda event, args: event == 'os.rename' and 'messages.parquet' in str(args) and os.kill(os.getpid(), 9)"
-    write_idea(project, 2, f"os.sys.addaudithook({hook})")
+    write_algorithm(project, 2, f"os.sys.addaudithook({hook})")
     assert "idea: produced by an earlier version of idea.py" in run(project, code=1)
     assert (project / "results/x/idea/rerun-seed1/metrics.parquet").exists() and read_runs(project) == original
 
@@ -140,31 +140,31 @@ def test_ctrl_c_after_an_upgrade(project: Path, seeds: str, options: list[str]) 
     assert read_files(project / RUN) == original
 
 
-def check_failure_then_success(folder: Path, *options: str, code: int = 1) -> None:
-    original = read_runs(folder)
-    write_idea(folder, 2, CRASH)
-    assert "still holds the previous run, as its rerun failed" in run(folder, *options, code=code)
-    assert read_runs(folder) == original
-    write_idea(folder, 3)
-    assert "testbed clean --superseded" in run(folder, *options)
-    assert read_runs(folder, "superseded/*") == original and not list(folder.rglob("rerun-*"))
-    assert {files["algorithm.py"] for files in read_runs(folder)} == {(folder / "idea.py").read_bytes()}
+def check_failure_then_success(root: Path, *options: str, code: int = 1) -> None:
+    original = read_runs(root)
+    write_algorithm(root, 2, CRASH)
+    assert "still holds the previous run, as its rerun failed" in run(root, *options, code=code)
+    assert read_runs(root) == original
+    write_algorithm(root, 3)
+    assert "testbed clean --superseded" in run(root, *options)
+    assert read_runs(root, "superseded/*") == original and not list(root.rglob("rerun-*"))
+    assert {files["algorithm.py"] for files in read_runs(root)} == {(root / "idea.py").read_bytes()}
 
 
 @pytest.mark.parametrize(("extra", "code"), [("matrix: {workload.batch: [8, 16]}", 1), ("tune: {lr: [0.05, 0.1]}", 2)])
 def test_sweeps_and_trials(tmp_path: Path, extra: str, code: int) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + extra)
-    write_idea(tmp_path, 1)
+    write_algorithm(tmp_path, 1)
     run(tmp_path)
     check_failure_then_success(tmp_path, code=code)
 
 
-def test_a_diverged_trial_replaces_a_finished_one(tmp_path: Path) -> None:
+def test_diverged_trial_replaces_finished_trial(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "tune: {lr: [0.05, 0.1]}")
-    write_idea(tmp_path, 1)
+    write_algorithm(tmp_path, 1)
     run(tmp_path)
     original = read_runs(tmp_path)
-    write_idea(tmp_path, 2, "model = model * float('nan' if node.lr == 0.1 else 1)")
+    write_algorithm(tmp_path, 2, "model = model * float('nan' if node.lr == 0.1 else 1)")
     run_until_signal(tmp_path, "SIGKILL", "os.mkdir", "x/idea/rerun-seed1")
     assert "ran with learning rate 0.1; tuning now selects 0.05" in command(tmp_path, "report", "x.yaml").stdout
     run(tmp_path)
@@ -180,7 +180,7 @@ def test_cluster(project: Path, tmp_path: Path) -> None:
 @pytest.mark.usefixtures("kernel")
 def test_virtual_engine(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("engine: sim", ""))
-    write_idea(tmp_path, 1)
+    write_algorithm(tmp_path, 1)
     run(tmp_path)
     check_failure_then_success(tmp_path)
 
@@ -207,28 +207,28 @@ def test_programs_and_their_input_files(tmp_path: Path) -> None:
 def test_python_api(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(project)
     original = read_runs(project)
-    write_idea(project, 2, CRASH)
+    write_algorithm(project, 2, CRASH)
     with pytest.raises(RuntimeError, match="all runs of x failed"):
         testbed.run(yaml.safe_load(EXPERIMENT), progress=False)
     assert read_runs(project) == original
-    write_idea(project, 3)
+    write_algorithm(project, 3)
     assert set(eval(read_reported_command(project / "results/x")).notes["value"]) == {3}
     assert read_runs(project / "results") == original
 
 
 def read_reported_command(experiment: Path) -> str:
-    (found,) = re.findall(r"<code>(testbed.run.*?)</code>", (experiment / "report.html").read_text())
-    return html.unescape(found)
+    (snippet,) = re.findall(r"<code>(testbed.run.*?)</code>", (experiment / "report.html").read_text())
+    return html.unescape(snippet)
 
 
-def test_the_report_gives_the_real_command(project: Path) -> None:
+def test_report_contains_reproduction_command(project: Path) -> None:
     (project / "my study.yml").write_text(EXPERIMENT.replace("engine: sim", "").replace("name: x", "name: quickstart"))
     arguments = ["run", "my study.yml", "--engine", "sim", "--timeout", "99", "--results"]
     assert command(project, *arguments, "again").returncode == 0
     assert shlex.split(read_reported_command(project / "again/quickstart-sim")) == ["testbed", *arguments, "again-2"]
 
 
-def test_a_truncated_table_is_reported_and_rerun(project: Path) -> None:
+def test_truncated_table_is_reported_and_rerun(project: Path) -> None:
     for table in sorted((project / RUN).glob("*.parquet")):
         content = table.read_bytes()
         for size in (0, 4, len(content) // 2, len(content) - 1):
@@ -244,16 +244,16 @@ def test_a_truncated_table_is_reported_and_rerun(project: Path) -> None:
 
 
 def test_clean_deletes_only_superseded_runs_and_failed_reruns(project: Path) -> None:
-    folder = project / "results/x/idea"
+    root = project / "results/x/idea"
     deleted, kept = ["superseded/seed1-20260102T030405Z", "rerun-seed2"], ["superseded/my-copy", "rerun-seed1"]
     for name in deleted + kept:
-        shutil.copytree(project / RUN, folder / name)
-    (folder / "rerun-seed2/DONE").unlink()
+        shutil.copytree(project / RUN, root / name)
+    (root / "rerun-seed2/DONE").unlink()
     assert command(project, "clean", "--superseded", "--dry-run").stdout.count("would remove") == 2
     with lock_experiment(project / "results/x"):
         assert "its experiment is running" in command(project, "clean", "--superseded").stderr
     assert command(project, "clean", "--results", "results").returncode == 2
     assert command(project, "clean", "--superseded", "--results", "nowhere").returncode == 2
-    assert all((folder / name).exists() for name in deleted)
+    assert all((root / name).exists() for name in deleted)
     assert command(project, "clean", "--superseded").returncode == 0
-    assert [name for name in deleted + kept if (folder / name).exists()] == kept and read_editions(project) == {1}
+    assert [name for name in deleted + kept if (root / name).exists()] == kept and read_editions(project) == {1}

@@ -1,4 +1,4 @@
-"""A sweep that was interrupted ends with the same records as one that was not."""
+"""Test that interrupting and resuming a sweep does not change its results."""
 
 from __future__ import annotations
 
@@ -24,35 +24,35 @@ engine: sim
 """
 
 
-def start(folder: Path) -> subprocess.Popen[str]:
-    """`testbed run` in that folder."""
-    folder.mkdir(exist_ok=True)
-    (folder / "x.yaml").write_text(SWEEP)
+def start(root: Path) -> subprocess.Popen[str]:
+    """Start the sweep in `root`."""
+    root.mkdir(exist_ok=True)
+    (root / "x.yaml").write_text(SWEEP)
     command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--jobs", "1"]
-    return subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+    return subprocess.Popen(command, cwd=root, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
 
 
-def done(folder: Path) -> set[Path]:
-    """Finished runs, trials of learning rates included."""
-    # Path.rglob would raise where a run's scratch folder vanishes under it.
-    return {Path(place).relative_to(folder) for place, _, files in os.walk(folder / "results") if "DONE" in files}
+def find_finished(root: Path) -> set[Path]:
+    """Return the directories of all finished runs, including tuning trials."""
+    # Path.rglob raises if a scratch directory is removed during the scan.
+    return {Path(path).relative_to(root) for path, _, files in os.walk(root / "results") if "DONE" in files}
 
 
-def test_an_interrupted_sweep_ends_like_any_other(tmp_path: Path) -> None:
-    whole, halved = tmp_path / "whole", tmp_path / "halved"
-    assert start(whole).wait(300) == 0
-    assert len(done(whole)) == 2 * 2 * 2 + 2 * 2  # combinations, algorithms, rates; the same without rates
-    for enough in (3, 9):  # among the trials, then among the runs
-        running, until = start(halved), time.monotonic() + 200
-        while len(done(halved)) < enough and time.monotonic() < until:
+def test_resumed_sweep_matches_uninterrupted_sweep(tmp_path: Path) -> None:
+    baseline, resumed = tmp_path / "baseline", tmp_path / "resumed"
+    assert start(baseline).wait(300) == 0
+    assert len(find_finished(baseline)) == 2 * 2 * 2 + 2 * 2  # 8 tuning trials and 4 final runs
+    for threshold in (3, 9):  # interrupt during tuning, then during the final runs
+        process, deadline = start(resumed), time.monotonic() + 200
+        while len(find_finished(resumed)) < threshold and time.monotonic() < deadline:
             time.sleep(0.05)
-        running.send_signal(signal.SIGINT)
-        assert running.wait(60) == 130
-    assert len(done(halved)) < len(done(whole))
-    assert start(halved).wait(300) == 0
-    assert done(halved) == done(whole)
-    for run in done(whole):
+        process.send_signal(signal.SIGINT)
+        assert process.wait(60) == 130
+    assert len(find_finished(resumed)) < len(find_finished(baseline))
+    assert start(resumed).wait(300) == 0
+    assert find_finished(resumed) == find_finished(baseline)
+    for run in find_finished(baseline):
         for name in TABLES:
             path = run / f"{name}.parquet"
-            assert (halved / path).read_bytes() == (whole / path).read_bytes(), path
-    assert (halved / "results/x/sweep.csv").read_bytes() == (whole / "results/x/sweep.csv").read_bytes()
+            assert (resumed / path).read_bytes() == (baseline / path).read_bytes(), path
+    assert (resumed / "results/x/sweep.csv").read_bytes() == (baseline / "results/x/sweep.csv").read_bytes()

@@ -1,4 +1,4 @@
-"""A run is watched from other processes, of which one leaves early."""
+"""Test of `testbed watch` with two watchers, one of which is interrupted."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ horizon: {time: 120 s, evaluate_every: 1 s, target: 90%}
 """
 
 
-def test_a_real_run_is_followed_to_its_end(tmp_path: Path) -> None:
+def test_follows_run_to_completion(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    folder = tmp_path / "results/x-sim/ssgd/seed=1"
+    run_dir = tmp_path / "results/x-sim/ssgd/seed=1"
 
     def start(*arguments: str) -> subprocess.Popen[str]:
         environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
@@ -34,17 +34,17 @@ def test_a_real_run_is_followed_to_its_end(tmp_path: Path) -> None:
         return subprocess.Popen(command, cwd=tmp_path, env=environment, text=True, stdout=subprocess.PIPE)
 
     with start("run", "x.yaml", "--engine", "sim") as run:
-        while not (folder / FILE).exists():
+        while not (run_dir / FILE).exists():
             assert run.poll() is None
             time.sleep(0.02)
-        with start("watch") as left, start("watch") as stayed:
-            assert left.stdout and stayed.stdout
-            assert left.stdout.readline().startswith("x-sim: ssgd seed 1: ")
-            left.send_signal(signal.SIGINT)
-            assert left.wait() == 130
-            *_, last = stayed.stdout
-            assert stayed.wait() == 0
-        assert (folder / "DONE").exists()
-        run.terminate()  # it would go on to draw figures
-    worth = pq.read_table(folder / "metrics.parquet")["accuracy"].to_pylist()[-1]
-    assert last.startswith("x-sim: ssgd seed 1: done, 120.0 s (100%), ") and f"accuracy {100 * worth:.1f}%" in last
+        with start("watch") as interrupted, start("watch") as watcher:
+            assert interrupted.stdout and watcher.stdout
+            assert interrupted.stdout.readline().startswith("x-sim: ssgd seed 1: ")
+            interrupted.send_signal(signal.SIGINT)
+            assert interrupted.wait() == 130
+            *_, last = watcher.stdout
+            assert watcher.wait() == 0
+        assert (run_dir / "DONE").exists()
+        run.terminate()  # skip plotting
+    accuracy = pq.read_table(run_dir / "metrics.parquet")["accuracy"].to_pylist()[-1]
+    assert last.startswith("x-sim: ssgd seed 1: done, 120.0 s (100%), ") and f"accuracy {100 * accuracy:.1f}%" in last

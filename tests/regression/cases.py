@@ -1,4 +1,4 @@
-"""The reference runs, as changes to one short experiment. To change a case, give it a new name."""
+"""Reference cases, defined as overrides of one short experiment. Rename a case whenever you change it."""
 
 from __future__ import annotations
 

@@ -19,13 +19,13 @@ from testbed.spec.run import RunSpec
 from tests.regression.cases import TRACE_CASES, build_run
 
 FILE = Path(__file__).with_name("reference.json")
-UPDATE = "python -m tests.regression.update"
-SIMULATED_TIME, VIRTUAL_TIME, LOSS, SENSITIVE = 1e-9, 0.02, 1e-4, 2e-3
+UPDATE_COMMAND = "python -m tests.regression.update"
+SIM_TIME_RTOL, VIRTUAL_TIME_RTOL, LOSS_RTOL, SENSITIVE_RTOL = 1e-9, 0.02, 1e-4, 2e-3
 """Relative tolerances. Simulated times may differ only by rounding; counts and bytes must be equal."""
 SENSITIVE_LOSSES = ("dgc", "demo", "slim_dp", "sparseloco", "bits", "resnet", "mobilenet", "netmax")
-"""Parts of the names of cases that amplify rounding errors, through top-k, signs, quantisation, depth or a solver."""
+"""Name substrings of cases that amplify rounding errors through top-k, signs, quantisation, depth or a solver."""
 SENSITIVE_SIZES = ("hermes", "netmax")
-"""Parts of the names of cases that send computed floats as text, whose length depends on the last digit."""
+"""Name substrings of cases that send floats as text, so that message sizes depend on rounding."""
 
 Output = dict[str, list[float]]
 
@@ -48,15 +48,15 @@ def find_missing_requirement(name: str) -> str:
 def run_case(name: str, results: Path) -> Output:
     """Run a case on its engine and summarise the tables that it writes."""
     run = build_run(name)
-    folder = RunFolder.for_run(results, run)
-    LocalExecutor(require_engines([run]), jobs=1, timeout=200).run([(run, folder)], lambda _: None, keep_going=False)
-    assert folder.done, f"{name}: {folder.failure}"
-    return summarise(run, folder)
+    run_dir = RunFolder.for_run(results, run)
+    LocalExecutor(require_engines([run]), jobs=1, timeout=200).run([(run, run_dir)], lambda _: None, keep_going=False)
+    assert run_dir.done, f"{name}: {run_dir.failure}"
+    return summarise(run, run_dir)
 
 
-def summarise(run: RunSpec, folder: RunFolder) -> Output:
+def summarise(run: RunSpec, run_dir: RunFolder) -> Output:
     """Reduce a run to a few numbers. Additional columns, notes and evaluations at its end do not change them."""
-    messages, spans, metrics = (read_rows(folder.table(name)) for name in ("messages", "spans", "metrics"))
+    messages, spans, metrics = (read_rows(run_dir.table(name)) for name in ("messages", "spans", "metrics"))
     if run.engine != "sim":  # which messages precede the horizon depends on the kernel build
         messages, spans = [row for row in messages if row["version"] < 3], []
         evaluations = [row for row in metrics if row["version"] <= 3]
@@ -86,18 +86,18 @@ def summarise(run: RunSpec, folder: RunFolder) -> Output:
 def compare_outputs(name: str, old: Output, new: Output) -> list[str]:
     """Describe each quantity that differs by more than its tolerance."""
     simulated = build_run(name).engine == "sim"
-    size = SENSITIVE if any(word in name for word in SENSITIVE_SIZES) else 0
-    loss = SENSITIVE if any(word in name for word in SENSITIVE_LOSSES) else LOSS
-    time = (max(size, SIMULATED_TIME), 0) if simulated else (VIRTUAL_TIME, 1e-4)
+    size = SENSITIVE_RTOL if any(pattern in name for pattern in SENSITIVE_SIZES) else 0
+    loss = SENSITIVE_RTOL if any(pattern in name for pattern in SENSITIVE_LOSSES) else LOSS_RTOL
+    time = (max(size, SIM_TIME_RTOL), 0) if simulated else (VIRTUAL_TIME_RTOL, 1e-4)
     tolerances = {"messages": (0, 0), "bytes": (size, 0), "losses": (loss, 0), "accuracies": (0, 0.02)}
 
-    def agree(key: str) -> bool:
+    def is_close(key: str) -> bool:
         relative, absolute = tolerances.get(key, time)
         return len(old[key]) == len(new[key]) and all(
             math.isclose(a, b, rel_tol=relative, abs_tol=absolute) for a, b in zip(old[key], new[key], strict=True)
         )
 
-    return [f"{key}: {old[key]} -> {new[key]}" for key in old if not agree(key)]
+    return [f"{key}: {old[key]} -> {new[key]}" for key in old if not is_close(key)]
 
 
 def list_case_components(name: str) -> list[str]:
@@ -112,11 +112,13 @@ def collect_revisions(name: str) -> dict[str, int]:
 def find_unversioned_change(name: str, reference: Mapping[str, Any], output: Output) -> str:
     """Return an error message if the output has changed although no component of the case was incremented."""
     differences = compare_outputs(name, reference["output"], output)
-    incremented = any(number > reference["revisions"].get(key, 1) for key, number in collect_revisions(name).items())
+    incremented = any(
+        revision > reference["revisions"].get(key, 1) for key, revision in collect_revisions(name).items()
+    )
     if incremented or not differences:
         return ""
     return "\n  ".join([
         f"{name}: results changed without a new revision", *differences,
         f"If this is intended, increment one of {', '.join(list_case_components(name))} or a new, narrower component",
-        f"in testbed/record/revisions.py, then run: {UPDATE}",
+        f"in testbed/record/revisions.py, then run: {UPDATE_COMMAND}",
     ])  # fmt: skip

@@ -1,4 +1,4 @@
-"""Old names resolve to their replacements."""
+"""Tests that deprecated names resolve to their replacements."""
 
 import importlib
 import inspect

@@ -1,4 +1,4 @@
-"""Results change only together with a component's revision."""
+"""Tests that results do not change unless a component's revision is incremented."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_output_matches_the_reference(name: str, tmp_path: Path) -> None:
         pytest.skip(missing)
     stored = reference.load_references().get(name)
     if stored is None or stored["revisions"] != reference.collect_revisions(name):
-        pytest.fail(f"{name} has no reference for its revisions; run: {reference.UPDATE} {name}", pytrace=False)
+        pytest.fail(f"{name} has no reference for its revisions; run: {reference.UPDATE_COMMAND} {name}", pytrace=False)
     if error := reference.find_unversioned_change(name, stored, reference.run_case(name, tmp_path)):
         pytest.fail(error, pytrace=False)
 

@@ -1,4 +1,4 @@
-"""Which stored runs a revision, a refactoring or a legacy digest makes stale."""
+"""Tests of stale run detection after revision increments and refactoring, and with legacy digests."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LEGACY_CODE = {
     "the testbed's model mlp": "6844f9760f802871",
     "the testbed's data digits": "ae6910724c52ab68",
 }
-"""Digests as version 0.2.637 wrote them."""
+"""Digests written by version 0.2.637."""
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def test_only_known_legacy_digests_are_pooled_with_revision_one(altered: str | N
 
 
 @pytest.mark.usefixtures("revision_one")
-def test_a_component_defined_later_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_component_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     names = ["workload.clip.ssgd", "algorithm.fedavg"]
     for name in names:
         run_case(name, tmp_path)
@@ -63,9 +63,9 @@ def test_a_component_defined_later_affects_only_its_runs(tmp_path: Path, monkeyp
     assert [run for run, _ in find_pending_runs(runs, tmp_path, rerun_stale=True)] == runs[:1]
 
 
-def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) -> None:
-    for folder in ("testbed", "algorithms", "tests/regression"):
-        shutil.copytree(ROOT / folder, tmp_path / folder)
+def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
+    for directory in ("testbed", "algorithms", "tests/regression"):
+        shutil.copytree(ROOT / directory, tmp_path / directory)
     (tmp_path / "tests/__init__.py").touch()
 
     def run_python(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -83,26 +83,27 @@ def test_refactoring_keeps_runs_and_a_swapped_model_is_detected(tmp_path: Path) 
         append(file, "UNUSED = 1")
     seeds = "from dataclasses import replace; runs = [replace(build_run('algorithm.ssgd'), seed=n) for n in (1, 2)]\n"
     count = "print([len(find_pending_runs(runs, Path('results'), again)) for again in (False, True)])"
-    planned = run_python("-c", prelude + seeds + count)
-    assert planned.stdout == "[1, 2]\n" and "algorithms/ssgd.py with the same revision, and will stay" in planned.stderr
+    plan = run_python("-c", prelude + seeds + count)
+    assert plan.stdout == "[1, 2]\n"
+    assert "keeping 1 run produced by an earlier version of algorithms/ssgd.py with the same revision" in plan.stderr
     append("testbed/workload/models/registry.py", "MODELS['transformer'] = MODELS['lstm']")
-    refused = run_python("-m", "tests.regression.update", "model.transformer")
-    assert refused.returncode == 1 and "model.transformer: results changed without a new revision" in refused.stderr
+    update = run_python("-m", "tests.regression.update", "model.transformer")
+    assert update.returncode == 1 and "model.transformer: results changed without a new revision" in update.stderr
 
 
 def test_new_spec_fields_keep_stored_calibrations_valid() -> None:
     run = build_run("network.events")
-    written_by_0_2_637 = "05fc2c602d085454293fcf72be346664a8a92531db86e02985416e27cf2d51ac"
-    assert hash_settings(run) == written_by_0_2_637
-    assert hash_settings(replace(run, horizon=replace(run.horizon, sustain=2))) != written_by_0_2_637
+    hash_v0_2_637 = "05fc2c602d085454293fcf72be346664a8a92531db86e02985416e27cf2d51ac"
+    assert hash_settings(run) == hash_v0_2_637
+    assert hash_settings(replace(run, horizon=replace(run.horizon, sustain=2))) != hash_v0_2_637
 
 
 @pytest.mark.usefixtures("revision_one")
-def test_a_subclass_inherits_the_components_of_its_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_subclass_inherits_components_of_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine.py").write_text("import algorithms.ssgd")
     run = replace(build_run("algorithm.ssgd"), algorithm=AlgorithmChoice("mine", "mine", {}, str(tmp_path / "mine.py")))
-    folder = RunFolder.for_run(tmp_path, run)
-    folder.begin(run, {})
+    run_dir = RunFolder.for_run(tmp_path, run)
+    run_dir.begin(run, {})
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.algorithm.name == "ssgd")
     revisions.INCREMENTS.append(("workload.new", "a fix"))
-    assert diff_provenance(folder.read_provenance(run), compute_provenance(run, {})) == ["workload.new 1 -> 2"]
+    assert diff_provenance(run_dir.read_provenance(run), compute_provenance(run, {})) == ["workload.new 1 -> 2"]

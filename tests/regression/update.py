@@ -1,4 +1,4 @@
-"""Update the reference runs. Nothing is written if results changed without an increment of a component."""
+"""Update the reference runs. Nothing is written if results changed without a new revision."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.regression.cases import CASES, build_run
 
 
 def update_references(names: Sequence[str], file: Path = reference.FILE) -> list[str]:
-    """Rerun cases and store those that are new or have a new revision. Return the errors that prevented it."""
+    """Rerun cases and store those that are new or have a new revision. On errors, store nothing and return them."""
     stored, errors, updated = reference.load_references(file), [], []
     start_server(map(build_run, names))
     for name in names:
@@ -39,13 +39,13 @@ def update_references(names: Sequence[str], file: Path = reference.FILE) -> list
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog=reference.UPDATE, description=__doc__)
-    parser.add_argument("words", nargs="*", help="run only the cases whose names contain one of these words")
-    words = parser.parse_args().words or [""]
-    for word in words:
-        if not any(word in name for name in CASES):
-            parser.error(f"no case has {word!r} in its name; see tests/regression/cases.py")
-    if errors := update_references([name for name in CASES if any(word in name for word in words)]):
+    parser = argparse.ArgumentParser(prog=reference.UPDATE_COMMAND, description=__doc__)
+    parser.add_argument("patterns", nargs="*", help="run only the cases whose names contain one of these strings")
+    patterns = parser.parse_args().patterns or [""]
+    for pattern in patterns:
+        if not any(pattern in name for name in CASES):
+            parser.error(f"no case has {pattern!r} in its name; see tests/regression/cases.py")
+    if errors := update_references([name for name in CASES if any(pattern in name for pattern in patterns)]):
         sys.exit("\n".join([*errors, "no reference was updated"]))
 
 

@@ -1,6 +1,6 @@
-"""Commands as a user gives them, each to its end in a process of its own.
+"""Helper that runs a `testbed` command in a subprocess.
 
-They are forked from one that has imported everything already: that takes a second, and there are hundreds of commands.
+Commands are forked from a server with preloaded modules, which saves about a second of import time each.
 """
 
 from __future__ import annotations
@@ -20,36 +20,36 @@ from typing import Any
 from tests.support.orphans import ROOT
 
 ACTIVATED = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-"""The PATH of an activated environment, where `python` has all libraries."""
-LIMIT = 240
-"""seconds that a command may take."""
+"""PATH with the current virtual environment activated."""
+TIMEOUT = 240
+"""Timeout per command, in seconds."""
 
 
-def command(folder: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
-    """`testbed ARGUMENTS` in a folder, with these variables on top of the environment."""
-    server = _server()
+def command(cwd: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    """Run `testbed` in `cwd`. Keyword arguments are added to the environment."""
+    server = _get_server()
     assert server.stdin and server.stdout
-    with TemporaryDirectory() as said:
-        variables = {**os.environ, "PYTHONPATH": str(ROOT), **environment}
-        order = {"folder": str(folder), "arguments": arguments, "said": said, "environment": variables}
-        print(json.dumps(order), file=server.stdin, flush=True)
+    with TemporaryDirectory() as log_dir:
+        env = {**os.environ, "PYTHONPATH": str(ROOT), **environment}
+        request = {"cwd": str(cwd), "arguments": arguments, "log_dir": log_dir, "environment": env}
+        print(json.dumps(request), file=server.stdin, flush=True)
         try:
             code = int(server.stdout.readline())
-        except BaseException:  # a test that ran out of time; the answer would be taken for that of the next command
+        except BaseException:  # e.g. a test timeout; the next command must not read this one's exit code
             server.kill()
-            _server.cache_clear()
+            _get_server.cache_clear()
             raise
-        out, err = ((Path(said) / name).read_text() for name in ("out", "err"))
-    assert code != -signal.SIGALRM, f"testbed {' '.join(arguments)} took more than {LIMIT} s\n{out}\n{err}"
+        out, err = ((Path(log_dir) / name).read_text() for name in ("out", "err"))
+    assert code != -signal.SIGALRM, f"testbed {' '.join(arguments)} took more than {TIMEOUT} s\n{out}\n{err}"
     return subprocess.CompletedProcess(["testbed", *arguments], code, out, err)
 
 
 @cache
-def _server() -> subprocess.Popen[str]:
-    """The process that commands are forked from. It ends with this one, as its orders end then."""
-    own = {name: value for name, value in os.environ.items() if name != "COLUMNS"}  # which a command may be given
+def _get_server() -> subprocess.Popen[str]:
+    """Return the fork server, starting it on first use. It exits when its stdin is closed."""
+    env = {name: value for name, value in os.environ.items() if name != "COLUMNS"}  # tests set it per command
     return subprocess.Popen(
-        [sys.executable, "-m", "tests.support.cli"], cwd=ROOT, env=own, text=True, stdin=subprocess.PIPE,
+        [sys.executable, "-m", "tests.support.cli"], cwd=ROOT, env=env, text=True, stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )  # fmt: skip
 
@@ -61,27 +61,27 @@ def _serve() -> None:
     import testbed.node.algorithm_loader
     import testbed.spec.sweep  # noqa: F401
 
-    gc.freeze()  # else each fork would go through all of it once more at its end
+    gc.freeze()  # avoids a full garbage collection when each child exits
     for line in sys.stdin:
-        child = os.fork()
-        if child == 0:
-            _carry_out(json.loads(line))
+        pid = os.fork()
+        if pid == 0:
+            _run_child(json.loads(line))
             return
-        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), flush=True)
+        print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
 
 
-def _carry_out(order: dict[str, Any]) -> None:
-    """Become the command."""
-    signal.alarm(LIMIT)
-    os.chdir(order["folder"])
+def _run_child(request: dict[str, Any]) -> None:
+    """Run the requested command in the forked child."""
+    signal.alarm(TIMEOUT)
+    os.chdir(request["cwd"])
     os.environ.clear()
-    os.environ.update(order["environment"])
-    for number, file in enumerate((os.devnull, f"{order['said']}/out", f"{order['said']}/err")):
-        opened = os.open(file, os.O_RDWR | os.O_CREAT)
-        os.dup2(opened, number)
-        os.close(opened)
-    sys.path[:1] = [order["folder"], str(ROOT)]
-    sys.argv = ["testbed", *order["arguments"]]
+    os.environ.update(request["environment"])
+    for target_fd, file in enumerate((os.devnull, f"{request['log_dir']}/out", f"{request['log_dir']}/err")):
+        fd = os.open(file, os.O_RDWR | os.O_CREAT)
+        os.dup2(fd, target_fd)
+        os.close(fd)
+    sys.path[:1] = [request["cwd"], str(ROOT)]
+    sys.argv = ["testbed", *request["arguments"]]
     runpy.run_module("testbed", run_name="__main__", alter_sys=True)
 
 

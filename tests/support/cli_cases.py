@@ -14,10 +14,10 @@ horizon: {time: 10 s, evaluate_every: 1 s, target: 90%}
 """
 
 
-def expect_error(folder: Path, *arguments: str, **environment: str) -> str:
+def expect_error(cwd: Path, *arguments: str, **environment: str) -> str:
     """Run a command, assert that it exits with 2 and changes no files, and return its stderr with relative paths."""
-    before = {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
-    result = command(folder, *arguments, **environment)
+    before = {path: path.is_file() and path.read_bytes() for path in cwd.rglob("*")}
+    result = command(cwd, *arguments, **environment)
     assert (result.returncode, result.stdout) == (2, "")
-    assert {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")} == before
-    return result.stderr.replace(f"{folder}/", "")
+    assert {path: path.is_file() and path.read_bytes() for path in cwd.rglob("*")} == before
+    return result.stderr.replace(f"{cwd}/", "")

@@ -1,4 +1,4 @@
-"""A Dask cluster of processes on this machine's loopback, and commands that use it."""
+"""A Dask cluster on the loopback interface, and a `testbed run` client for it."""
 
 from __future__ import annotations
 
@@ -17,49 +17,52 @@ from distributed import Client
 
 from tests.support.orphans import ROOT, command_line, wait_until
 
-QUIET = {"DASK_DISTRIBUTED__DASHBOARD__LINK": "", "DASK_DISTRIBUTED__LOGGING__DISTRIBUTED": "warning"}
+QUIET_ENV = {"DASK_DISTRIBUTED__DASHBOARD__LINK": "", "DASK_DISTRIBUTED__LOGGING__DISTRIBUTED": "warning"}
 
 
-def started_by(pid: int) -> list[int]:
-    """Children of a process, whichever of its threads has started them."""
-    listed = [file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/children")]
-    return [int(child) for text in listed for child in text.split()]
+def _list_all_children(pid: int) -> list[int]:
+    """Return the PIDs of the children of all threads of a process."""
+    contents = [file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/children")]
+    return [int(child) for text in contents for child in text.split()]
 
 
 class DaskCluster:
-    """A scheduler, and workers of one run each. Their files lie in `folder`."""
+    """A scheduler and single-threaded workers, with `root` as their working directory."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder, self._file = folder, folder / "scheduler.json"
-        self._temporary = Path(tempfile.mkdtemp(prefix="dask-"))  # a short name, as sockets lie in there
+    def __init__(self, root: Path) -> None:
+        self._root, self._file = root, root / "scheduler.json"
+        self._temp_dir = Path(tempfile.mkdtemp(prefix="dask-"))  # Unix socket paths must be short
         self.workers: list[subprocess.Popen[bytes]] = []
         self._scheduler = self._start("scheduler", "--host", "127.0.0.1", "--port", "0")
         assert wait_until(lambda: bool(self._file.exists() and self._file.read_text()), 30)
         self.address: str = json.loads(self._file.read_text())["address"]
 
     def join(self, project: Path = ROOT) -> subprocess.Popen[bytes]:
-        """A worker with the code of `project`. Without a nanny: nobody starts it again."""
+        """Start a worker that imports the testbed from `project`. It has no nanny, so it is never restarted."""
         self.workers.append(
             self._start("worker", "--host", "127.0.0.1", "--nthreads", "1", "--no-nanny", project=project)
         )
         return self.workers[-1]
 
     def worker_of(self, pid: int) -> subprocess.Popen[bytes]:
-        """The worker that the process comes from."""
+        """Return the worker that is an ancestor of a process."""
         by_pid = {worker.pid: worker for worker in self.workers}
         while pid not in by_pid:
             pid = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
         return by_pid[pid]
 
     def errands(self) -> list[int]:
-        """Processes that workers have started and that still go."""
+        """Return the PIDs of the running task processes."""
         alive = [worker.pid for worker in self.workers if worker.poll() is None]
         return [
-            child for pid in alive for child in started_by(pid) if "testbed.cluster.task_main" in command_line(child)
+            child
+            for pid in alive
+            for child in _list_all_children(pid)
+            if "testbed.cluster.task_main" in command_line(child)
         ]
 
     def count(self) -> int:
-        """How many workers the scheduler knows."""
+        """Return the number of workers registered with the scheduler."""
         with Client(self.address, set_as_default=False) as client:
             return len(client.nthreads())
 
@@ -67,26 +70,26 @@ class DaskCluster:
         for process in (*self.workers, self._scheduler):
             process.kill()
             process.wait()
-        shutil.rmtree(self._temporary, ignore_errors=True)
+        shutil.rmtree(self._temp_dir, ignore_errors=True)
 
-    def _start(self, what: str, *options: str, project: Path = ROOT) -> subprocess.Popen[bytes]:
+    def _start(self, subcommand: str, *options: str, project: Path = ROOT) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
-            [sys.executable, "-m", "dask", what, "--scheduler-file", str(self._file), "--no-dashboard", *options],
-            cwd=self._folder, stdin=subprocess.DEVNULL,
-            env={**os.environ, **QUIET, "PYTHONPATH": str(project), "TMPDIR": str(self._temporary)},
+            [sys.executable, "-m", "dask", subcommand, "--scheduler-file", str(self._file), "--no-dashboard", *options],
+            cwd=self._root, stdin=subprocess.DEVNULL,
+            env={**os.environ, **QUIET_ENV, "PYTHONPATH": str(project), "TMPDIR": str(self._temp_dir)},
         )  # fmt: skip
 
     @property
     def left(self) -> list[Path]:
-        """Private folders of runs."""
-        return list(self._temporary.glob("*wan-testbed-run-*"))
+        """Working directories of runs that have not been cleaned up."""
+        return list(self._temp_dir.glob("*wan-testbed-run-*"))
 
 
 @contextmanager
-def dask_cluster(folder: Path, workers: int) -> Iterator[DaskCluster]:
-    """The cluster; its processes end with the body."""
-    folder.mkdir(exist_ok=True)
-    cluster = DaskCluster(folder)
+def dask_cluster(root: Path, workers: int) -> Iterator[DaskCluster]:
+    """Start a cluster, and shut it down on exit."""
+    root.mkdir(exist_ok=True)
+    cluster = DaskCluster(root)
     try:
         for _ in range(workers):
             cluster.join()
@@ -97,7 +100,7 @@ def dask_cluster(folder: Path, workers: int) -> Iterator[DaskCluster]:
 
 
 class ClusterCommand:
-    """`testbed run x.yaml --cluster ADDRESS` in a project's folder."""
+    """A `testbed run x.yaml --cluster ADDRESS` process in a project directory."""
 
     def __init__(self, project: Path, address: str) -> None:
         self._process = subprocess.Popen(
@@ -107,7 +110,7 @@ class ClusterCommand:
         )  # fmt: skip
 
     def complaint(self) -> str:
-        """The next line that it says to stderr."""
+        """Read the next line from stderr."""
         assert self._process.stderr is not None
         return self._process.stderr.readline()
 
@@ -115,6 +118,6 @@ class ClusterCommand:
         self._process.send_signal(signal.SIGINT)
 
     def end(self) -> tuple[int, str, str]:
-        """Exit code, and what it has said since."""
-        said, complaints = self._process.communicate(timeout=240)
-        return self._process.returncode, said, complaints
+        """Wait for the process and return its exit code and its remaining stdout and stderr."""
+        stdout, stderr = self._process.communicate(timeout=240)
+        return self._process.returncode, stdout, stderr

@@ -1,4 +1,4 @@
-"""One run's records as frames, without files: only the rows that a test is about."""
+"""Factory for in-memory results."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from testbed.spec.run import RunSpec
 
 
 def recorded(run: RunSpec, **tables: Sequence[tuple[Any, ...]]) -> Results:
-    """What `load_results` finds of a finished run. Rows are in the order of `TABLES`, without the columns left out.
+    """Build the results of one finished run from the given table rows.
 
-    Left-out columns at the end of a row are empty.
+    Each row lists its values in the column order of `TABLES`. Omitted trailing columns are null.
     """
     label, seed = run.algorithm.label, run.seed
     frames: dict[str, Any] = {}
@@ -24,6 +24,6 @@ def recorded(run: RunSpec, **tables: Sequence[tuple[Any, ...]]) -> Results:
         frame = pd.DataFrame(rows, columns=list(columns))
         frame.insert(0, "algorithm", label)
         frame.insert(1, "seed", seed)
-        frames[table] = frame.astype({name: "float64" for name, kind in columns.items() if kind == "float64"})
-    done = pd.DataFrame([(label, seed, "done", "", "", "")], columns=list(RUN_COLUMNS))
-    return Results(run.experiment, done, specs={(label, seed): run}, **frames)
+        frames[table] = frame.astype({name: "float64" for name, dtype in columns.items() if dtype == "float64"})
+    runs = pd.DataFrame([(label, seed, "done", "", "", "")], columns=list(RUN_COLUMNS))
+    return Results(run.experiment, runs, specs={(label, seed): run}, **frames)

@@ -23,11 +23,11 @@ SCRIPTS = Path(__file__).parents[1] / "virtual" / "guest_scripts"
 RunInGuest = Callable[..., Any]
 
 
-def boot(kernel: Path, folder: Path, script: Path, *arguments: str, timeout: float = 120) -> Any:
+def boot(kernel: Path, directory: Path, script: Path, *arguments: str, timeout: float = 120) -> Any:
     """Run a script in a guest and return its last line of JSON output; `timeout` is in wall-clock seconds."""
     guest = Guest("test", kernel)
     try:
-        config = {"results": str(folder), "script": str(script), "arguments": list(arguments)}
+        config = {"results": str(directory), "script": str(script), "arguments": list(arguments)}
         guest.boot("script", config, seed=1)
         pidfd = guest.open_pidfd()
         try:
@@ -42,15 +42,15 @@ def boot(kernel: Path, folder: Path, script: Path, *arguments: str, timeout: flo
         guest.close()
 
 
-def write_plan(folder: Path, network: Network) -> str:
-    file = folder / "plan.json"
+def write_plan(directory: Path, network: Network) -> str:
+    file = directory / "plan.json"
     file.write_text(json.dumps(to_plain(plan_network(network, Tcp()))))
     return str(file)
 
 
 def assert_equal_records(actual: RunFolder, expected: RunFolder) -> None:
-    for folder in (actual, expected):
-        assert folder.failure is None, folder.failure
+    for run_dir in (actual, expected):
+        assert run_dir.failure is None, run_dir.failure
     for name in TABLES:
         first, second = pd.read_parquet(actual.table(name)), pd.read_parquet(expected.table(name))
         assert len(first) > 5 or name in ("notes", "changes")  # empty in these runs

@@ -1,6 +1,8 @@
-"""`python -m tests.support.killed_command SIGNAL EVENT PATTERN ARGUMENTS...` runs `testbed ARGUMENTS...` and signals itself.
+"""Run a `testbed` command that signals itself just before a given file operation.
 
-The signal is sent just before the first file operation (an audit event) whose arguments match the pattern.
+Usage: python -m tests.support.killed_command SIGNAL EVENT PATTERN [ARG...]
+
+The signal is sent at the first audit event named EVENT whose arguments match PATTERN.
 """
 
 import os
@@ -11,13 +13,13 @@ import sys
 from testbed.cli import main
 
 if __name__ == "__main__":
-    name, wanted, pattern = sys.argv[1:4]
+    name, target_event, pattern = sys.argv[1:4]
     del sys.argv[1:4]
-    unsent = [signal.Signals[name]]
+    pending = [signal.Signals[name]]
 
     def send_signal(event: str, arguments: tuple[object, ...]) -> None:
-        if event == wanted and unsent and re.search(pattern, " ".join(map(str, arguments))):
-            os.kill(os.getpid(), unsent.pop())
+        if event == target_event and pending and re.search(pattern, " ".join(map(str, arguments))):
+            os.kill(os.getpid(), pending.pop())
 
     sys.addaudithook(send_signal)
     main()

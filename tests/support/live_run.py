@@ -31,6 +31,6 @@ def make_run(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
 
 def execute_run(results: Path, run: RunSpec) -> RunFolder:
     """Execute a run, even if the measured network is out of tolerance."""
-    folder = RunFolder.for_run(results, run)
-    LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True).run([(run, folder)])
-    return folder
+    run_dir = RunFolder.for_run(results, run)
+    LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True).run([(run, run_dir)])
+    return run_dir

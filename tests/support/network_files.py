@@ -19,13 +19,13 @@ links:
 """
 
 
-def parse_network(text: str, *folders: Path) -> Topology:
-    """Parse a network section, searching `folders` for named networks."""
-    return parse_topology(parse_yaml(text, "net.yaml").value, folders)
+def parse_network(text: str, *search_dirs: Path) -> Topology:
+    """Parse a network section, searching `search_dirs` for named networks."""
+    return parse_topology(parse_yaml(text, "net.yaml").value, search_dirs)
 
 
-def collect_errors(text: str, *folders: Path) -> list[str]:
+def collect_errors(text: str, *search_dirs: Path) -> list[str]:
     """Return the error messages for an invalid network section."""
     with pytest.raises(ValidationError) as excinfo:
-        parse_network(text, *folders)
+        parse_network(text, *search_dirs)
     return list(map(str, to_diagnostics(excinfo.value, "net.yaml", parse_yaml(text, "net.yaml").line)))

@@ -1,4 +1,4 @@
-"""What runs could leave on a machine, and commands that are killed in the middle of one."""
+"""Helpers for killing commands mid-run and detecting leaked resources."""
 
 from __future__ import annotations
 
@@ -15,97 +15,97 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def processes_of(folder: Path) -> list[int]:
-    """Processes that have the folder on their command line or in their environment."""
-    found = []
+def processes_of(temp_dir: Path) -> list[int]:
+    """Return the PIDs of processes whose command line or environment contains `temp_dir`."""
+    pids = []
     for entry in Path("/proc").glob("[0-9]*"):
         try:
-            words = (entry / "cmdline").read_bytes() + (entry / "environ").read_bytes()
+            content = (entry / "cmdline").read_bytes() + (entry / "environ").read_bytes()
         except OSError:
-            continue  # it ended while we looked, or is another user's
-        if str(folder).encode() in words and int(entry.name) != os.getpid():
-            found.append(int(entry.name))
-    return found
+            continue  # the process exited or belongs to another user
+        if str(temp_dir).encode() in content and int(entry.name) != os.getpid():
+            pids.append(int(entry.name))
+    return pids
 
 
-def marks(folder: Path) -> set[str]:
-    """Links and named network namespaces of this machine, and mounts that have to do with `folder`."""
+def _list_kernel_resources(temp_dir: Path) -> set[str]:
+    """Return the host's network interfaces and named network namespaces, and the mounts that refer to `temp_dir`."""
     names = [path.name for path in Path("/sys/class/net").iterdir()]
-    links = [f"link {name}" for name in names if not re.fullmatch("(br-|veth)[0-9a-f]+", name)]  # those are Docker's
-    named = [f"namespace {path.name}" for path in Path("/run/netns").glob("*")]
-    mounts = [line for line in Path("/proc/self/mountinfo").read_text().splitlines() if str(folder) in line]
-    return {*links, *named, *mounts}
+    links = [f"link {name}" for name in names if not re.fullmatch("(br-|veth)[0-9a-f]+", name)]  # ignore Docker's
+    namespaces = [f"namespace {path.name}" for path in Path("/run/netns").glob("*")]
+    mounts = [line for line in Path("/proc/self/mountinfo").read_text().splitlines() if str(temp_dir) in line]
+    return {*links, *namespaces, *mounts}
 
 
 def control_group(pid: int | str) -> str:
     return Path(f"/proc/{pid}/cgroup").read_text()
 
 
-def wait_until(what: Callable[[], bool], seconds: float = 10.0) -> bool:
-    """Whether it came true in time."""
-    limit = time.monotonic() + seconds
-    while not what():
-        if time.monotonic() > limit:
+def wait_until(condition: Callable[[], bool], seconds: float = 10.0) -> bool:
+    """Poll a condition and return whether it became true before the timeout."""
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
             return False
         time.sleep(0.05)
     return True
 
 
 @contextmanager
-def nothing_left(folder: Path) -> Iterator[None]:
-    """The body may leave neither files in `folder`, its commands' TMPDIR, nor processes, nor marks."""
-    before = marks(folder)
+def nothing_left(temp_dir: Path) -> Iterator[None]:
+    """Assert that commands with `temp_dir` as their TMPDIR leak no files, processes or kernel resources."""
+    before = _list_kernel_resources(temp_dir)
     yield
-    assert list(folder.iterdir()) == []
-    assert wait_until(lambda: not processes_of(folder)), processes_of(folder)
-    assert wait_until(lambda: marks(folder) <= before), marks(folder) - before
+    assert list(temp_dir.iterdir()) == []
+    assert wait_until(lambda: not processes_of(temp_dir)), processes_of(temp_dir)
+    assert wait_until(lambda: _list_kernel_resources(temp_dir) <= before), _list_kernel_resources(temp_dir) - before
 
 
 class Command:
-    """`testbed run FILE`, with `folder` for its temporary files."""
+    """A `testbed run FILE` process with `temp_dir` as its TMPDIR."""
 
-    def __init__(self, file: Path, folder: Path, *options: str) -> None:
-        self.folder = folder
+    def __init__(self, file: Path, temp_dir: Path, *options: str) -> None:
+        self.temp_dir = temp_dir
         self._process = subprocess.Popen(
             [sys.executable, "-m", "testbed", "run", file.name, "--results", "results", "--log-level=debug", *options],
-            env=environment(folder), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
+            env=environment(temp_dir), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
             cwd=file.parent, stderr=subprocess.STDOUT, start_new_session=True,
         )  # fmt: skip
-        self.said = ""
+        self.output = ""
 
     def until(self, state: str) -> None:
-        """Wait for the next line about a run that is in that state."""
+        """Read output until a run enters `state`."""
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            self.said += line
+            self.output += line
             if f": {state}, " in line:
                 return
-        raise AssertionError(f"no run came to be {state}:\n{self.said}")
+        raise AssertionError(f"no run entered the state {state}:\n{self.output}")
 
     def kill(self) -> None:
-        """What no program can prepare for."""
+        """Kill the main process with SIGKILL."""
         self._process.kill()
         self._process.communicate()
 
-    def disturb(self, number: signal.Signals, times: int) -> None:
-        """As a terminal does it: the signal goes to the whole group, each time that a key is pressed."""
+    def disturb(self, signum: signal.Signals, times: int) -> None:
+        """Signal the process group repeatedly, like a user pressing Ctrl-C several times."""
         for _ in range(times):
-            os.killpg(self._process.pid, number)
+            os.killpg(self._process.pid, signum)
             time.sleep(0.05)
 
     def end(self) -> int:
-        """Its exit code, once it has ended by itself."""
-        self.said += self._process.communicate(timeout=240)[0]
+        """Wait for the process and return its exit code."""
+        self.output += self._process.communicate(timeout=240)[0]
         return self._process.returncode
 
-    def descendants(self, *words: str) -> list[int]:
-        """Processes that it has started, itself or through others, whose command line has all the words."""
-        return [pid for pid in _below(self._process.pid) if set(words) <= set(command_line(pid))]
+    def descendants(self, *args: str) -> list[int]:
+        """Return the PIDs of descendants whose command line contains all of `args`."""
+        return [pid for pid in _iter_descendants(self._process.pid) if set(args) <= set(command_line(pid))]
 
 
-def environment(folder: Path) -> dict[str, str]:
-    """For commands whose temporary files lie in `folder`."""
-    return {**os.environ, "TMPDIR": str(folder), "PYTHONPATH": str(ROOT)}
+def environment(temp_dir: Path) -> dict[str, str]:
+    """Return the environment for a command with `temp_dir` as its TMPDIR."""
+    return {**os.environ, "TMPDIR": str(temp_dir), "PYTHONPATH": str(ROOT)}
 
 
 def command_line(pid: int) -> list[str]:
@@ -116,19 +116,19 @@ def children(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-def _below(pid: int) -> Iterator[int]:
+def _iter_descendants(pid: int) -> Iterator[int]:
     for child in children(pid):
         yield child
-        yield from _below(child)
+        yield from _iter_descendants(child)
 
 
-def clean(folder: Path, *options: str) -> tuple[int, list[str]]:
-    """`testbed clean` for commands with that TMPDIR: its exit code, and what it said of things that lie there."""
-    done = subprocess.run(
-        [sys.executable, "-m", "testbed", "clean", *options], env=environment(folder), capture_output=True, text=True,
+def clean(temp_dir: Path, *options: str) -> tuple[int, list[str]]:
+    """Run `testbed clean` with `temp_dir` as TMPDIR, and return the exit code and the output lines that mention it."""
+    result = subprocess.run(
+        [sys.executable, "-m", "testbed", "clean", *options], env=environment(temp_dir), capture_output=True, text=True,
         timeout=60, check=False,
     )  # fmt: skip
-    return done.returncode, [line for line in done.stdout.splitlines() if str(folder) in line]
+    return result.returncode, [line for line in result.stdout.splitlines() if str(temp_dir) in line]
 
 
 def kill(pid: int) -> None:

@@ -1,6 +1,6 @@
 """Reference trajectories from PyTorch's DistributedDataParallel, its PowerSGD hook and its post-local SGD.
 
-`python -m tests.support.pytorch_reference FOLDER` reads `inputs.npz`, trains in one Gloo process per worker over loopback,
+`python -m tests.support.pytorch_reference DIR` reads `inputs.npz`, trains in one Gloo process per worker over loopback,
 and writes the first worker's model after every step to `models.npz`. It uses no code of the testbed.
 """
 
@@ -75,15 +75,15 @@ def train(method: str, settings: dict[str, Any], rank: int, data: dict[str, torc
     return np.stack(models)
 
 
-def run_worker(rank: int, folder: Path) -> None:
+def run_worker(rank: int, directory: Path) -> None:
     torch.set_num_threads(1)
-    store = (folder / "store").as_uri()
+    store = (directory / "store").as_uri()
     distributed.init_process_group("gloo", store, TIMEOUT, world_size=WORKERS, rank=rank)
-    data = {name: torch.from_numpy(array) for name, array in np.load(folder / "inputs.npz").items()}
+    data = {name: torch.from_numpy(array) for name, array in np.load(directory / "inputs.npz").items()}
     cases = product(("ddp", "powersgd", "post-local"), SETTINGS)
     models = {f"{method} {name}": train(method, SETTINGS[name], rank, data) for method, name in cases}
     if rank == 0:
-        np.savez(folder / "models.npz", **models)
+        np.savez(directory / "models.npz", **models)
     distributed.barrier()
 
 

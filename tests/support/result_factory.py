@@ -1,4 +1,4 @@
-"""Result folders made by hand, so that every number in the analysis can be derived on paper."""
+"""Factories for synthetic results whose statistics are easy to derive analytically."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TARGET = 0.8
 
 
 def star(rates: tuple[float, ...] = (10e6, 100e6)) -> Network:
-    """One site per rate around a server; round trips 20 ms, 40 ms, ..."""
+    """Build a star with a central server, one worker per bandwidth, and RTTs of 20 ms, 40 ms and so on."""
     names = [f"s{i}" for i in range(len(rates))]
     sites = tuple(Site(name, (f"w{i}",)) for i, name in enumerate(names))
     links = tuple(
@@ -30,7 +30,7 @@ def star(rates: tuple[float, ...] = (10e6, 100e6)) -> Network:
 
 
 def run_spec(label: str, seed: int, experiment: str = "demo", network: Network | None = None) -> RunSpec:
-    """A complete run: horizon 120 s, target 80%, evaluated every 2 s."""
+    """Build a run spec with a 120 s horizon, an 80% target and an evaluation every 2 s."""
     return RunSpec(
         experiment=experiment,
         algorithm=AlgorithmChoice(label, label),
@@ -43,17 +43,21 @@ def run_spec(label: str, seed: int, experiment: str = "demo", network: Network |
     )
 
 
-def changes(found: Topology, seed: int, horizon: float) -> tuple[Change, ...]:
-    """What becomes of the links of a network in a run."""
-    run = run_spec("any", seed, network=found.network)
-    return replace(run, events=found.events, horizon=Horizon(horizon, 1.0, TARGET)).changes
+def changes(topology: Topology, seed: int, horizon: float) -> tuple[Change, ...]:
+    """Return the link changes that a topology's events generate during a run."""
+    run = run_spec("any", seed, network=topology.network)
+    return replace(run, events=topology.events, horizon=Horizon(horizon, 1.0, TARGET)).changes
 
 
 @dataclass
 class MadeUp:
-    """One run. `curve` holds (time, accuracy), `sent` (time, bytes), `spans` (node, phase, start, end).
+    """A synthetic run.
 
-    `arrivals` are what a probe notes: (sender, time).
+    Attributes:
+        curve: Evaluations as (time, accuracy).
+        sent: Messages as (time, bytes).
+        spans: Activity as (node, phase, start, end).
+        arrivals: Notes of a calibration probe as (sender, time).
     """
 
     label: str
@@ -67,17 +71,17 @@ class MadeUp:
     flow_model: str = ""
 
     def write(self, results: Path, network: Network | None = None) -> RunFolder:
-        """Leave what a finished run leaves; versions count 1, 2, ..., with 320 samples each."""
+        """Write a finished run directory. Model versions start at 1, with 320 samples per version."""
         spec = replace(run_spec(self.label, self.seed, self.experiment, network), engine=self.engine)
-        folder = RunFolder.for_run(results, spec)
-        folder.begin(spec, {"flow_model": self.flow_model} if self.flow_model else {})
+        run_dir = RunFolder.for_run(results, spec)
+        run_dir.begin(spec, {"flow_model": self.flow_model} if self.flow_model else {})
         for table, rows in self.rows().items():
-            write_rows(folder.table(table), table, rows)
-        folder.finish()
-        return folder
+            write_rows(run_dir.table(table), table, rows)
+        run_dir.finish()
+        return run_dir
 
     def rows(self) -> dict[str, list[dict[str, Any]]]:
-        """All tables' rows."""
+        """Return the rows of each table."""
         metrics = [
             {"time": t, "node": "ps", "version": v, "samples": 320 * v, "loss": 1.0, "accuracy": a}
             for v, (t, a) in enumerate(self.curve, start=1)
@@ -102,9 +106,10 @@ class MadeUp:
 
 
 def three_against_three(results: Path) -> None:
-    """fedavg reaches 80% at 20, 22, 24 s, ssgd at 50, 55, 66 s, each over seeds 1 to 3.
+    """Write three seeds each of FedAvg and SSGD.
 
-    fedavg sends 1 MB at 10 s and 1 MB at 30 s, ssgd 4 MB at each of 10, 40 and 100 s.
+    FedAvg reaches 80% at 20, 22 and 24 s, and sends 1 MB at 10 and 30 s. SSGD reaches it at 50, 55 and 66 s, and sends
+    4 MB at 10, 40 and 100 s.
     """
     for seed, time in ((1, 22.0), (2, 20.0), (3, 24.0)):
         curve = [(10.0, 0.5), (time, 0.8), (100.0, 0.9 + seed / 100)]

@@ -1,4 +1,4 @@
-"""A small experiment file, and a catalogue for it, that tests change in one place."""
+"""A minimal experiment file and algorithm catalogue for tests of the parser."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 
 
 @dataclass(frozen=True)
-class Averaging:
+class AveragingHyper:
     local_steps: Annotated[int, Ge(0)] = 10
     fraction: Annotated[float, Gt(0), Le(1)] = 1.0
     groups: tuple[int, ...] = ()
@@ -31,15 +31,15 @@ class Averaging:
 
 
 @dataclass(frozen=True)
-class Nothing:
+class EmptyHyper:
     pass
 
 
 CATALOGUE = Catalogue(
     algorithms={
-        "ssgd": AlgorithmSchema(Nothing, ("server",)),
-        "fedavg": AlgorithmSchema(Averaging, ("server",)),
-        "gossip": AlgorithmSchema(Averaging, ("monitor",)),
+        "ssgd": AlgorithmSchema(EmptyHyper, ("server",)),
+        "fedavg": AlgorithmSchema(AveragingHyper, ("server",)),
+        "gossip": AlgorithmSchema(AveragingHyper, ("monitor",)),
     },
     data=("digits", "fashion-mnist"),
     models=("mlp", "softmax", "lenet"),
@@ -58,25 +58,25 @@ horizon: {time: 60 s, evaluate_every: 2 s, target: 80%}
 """
 
 
-def load(folder: Path, text: str = FILE) -> Experiment:
-    path = folder / "small.yaml"
+def load(directory: Path, text: str = FILE) -> Experiment:
+    path = directory / "small.yaml"
     path.write_text(text, encoding="utf-8")
     return load_experiment(path, CATALOGUE, [ROOT / "topologies"])
 
 
 def left_by(
-    folder: Path, text: str, monkeypatch: pytest.MonkeyPatch
+    directory: Path, text: str, monkeypatch: pytest.MonkeyPatch
 ) -> tuple[Path, Path, pytest.ExceptionInfo[SystemExit]]:
-    """How `testbed run` ends that has to refuse an experiment: its file, its folder of results, and the exit."""
-    file, results = folder / "small.yaml", folder / "results"
+    """Run `testbed run` on an invalid experiment, and return the file, the results directory and the exception info."""
+    file, results = directory / "small.yaml", directory / "results"
     file.write_text(text)
     monkeypatch.setattr("sys.argv", ["testbed", "run", str(file), "--results", str(results), "--engine", "sim"])
-    with pytest.raises(SystemExit) as left:
+    with pytest.raises(SystemExit) as excinfo:
         main()
-    return file, results, left
+    return file, results, excinfo
 
 
-def faults(folder: Path, text: str) -> list[str]:
-    with pytest.raises(SpecError) as refused:
-        load(folder, text)
-    return [str(fault).removeprefix(f"{folder}/") for fault in refused.value.faults]
+def faults(directory: Path, text: str) -> list[str]:
+    with pytest.raises(SpecError) as excinfo:
+        load(directory, text)
+    return [str(diagnostic).removeprefix(f"{directory}/") for diagnostic in excinfo.value.faults]

@@ -59,7 +59,7 @@ def run_virtual(
 ) -> tuple[list[RunFolder], list[Progress]]:
     """Execute runs on the virtual engine and return their directories and all progress updates."""
     updates: list[Progress] = []
-    folders = [RunFolder.for_run(results, run) for run in runs]
+    run_dirs = [RunFolder.for_run(results, run) for run in runs]
     settings.setdefault("limits", Limits(total=240, idle=120))
-    VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, folders, strict=True)))
-    return folders, updates
+    VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, run_dirs, strict=True)))
+    return run_dirs, updates

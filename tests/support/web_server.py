@@ -1,4 +1,4 @@
-"""`testbed serve` in a thread of the test, on a free port."""
+"""Helper that runs the results server in a background thread."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from testbed.web.server import LOOPBACK, create_app
 
 @contextmanager
 def served(results: Path, hosts: Sequence[str] = LOOPBACK) -> Iterator[str]:
-    """The address of the results' first page, with the last slash."""
+    """Serve a results directory on a free port, and yield the base URL with a trailing slash."""
     with create_server(("127.0.0.1", 0)) as listener:
         server = Server(Config(create_app(results, hosts), log_level="warning", timeout_graceful_shutdown=1))
         thread = threading.Thread(target=server.run, args=([listener],), daemon=True)

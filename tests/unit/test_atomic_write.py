@@ -1,4 +1,4 @@
-"""Files on a full disk, which a limit on the size of files stands for."""
+"""Tests of atomic writes and of error reporting on a full disk."""
 
 from __future__ import annotations
 
@@ -19,43 +19,43 @@ from testbed.record.run_dir import RunFolder
 
 @pytest.fixture
 def full_disk() -> Iterator[None]:
-    """No file can have more than 100 bytes."""
-    former = resource.getrlimit(resource.RLIMIT_FSIZE)
+    """Simulate a full disk by limiting files to 100 bytes."""
+    old_limit = resource.getrlimit(resource.RLIMIT_FSIZE)
     handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (100, former[1]))
+    resource.setrlimit(resource.RLIMIT_FSIZE, (100, old_limit[1]))
     yield
-    resource.setrlimit(resource.RLIMIT_FSIZE, former)
+    resource.setrlimit(resource.RLIMIT_FSIZE, old_limit)
     signal.signal(signal.SIGXFSZ, handler)
 
 
-def test_a_file_is_written_whole_or_not_at_all(tmp_path: Path, full_disk: None) -> None:
+def test_failed_write_keeps_previous_content(tmp_path: Path, full_disk: None) -> None:
     page = tmp_path / "new" / "report.html"
     assert write_atomically(page, "first") == page
-    with pytest.raises(OSError, match=str(page)) as fault:
+    with pytest.raises(OSError, match=str(page)) as excinfo:
         write_atomically(page, "x" * 101)
-    assert (fault.value.errno, fault.value.filename) == (errno.EFBIG, str(page))
+    assert (excinfo.value.errno, excinfo.value.filename) == (errno.EFBIG, str(page))
     assert page.read_text() == "first"
     assert list(page.parent.iterdir()) == [page]
 
 
-def test_a_figure_that_does_not_fit_is_named_with_the_cause(tmp_path: Path, full_disk: None) -> None:
-    said = rf"^{tmp_path}/a\.png cannot be written: File too large; copy the results$"
-    with pytest.raises(UserError, match=said), convert_write_errors("copy the results"):
+def test_figure_write_error_includes_path_and_cause(tmp_path: Path, full_disk: None) -> None:
+    pattern = rf"^{tmp_path}/a\.png cannot be written: File too large; copy the results$"
+    with pytest.raises(UserError, match=pattern), convert_write_errors("copy the results"):
         save_figure(Figure(), tmp_path, "a")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_link_is_followed(tmp_path: Path) -> None:
-    (tmp_path / "link.csv").symlink_to(tmp_path / "there.csv")
+def test_follows_symlink(tmp_path: Path) -> None:
+    (tmp_path / "link.csv").symlink_to(tmp_path / "target.csv")
     write_atomically(tmp_path / "link.csv", b"a")
     assert (tmp_path / "link.csv").is_symlink()
-    assert (tmp_path / "there.csv").read_bytes() == b"a"
+    assert (tmp_path / "target.csv").read_bytes() == b"a"
 
 
-def test_a_failure_that_cannot_be_written_is_still_one(tmp_path: Path, full_disk: None) -> None:
-    folder = RunFolder(tmp_path / "run")
-    folder.fail("a long reason " * 10)
-    assert folder.failure is None
-    assert folder.error_message == f"{folder.path} cannot be written; free some space on that disk"
-    folder.fail("short")
-    assert folder.error_message == "short\n"
+def test_reports_failure_when_marker_is_unwritable(tmp_path: Path, full_disk: None) -> None:
+    run_dir = RunFolder(tmp_path / "run")
+    run_dir.fail("a long reason " * 10)
+    assert run_dir.failure is None
+    assert run_dir.error_message == f"{run_dir.path} cannot be written; free up disk space"
+    run_dir.fail("short")
+    assert run_dir.error_message == "short\n"

@@ -1,4 +1,4 @@
-"""The manual as a website."""
+"""Tests of the generated documentation site."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ def test_api_reference_is_up_to_date() -> None:
     assert (ROOT / "docs" / "api.md").read_text() == generate(), "run `make docs`"
 
 
-def test_the_site_is_built_without_broken_links_and_needs_nothing_from_elsewhere(tmp_path: Path) -> None:
+def test_site_builds_without_broken_links_or_external_assets(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "docs", tmp_path / "docs")
     shutil.copy(ROOT / "mkdocs.yml", tmp_path)
     build = [sys.executable, "-m", "zensical", "build", "--strict"]
-    done = subprocess.run(build, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run(build, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
     pages = {page.stem for page in (tmp_path / "site").glob("*.html")}
     assert pages == {page.stem for page in (ROOT / "docs").glob("*.md")} | {"404"}
     for page in (tmp_path / "site").glob("*.html"):

@@ -15,7 +15,7 @@ from testbed.engines.host import dependencies, resources
 from testbed.engines.virtual.capacity import get_max_workers
 
 ROOT = Path(__file__).resolve().parents[3]
-BLOCK_SYSCALL = [sys.executable, str(ROOT / "tests" / "unit" / "without_a_call.py")]
+BLOCK_SYSCALL = [sys.executable, str(ROOT / "tests" / "support" / "block_syscall.py")]
 PTRACE, UNSHARE = "101", "272"
 
 
