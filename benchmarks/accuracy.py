@@ -55,7 +55,7 @@ def main() -> None:
         model, loss = objective.train(model, 0, step * args.batch, num_steps, optimiser=optimiser)
         model, step = model.copy(), step + num_steps
     cpu_time = time.thread_time() - start
-    *_, metrics = evaluate(objective, Snapshot("alone", 0.0, 0, step * args.batch, model))
+    *_, metrics = evaluate(objective, Snapshot("w1", 0.0, 0, step * args.batch, model))
     assert metrics is not None
     accuracy = f"{metrics.accuracy:.2%}" if metrics.accuracy is not None else "none"
     print(

@@ -51,9 +51,9 @@ def run(experiment: Path, results: Path) -> tuple[Path, Path]:
     return results / virtual.name, results / live.name
 
 
-def load_summary(folder: Path) -> pd.DataFrame:
+def load_summary(directory: Path) -> pd.DataFrame:
     """Return one row per algorithm, averaged over seeds."""
-    results = load_results(folder.parent, folder.name)
+    results = load_results(directory.parent, directory.name)
     last = results.metrics.sort_values("time").groupby(["algorithm", "seed"]).last()
     round_time = (last["time"] / last["version"]).groupby("algorithm").mean()
     rows = {
@@ -89,8 +89,8 @@ def print_fidelity(path: Path) -> None:
 def main() -> None:
     """Run the experiment and print the comparison."""
     experiment = Path(sys.argv[1] if sys.argv[1:] else "experiments/real-time.yaml")
-    with tempfile.TemporaryDirectory() as folder:
-        virtual, live = run(experiment, Path(folder))
+    with tempfile.TemporaryDirectory() as temp_dir:
+        virtual, live = run(experiment, Path(temp_dir))
         print_comparison(load_summary(virtual), load_summary(live))
         print()
         for path in sorted(live.glob("*/seed=*/fidelity.json")):

@@ -48,10 +48,10 @@ def main() -> None:
     parser = make_parser(__doc__, "differential")
     parser.add_argument("--cases", type=int, default=200)
     parser.add_argument("--first", type=int, default=0, help="seed of the first case")
-    options = parser.parse_args()
-    checkpoint, verdicts, ratios = Checkpoint(options.output, options.budget), Counter[str](), []
+    args = parser.parse_args()
+    checkpoint, verdicts, ratios = Checkpoint(args.output, args.budget), Counter[str](), []
     print(f"{'case (times in seconds)':66}{'virtual':>11}{'sim':>11}{'bound':>11}{'ideal TCP':>11}{'drops':>8}")
-    for case in map(generate_case, range(options.first, options.first + options.cases)):
+    for case in map(generate_case, range(args.first, args.first + args.cases)):
         label = (
             f"{case.seed:3} {case.topology} of {case.workers}, {case.pattern}, {case.rate / 1e6:g} Mbit/s, "
             f"{case.round_trip * 1e3:g} ms, {case.size / 1e6:g} MB"
@@ -70,8 +70,8 @@ def main() -> None:
             verdicts["failed"] += 1
     print("; ".join(f"{verdict}: {count}" for verdict, count in verdicts.most_common()))
     if ratios:
-        median, high, worst = np.quantile(ratios, [0.5, 0.9, 1])
-        print(f"ratio between the engines: median {median:.2f}, 90th percentile {high:.2f}, maximum {worst:.1f}")
+        median, p90, worst = np.quantile(ratios, [0.5, 0.9, 1])
+        print(f"ratio between the engines: median {median:.2f}, 90th percentile {p90:.2f}, maximum {worst:.1f}")
     raise SystemExit(int(bool(verdicts["failed"] or verdicts["unexplained"])))
 
 

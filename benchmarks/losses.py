@@ -41,19 +41,15 @@ def parse_args() -> argparse.Namespace:
     parser.add_argument("--congestion", default="cubic", choices=["cubic", "reno", "bbr"])
     parser.add_argument("--rates", type=float, nargs="+", default=[10, 100], help="Mbit/s")
     parser.add_argument("--round-trips", type=float, nargs="+", default=[20, 100], help="ms")
-    parser.add_argument(
-        "--losses", type=float, nargs="+", default=[0.1, 1], help="packet loss per direction in percent"
-    )
+    parser.add_argument("--losses", type=float, nargs="+", default=[0.1, 1], help="one-way packet loss in percent")
     parser.add_argument("--seed", type=int, default=1)
     return parser.parse_args()
 
 
 def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
     """Build a run with one link per combination of bandwidth, RTT and packet loss."""
-    links = [
-        Channel(rate * 1e6, rtt / 2e3, loss=loss / 100)
-        for rate, rtt, loss in product(args.rates, args.round_trips, args.losses)
-    ]
+    grid = product(args.rates, args.round_trips, args.losses)
+    links = [Channel(rate * 1e6, rtt / 2e3, loss=loss / 100) for rate, rtt, loss in grid]
     sizes = [MSS * packets - HEADER_SIZE for packets in MESSAGES]
     return RunSpec(
         engine, select_probe("one_by_one", "one-by-one", sizes=sizes, messages=list(MESSAGES.values())), args.seed,
@@ -64,15 +60,15 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
 
 def measure(run: RunSpec, results: Path) -> pd.DataFrame:
     """Return mean transfer times in seconds, with one row per link and one column per message size."""
-    folder = RunFolder.for_run(results, run)
+    run_dir = RunFolder.for_run(results, run)
     if ENGINES[run.engine].simulated:
-        SimEngine(lambda _: None).run([(run, folder)])
+        SimEngine(lambda _: None).run([(run, run_dir)])
     else:
         limits = Limits(total=3600, idle=1200)
-        VirtualEngine(require_kernel([run]), lambda _: None, limits=limits, keep_going=True).run([(run, folder)])
-    if folder.failure:
-        raise SystemExit(folder.failure)
-    messages = pd.read_parquet(folder.table("messages")).query("tag == 'message'")
+        VirtualEngine(require_kernel([run]), lambda _: None, limits=limits, keep_going=True).run([(run, run_dir)])
+    if run_dir.failure:
+        raise SystemExit(run_dir.failure)
+    messages = pd.read_parquet(run_dir.table("messages")).query("tag == 'message'")
     packets = (messages["version"] + HEADER_SIZE) // MSS
     durations = (messages["arrived"] - messages["sent"]).groupby([messages["target"], packets]).mean().unstack()
     return durations.loc[list(run.network.workers)]
@@ -81,14 +77,13 @@ def measure(run: RunSpec, results: Path) -> pd.DataFrame:
 def main() -> None:
     """Run both engines and print the comparison."""
     args = parse_args()
-    with tempfile.TemporaryDirectory() as folder:
-        emulated, simulated = (measure(build_run(args, engine), Path(folder)) for engine in ("virtual", "sim"))
+    with tempfile.TemporaryDirectory() as temp_dir:
+        emulated, simulated = (measure(build_run(args, engine), Path(temp_dir)) for engine in ("virtual", "sim"))
     print(f"{args.congestion}: mean emulated time and simulation error, by message size in packets")
     print(f"{'Mbit/s':>6} {'RTT ms':>6} {'loss %':>6}" + "".join(f"{packets:>17,}" for packets in MESSAGES))
     errors = simulated / emulated - 1
-    for worker, (rate, rtt, loss) in zip(
-        emulated.index, product(args.rates, args.round_trips, args.losses), strict=True
-    ):
+    grid = product(args.rates, args.round_trips, args.losses)
+    for worker, (rate, rtt, loss) in zip(emulated.index, grid, strict=True):
         cells = [f"{emulated.loc[worker, size]:.3f} s {errors.loc[worker, size]:+7.1%}" for size in MESSAGES]
         print(f"{rate:6g} {rtt:6g} {loss:6g}" + "".join(f"{cell:>17}" for cell in cells))
     print(f"{'mean':>20}" + "".join(f"{errors[size].mean():+17.1%}" for size in MESSAGES))

@@ -65,14 +65,14 @@ def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
         "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * WORKERS), Tcp(),
         Workload("fashion-mnist", "mlp", batch=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
     )  # fmt: skip
-    folder = RunFolder.for_run(results, run)
-    folder.begin(run, {})
+    run_dir = RunFolder.for_run(results, run)
+    run_dir.begin(run, {})
     tables = generate_tables(algorithm, seed, step)
     for name in TABLES:
         columns = get_schema(name).names
         frame = tables.get(name, pd.DataFrame(columns=columns)).reindex(columns=columns)
-        frame.to_parquet(folder.table(name), schema=get_schema(name), index=False)
-    folder.finish()
+        frame.to_parquet(run_dir.table(name), schema=get_schema(name), index=False)
+    run_dir.finish()
     return sum(map(len, tables.values()))
 
 
@@ -84,14 +84,14 @@ def main() -> None:
     parser.add_argument("--step", type=float, nargs="+", default=[10.0, 1.0], help="round duration in seconds")
     args = parser.parse_args()
     for step in args.step:
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory() as temp_dir:
             pairs = [(algorithm, seed) for algorithm in range(args.algorithms) for seed in range(1, args.seeds + 1)]
-            rows = sum(write_run(Path(folder), algorithm, seed, step) for algorithm, seed in pairs)
+            rows = sum(write_run(Path(temp_dir), algorithm, seed, step) for algorithm, seed in pairs)
             start = time.perf_counter()
-            command = [sys.executable, "-m", "testbed", "report", f"{folder}/hour"]
+            command = [sys.executable, "-m", "testbed", "report", f"{temp_dir}/hour"]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
             seconds = time.perf_counter() - start
-            size = (Path(folder) / "hour" / "report.html").stat().st_size
+            size = (Path(temp_dir) / "hour" / "report.html").stat().st_size
         print(f"a round every {step:g} s: {rows:,} rows, {seconds:.1f} s, {size / 1e6:.1f} MB", flush=True)
 
 

@@ -48,8 +48,8 @@ class FedAvg(Algorithm[NoHyper]):
 
     async def worker(self, node: Node) -> None:
         for version in range(ROUNDS):
-            pulled = await node.recv("model", node.server, version=version)
-            trained = await node.train(pulled.vector, 1)
+            message = await node.recv("model", node.server, version=version)
+            trained = await node.train(message.vector, 1)
             await node.send(node.server, "trained", trained, version=version, meta={"samples": node.samples})
 
 
@@ -63,8 +63,8 @@ class Gossip(Algorithm[NoHyper]):
             gradient = await node.gradient(model)
             model -= node.lr * gradient.vector
             node.publish(model, step + 1)
-            pulled = await node.pull(node.peers[int(node.rng.integers(len(node.peers)))])
-            model = weighted_mean([model, pulled.vector])
+            message = await node.pull(node.peers[int(node.rng.integers(len(node.peers)))])
+            model = weighted_mean([model, message.vector])
 
 
 ALGORITHMS: dict[str, type[Algorithm[Any]]] = {"fedavg": FedAvg, "gossip": Gossip}
@@ -77,9 +77,9 @@ class Measurement:
     seconds: float
     """CPU time in seconds."""
     events: int
-    peak: int
+    peak_rss: int
     """Peak memory in bytes, including the dataset."""
-    round: float
+    round_time: float
     """Mean virtual time per round, in seconds."""
 
 
@@ -138,7 +138,7 @@ def main() -> None:
             growth = f"{result.seconds / previous:16.1f}" if previous else " " * 16
             print(
                 f"{workers:8,} {result.seconds:8.2f} {result.events:9,} {result.events / result.seconds:9,.0f} "
-                f"{result.peak / 1e6:8.0f} {result.round:7.4f}s  {growth}".rstrip(), flush=True,
+                f"{result.peak_rss / 1e6:8.0f} {result.round_time:7.4f}s  {growth}".rstrip(), flush=True,
             )  # fmt: skip
             previous = result.seconds
 

@@ -27,8 +27,8 @@ VERDICTS = {(True, True): "warned", (False, False): "within 10%", (True, False):
 
 def record_messages(run: RunSpec) -> list[dict[str, Any]]:
     """Execute a run and return its messages."""
-    with run_temporarily(run) as folder:
-        return read_rows(folder.table("messages"))
+    with run_temporarily(run) as run_dir:
+        return read_rows(run_dir.table("messages"))
 
 
 def main() -> None:
@@ -37,21 +37,18 @@ def main() -> None:
     parser.add_argument("networks", nargs="*", default=["aws10", "star", "netmax-racks"])
     parser.add_argument("--algorithms", nargs="+", default=["fedavg", "dga"])
     parser.add_argument("--divisors", nargs="+", type=int, default=[10, 150, 1000])
-    options = parser.parse_args()
-    checkpoint = Checkpoint(options.output, options.budget)
+    args = parser.parse_args()
+    checkpoint = Checkpoint(args.output, args.budget)
     print(f"{'':34}{'elapsed':>10}{'estimate':>10}{'transfer':>10}{'estimate':>10}")
-    for network, algorithm, divisor in product(options.networks, options.algorithms, options.divisors):
+    for network, algorithm, divisor in product(args.networks, args.algorithms, args.divisors):
         runs = [build_run(network, algorithm, scale, ROUNDS) for scale in (1 / divisor, 1)]
-        tables = [
-            checkpoint.get(f"{network} {algorithm} {run.workload.scale}", partial(record_messages, run)) for run in runs
-        ]
+        key = f"{network} {algorithm}"
+        tables = [checkpoint.get(f"{key} {run.workload.scale}", partial(record_messages, run)) for run in runs]
         measured, estimate = compare_messages(*tables), estimate_scale_error(*runs)
         verdict = estimate.unknown or VERDICTS[measured.magnitude > TOLERANCE, estimate.magnitude > TOLERANCE]
-        print(
-            f"{network:16}{algorithm:10}1/{divisor:<6}{measured.elapsed:+10.0%}{estimate.elapsed:+10.0%}"
-            f"{measured.transfer:+10.0%}{estimate.transfer:+10.0%}  {verdict}",
-            flush=True,
-        )
+        errors = (measured.elapsed, estimate.elapsed, measured.transfer, estimate.transfer)
+        cells = "".join(f"{error:+10.0%}" for error in errors)
+        print(f"{network:16}{algorithm:10}1/{divisor:<6}{cells}  {verdict}", flush=True)
 
 
 if __name__ == "__main__":

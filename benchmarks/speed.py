@@ -35,17 +35,16 @@ def main() -> None:
     extra = args[args.index("--") + 1 :] if "--" in args else []
     positional = args[: args.index("--")] if "--" in args else args
     experiment = positional[0] if positional else "experiments/quickstart.yaml"
-    with tempfile.TemporaryDirectory() as folder:
-        command = [sys.executable, "-m", "testbed", "run", experiment, "--results", folder, *extra]
+    with tempfile.TemporaryDirectory() as temp_dir:
+        command = [sys.executable, "-m", "testbed", "run", experiment, "--results", temp_dir, *extra]
         start = time.monotonic()
         if status := subprocess.run(command, stdout=subprocess.DEVNULL, check=False).returncode:
             sys.exit(status)
         elapsed = time.monotonic() - start
-        print(
-            f"{'run':18} {'first step':>10}  " + "  ".join(f"{name:>8}" for name in PHASES.values()) + "  wait  speed"
-        )
+        headings = "  ".join(f"{name:>8}" for name in PHASES.values())
+        print(f"{'run':18} {'first step':>10}  {headings}  wait  speed")
         virtual_time = 0.0
-        for path in sorted(Path(folder).glob("*/*/seed=*/profile.json")):
+        for path in sorted(Path(temp_dir).glob("*/*/seed=*/profile.json")):
             run = read_spec_yaml((path.parent / "spec.yaml").read_text())
             stamps = json.loads(path.read_text())
             ends = [0.0, *(stamp["host"] for stamp in stamps)]

@@ -32,25 +32,25 @@ from testbed.runner.planning import find_pending_runs
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 SEEDS, VALIDATION = (1001, 1002), 0.1
-RATES = (0.005, 0.01, 0.02, 0.04)
-FINE_RATES = (0.005, 0.007, 0.01, 0.014, 0.02, 0.028, 0.04, 0.056, 0.08, 0.11, 0.16, 0.22)
+LR_GRID = (0.005, 0.01, 0.02, 0.04)
+FINE_LR_GRID = (0.005, 0.007, 0.01, 0.014, 0.02, 0.028, 0.04, 0.056, 0.08, 0.11, 0.16, 0.22)
 """Finer grid for algorithms whose only hyperparameter is the learning rate."""
 SEARCH_SPACES: dict[str, tuple[tuple[float, ...], list[dict[str, Any]]]] = {
     "nbsync": ((0.01, 0.02, 0.04, 0.08), [{}, {"normalise": True}, {"normalise": True, "server_lr": 0.5}]),
     "fedavg": ((0.01, 0.02, 0.04, 0.08), [{"local_steps": steps} for steps in (2, 5, 10)]),
-    "ssgd": (FINE_RATES, [{}]),
-    "adpsgd": (RATES, [{"graph": "ring"}, {"graph": "ring", "paced": "all"}, {"graph": "exponential"}]),
-    "netmax": (RATES, [{"period": period} for period in (5.0, 15.0, 45.0)]),
-    "local": (FINE_RATES, [{}]),
+    "ssgd": (FINE_LR_GRID, [{}]),
+    "adpsgd": (LR_GRID, [{"graph": "ring"}, {"graph": "ring", "paced": "all"}, {"graph": "exponential"}]),
+    "netmax": (LR_GRID, [{"period": period} for period in (5.0, 15.0, 45.0)]),
+    "local": (FINE_LR_GRID, [{}]),
 }
 
 
 def run_trials(base: RunSpec, name: str, results: Path, jobs: int | None) -> pd.DataFrame:
     """Run all configurations of one algorithm and return a row for each, best first."""
     choices = {}
-    for lr, hyper in product(*SEARCH_SPACES[name]):
-        label = "-".join([f"lr-{lr}", *(f"{key}-{value}" for key, value in hyper.items())])
-        choices[label] = AlgorithmChoice(name, label, hyper, lr=lr)
+    for lr, hparams in product(*SEARCH_SPACES[name]):
+        label = "-".join([f"lr-{lr}", *(f"{key}-{value}" for key, value in hparams.items())])
+        choices[label] = AlgorithmChoice(name, label, hparams, lr=lr)
     if name == "local":  # stays far below the target, so only its final accuracy matters
         base = replace(base, horizon=replace(base.horizon, evaluate_every=base.horizon.time / 4))
     runs = [
@@ -79,11 +79,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--jobs", type=int, help="trials to run in parallel (default: one per core)")
     parser.add_argument("--results", type=Path, default=Path("results/default-tuning"))
-    arguments = parser.parse_args()
+    args = parser.parse_args()
     _, (base, *_) = read_single(EXPERIMENTS / "default.yaml", "sim")
     tables = []
     for name in SEARCH_SPACES:
-        tables.append(run_trials(base, name, arguments.results, arguments.jobs))
+        tables.append(run_trials(base, name, args.results, args.jobs))
         print(tables[-1].to_string(index=False), end="\n\n", flush=True)
     pd.concat(tables).to_csv(EXPERIMENTS / "default-tuning.csv", index=False)
 

@@ -26,7 +26,7 @@ matrix:
         preset: mesh
         workers: 8
         link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
-        events: [{every: 1 min, slow: [2, 100]}]
+        events: [{every: 1 min, slowdown: [2, 100]}]
     ten regions: {network: aws10, "workload.scale": 1/150}
     home lines: {network: homes, "workload.payload": 2 MB, "workload.scale": 1/8}
     racks: {network: netmax-racks, "tune.seeds": [1001, 1002, 1003]}

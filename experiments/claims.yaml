@@ -24,7 +24,7 @@ claims:
     where: {rate: 155 Mbit/s, slowdown: up to 5x}
     algorithm: nbsync
     faster_than: {ssgd: [1.43, 2.79], fedavg: [1.43, 2.79], fedasync: [1.43, 2.79], esync: [1.43, 2.79]}
-    why: |
+    explanation: |
       The gain comes from overlap: only NBSync computes while a model is in flight. An upload and download take 4.7 s,
       compared with 1 s per step on the slowest worker. The gain is as large with homogeneous workers (FedAvg 90 s,
       NBSync 53 s) and smaller with highly heterogeneous ones (ESync 139 s, NBSync 110 s). It disappears at 500 Mbit/s,
@@ -40,7 +40,7 @@ claims:
     where: {network: "8 with a slow link"}
     algorithm: netmax
     faster_than: {prague: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9]}
-    why: |
+    explanation: |
       NetMax's workers rarely block, so their throughput is higher. However, they need 2.1 times as many samples as
       Prague and 1.7 times as many as Allreduce-SGD to reach the target: a pulled model does not contain the pulling
       worker's gradient, whose weight is halved in the worst case. The paper's runs take hours, whereas these take a
@@ -57,7 +57,7 @@ claims:
     algorithm: netmax
     faster_than:
       {prague: [3.7, 3.7], prague-random: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
-    why: |
+    explanation: |
       A slow link delays one pull in NetMax, but a whole group in Prague and the whole ring in Allreduce-SGD, whose
       epochs therefore take 1.9 and 2.6 times as long. The speedup in time to target is smaller because NetMax needs
       ten epochs, Prague seven and Allreduce-SGD eight: pulling preserves less of a worker's recent progress than
@@ -80,7 +80,7 @@ claims:
     algorithm: netmax-steps
     faster_than:
       {prague: [3.7, 3.7], prague-random: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
-    why: |
+    explanation: |
       The speedups roughly match the paper, except against Prague. With `steps: 100`, the policy pulls over slow links
       less often and prunes the slowest. An epoch takes just over half as long as with the paper's objective, and the
       number of epochs to target is unchanged. AD-PSGD with non-blocking passive workers is still faster.
@@ -91,7 +91,7 @@ claims:
     where: {length: 30 epochs}
     algorithm: netmax
     faster_than: {prague: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
-    why: |
+    explanation: |
       In longer runs NetMax beats the three blocking algorithms. Its epochs are shorter, but it needs 14 of them,
       compared with 10 for Prague and 11 for Allreduce-SGD. A twenty-epoch schedule is too short for it (see below).
 

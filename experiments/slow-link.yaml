@@ -9,7 +9,7 @@ network:
   workers: 8
   links: {bandwidth: 5 Mbit/s, rtt: 4 ms}
   events:
-    - {every: 5 min, slow: [2, 100]}
+    - {every: 5 min, slowdown: [2, 100]}
 
 workload: {data: fashion-mnist, model: mlp, batch_size: 32, lr: 0.1}
 

@@ -1,7 +1,7 @@
 # Full mesh of ten AWS regions (45 links) with measured RTTs and bandwidths of 0.28 to 1.16 Gbit/s.
 #
 #   network: aws10
-#   network: {use: aws10, slow: 100}                        1% of the bandwidth
+#   network: {use: aws10, slowdown: 100}                        1% of the bandwidth
 #   network: {use: aws10, workers: {tokyo: 2, london: 2}}   two workers per region, sharing its links
 #
 # Source: DS3Lab/DT-FM (MIT licence), scheduler/generate_sim_com_matrices.py at 69f05e5. Its "delay" is taken as the
@@ -17,6 +17,6 @@ workers:
   {virginia: 1, ohio: 1, oregon: 1, ireland: 1, london: 1, frankfurt: 1, tokyo: 1, seoul: 1, singapore: 1, sydney: 1}
 
 # Latitude and longitude of each region's nominal location, for maps.
-places:
+coordinates:
   {virginia: [38.9, -77.4], ohio: [40.0, -83.0], oregon: [45.8, -119.7], ireland: [53.3, -6.3], london: [51.5, -0.1],
   frankfurt: [50.1, 8.7], tokyo: [35.7, 139.7], seoul: [37.6, 127.0], singapore: [1.3, 103.8], sydney: [-33.9, 151.2]}

@@ -22,6 +22,6 @@ links:
   - {between: [rack-c, rack-d], bandwidth: 1 Gbit/s, delay: 250 us}
 
 events:
-  - {every: 5 min, slow: [2, 100]}
+  - {every: 5 min, slowdown: [2, 100]}
 
 server: server

@@ -24,8 +24,8 @@ from ruamel.yaml import YAML
 
 from testbed.record import load
 
-HERE = Path(__file__).parent
-QUICKSTART, WORKERS = HERE.parents[1] / "experiments" / "quickstart.yaml", 8
+SOURCE_DIR = Path(__file__).parent
+QUICKSTART, WORKERS = SOURCE_DIR.parents[1] / "experiments" / "quickstart.yaml", 8
 NS3_LIBRARIES = [f"-lns3-{part}" for part in ("internet", "traffic-control", "point-to-point", "network", "core")]
 
 
@@ -50,40 +50,40 @@ def run(command: list[str]) -> ProcessResult:
     return ProcessResult(output, usage.ru_utime + usage.ru_stime)
 
 
-def compile_program(source: str, folder: Path, *libraries: str) -> str:
-    """Compile a C++ benchmark into `folder` and return the path of the executable."""
-    program = folder / Path(source).stem
-    run(["g++", "-O2", "-std=c++17", str(HERE / source), "-o", str(program), *libraries])
+def compile_program(source: str, work_dir: Path, *libraries: str) -> str:
+    """Compile a C++ benchmark into `work_dir` and return the path of the executable."""
+    program = work_dir / Path(source).stem
+    run(["g++", "-O2", "-std=c++17", str(SOURCE_DIR / source), "-o", str(program), *libraries])
     return str(program)
 
 
 def compare_simgrid(program: str, workers: int) -> None:
     """Benchmark the sim engine against SimGrid and print the result."""
     peer = run([program, str(workers)])
-    scale = [str(HERE.parent / "scale.py"), "--algorithm", "fedavg", "--no-gradients", "--workers", str(workers)]
+    scale = [str(SOURCE_DIR.parent / "scale.py"), "--algorithm", "fedavg", "--no-gradients", "--workers", str(workers)]
     result = run([sys.executable, *scale])
     peer_round, our_round = float(peer.output.split()[4]), float(result.output.split()[-1].rstrip("s"))
     print_row("SimGrid", f"{workers:,} workers", peer.seconds, result.seconds, peer_round, our_round)
 
 
-def compare_ns3(program: str, folder: Path) -> None:
+def compare_ns3(program: str, work_dir: Path) -> None:
     """Benchmark the virtual engine against ns-3 and print the result."""
     peer = run([program])
     ends = [float(line) for line in peer.output.splitlines() if not line.startswith("#")]
     yaml = YAML(typ="safe")
     experiment = yaml.load(QUICKSTART) | {"algorithms": ["fedavg"], "seeds": [1]}
-    yaml.dump(experiment, folder / "one.yaml")
-    run([sys.executable, "-m", "testbed", "run", str(folder / "one.yaml"), "--results", str(folder)])
-    stamps = {stamp["state"]: stamp for stamp in json.loads(next(folder.glob("one/*/*/profile.json")).read_text())}
+    yaml.dump(experiment, work_dir / "one.yaml")
+    run([sys.executable, "-m", "testbed", "run", str(work_dir / "one.yaml"), "--results", str(work_dir)])
+    stamps = {stamp["state"]: stamp for stamp in json.loads(next(work_dir.glob("one/*/*/profile.json")).read_text())}
     elapsed, paused = (stamps["done"][key] - stamps["training"][key] for key in ("host", "held"))
-    messages = load(folder / "one").messages
+    messages = load(work_dir / "one").messages
     rounds = messages[messages["target"] == "server"].groupby("version")["arrived"].agg(["max", "size"])
     full = rounds[rounds["size"] == WORKERS]
     print_row("ns-3", "quickstart", peer.seconds, elapsed - paused, ends[-1] / len(ends), full["max"].max() / len(full))
 
 
 def print_row(peer: str, scenario: str, peer_cpu: float, our_cpu: float, peer_round: float, our_round: float) -> None:
-    """Print a row."""
+    """Print one row of the comparison table."""
     ratio, rounds = f"{peer_cpu / our_cpu:.2f}x", f"{peer_round:.4f} s, {our_round:.4f} s"
     print(f"{peer:8} {scenario:14} {peer_cpu:7.2f} s {our_cpu:7.2f} s {ratio:>8}   {rounds}", flush=True)
 
@@ -95,11 +95,11 @@ def main() -> None:
     args = parser.parse_args()
     print(f"{'baseline':8} {'scenario':14} {'base CPU':>9} {'our CPU':>9} {'speedup':>8}   round time (base, ours)")
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        star = compile_program("star_simgrid.cc", folder, "-lsimgrid")
+        work_dir = Path(name)
+        star = compile_program("star_simgrid.cc", work_dir, "-lsimgrid")
         for workers in args.workers:
             compare_simgrid(star, workers)
-        compare_ns3(compile_program("fedavg_ns3.cc", folder, *NS3_LIBRARIES), folder)
+        compare_ns3(compile_program("fedavg_ns3.cc", work_dir, *NS3_LIBRARIES), work_dir)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ workload: {data: fashion-mnist, model: softmax, batch_size: 8, lr: 0.02, payload
 compute: {step: 25.2 ms}
 
 matrix:
-  network.links.discipline: [fifo, fq_codel]
+  network.links.qdisc: [fifo, fq_codel]
   network.links.bandwidth: [50 Mbit/s, 200 Mbit/s, 1 Gbit/s, 5 Gbit/s]
 
 algorithms: [{diloco: {local_steps: 32}}]

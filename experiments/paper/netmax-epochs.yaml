@@ -26,7 +26,7 @@ compute:
 matrix:
   network:
     mesh with a slow link:
-      {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slow: [2, 100]}]}
+      {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slowdown: [2, 100]}]}
     three servers:
       sites:
         switch: {hosts: [s1]}

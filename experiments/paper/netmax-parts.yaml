@@ -8,7 +8,7 @@ network:
   workers: 8
   link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
-    - {every: 1 min, slow: [2, 100]}
+    - {every: 1 min, slowdown: [2, 100]}
 
 workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.02, payload: resnet18, scale: 1/1000}
 

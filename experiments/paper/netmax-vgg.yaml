@@ -7,7 +7,7 @@ network:
   workers: 8
   link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
-    - {every: 5 min, slow: [2, 100]}
+    - {every: 5 min, slowdown: [2, 100]}
 
 workload: {data: fashion-mnist, model: mlp, batch_size: 128, lr: 0.1, momentum: 0.9, payload: 575 MB, scale: 1/2000}
 

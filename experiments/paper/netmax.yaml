@@ -25,13 +25,13 @@ compute:
 matrix:
   network:
     8 with a slow link:
-      {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slow: [2, 100]}]}
+      {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slowdown: [2, 100]}]}
     8 with equal links:
       {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
     4 with a slow link:
-      {preset: mesh, workers: 4, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slow: [2, 100]}]}
+      {preset: mesh, workers: 4, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slowdown: [2, 100]}]}
     16 with a slow link:
-      {preset: mesh, workers: 16, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slow: [2, 100]}]}
+      {preset: mesh, workers: 16, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}, events: [{every: 1 min, slowdown: [2, 100]}]}
 
 algorithms:
   - netmax: {period: 10}

@@ -7,7 +7,7 @@ network:
   workers: 8
   link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
   events:
-    - {every: 1 min, slow: [2, 100]}
+    - {every: 1 min, slowdown: [2, 100]}
 
 workload:
   data: fashion-mnist

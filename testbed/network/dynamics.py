@@ -21,6 +21,9 @@ if TYPE_CHECKING:  # also imported by guests that only build the network
 STEPS_PER_DAY = 24
 """Resolution of the diurnal cycle. Each step changes the rate by at most 1/7 of its range."""
 
+_PARAMETER_NAMES = {"lasts": "duration", "last": "duration", "slow": "slowdown", "least": "low", "most": "high"}
+"""Parameter names of the expansion functions, by their key in stored run specs."""
+
 SitePairs: TypeAlias = Sequence[tuple[str, str]]
 """Links as pairs of site names."""
 
@@ -32,7 +35,7 @@ class Event:
     kind: str
     links: tuple[tuple[str, str], ...]
     numbers: dict[str, float]
-    """Keyword arguments for `KINDS[kind]`."""
+    """Parameters of `KINDS[kind]`. The field name and the keys are part of the stored format."""
     steps: tuple[tuple[float, float], ...] = ()
     """Trace samples as (time, rate). Rate 0 is an outage, and the last sample only marks the end."""
 
@@ -46,17 +49,18 @@ def expand_events(
         if event.kind == "trace":
             effects += expand_trace(event.links, event.steps, horizon)
         else:
-            effects += KINDS[event.kind](event.links, rng, horizon, **event.numbers)
+            kwargs = {_PARAMETER_NAMES.get(key, key): value for key, value in event.numbers.items()}
+            effects += KINDS[event.kind](event.links, rng, horizon, **kwargs)
     return build_timeline(network, effects, horizon)
 
 
 def expand_one_off(
-    links: SitePairs, rng: np.random.Generator, horizon: float, *, at: float, lasts: float = math.inf,
-    flap: float | None = None, **values: float,
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, at: float, duration: float = math.inf,
+    flap: float | None = None, slowdown: float = 1.0, **values: float,
 ) -> list[Effect]:  # fmt: skip
     """Expand a one-off change at time `at`. With `flap`, links toggle between down and up at that interval."""
-    end = at + lasts
-    effects = [Effect(at, end, a, b, **values) for a, b in links]
+    end = at + duration
+    effects = [Effect(at, end, a, b, slowdown, **values) for a, b in links]
     if flap is not None:
         cycles = math.ceil(max(0.0, min(end, horizon) - at) / (2 * flap))
         starts = [at + 2 * flap * cycle for cycle in range(cycles)]
@@ -65,18 +69,11 @@ def expand_one_off(
 
 
 def expand_moving_slowdown(
-    links: SitePairs,
-    rng: np.random.Generator,
-    horizon: float,
-    *,
-    start: float,
-    period: float,
-    least: float,
-    most: float,
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, start: float, period: float, low: float, high: float
 ) -> list[Effect]:
     """Expand a slowdown that moves to a different random link every `period` seconds.
 
-    The factor is uniform between `least` and `most`. A link is selected twice in a row only if it is the only one.
+    The factor is uniform between `low` and `high`. A link is selected twice in a row only if it is the only one.
     """
     effects: list[Effect] = []
     previous = -1
@@ -84,37 +81,38 @@ def expand_moving_slowdown(
         choices = [index for index in range(len(links)) if index != previous] or [previous]
         previous = choices[int(rng.integers(len(choices)))]
         begin, end = (start + i * period for i in (step, step + 1))
-        effects.append(Effect(begin, end, *links[previous], slow=float(rng.uniform(least, most))))
+        effects.append(Effect(begin, end, *links[previous], float(rng.uniform(low, high))))
     return effects
 
 
 def expand_loss_bursts(
-    links: SitePairs, rng: np.random.Generator, horizon: float, *, every: float, last: float, loss: float
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, every: float, duration: float, loss: float
 ) -> list[Effect]:
     """Expand bursty packet loss, with an independent continuous-time Gilbert-Elliott channel per link.
 
-    The good and bad states have exponential durations with means `every - last` and `last` seconds. The loss
-    probability in the bad state is `loss`. See Gilbert, "Capacity of a Burst-Noise Channel", 1960, and Elliott, 1963.
+    The good and bad states have exponential holding times with means `every - duration` and `duration` seconds. The
+    loss probability in the bad state is `loss`. See Gilbert, "Capacity of a Burst-Noise Channel", 1960, and Elliott,
+    1963.
     """
     effects: list[Effect] = []
     for a, b in links:
-        time = float(rng.exponential(every - last))
+        time = float(rng.exponential(every - duration))
         while time < horizon:
-            end = time + float(rng.exponential(last))
+            end = time + float(rng.exponential(duration))
             effects.append(Effect(time, end, a, b, loss=loss))
-            time = end + float(rng.exponential(every - last))
+            time = end + float(rng.exponential(every - duration))
     return effects
 
 
 def expand_diurnal(
-    links: SitePairs, rng: np.random.Generator, horizon: float, *, day: float, slow: float
+    links: SitePairs, rng: np.random.Generator, horizon: float, *, day: float, slowdown: float
 ) -> list[Effect]:
-    """Expand a diurnal cycle: a cosine with period `day` that starts at the full rate and dips to `1 / slow` of it."""
+    """Expand a diurnal cycle: a cosine with period `day` that falls from the full rate to `1 / slowdown` of it."""
     effects: list[Effect] = []
     for hour in range(math.ceil(STEPS_PER_DAY * horizon / day)):
         start, end = (day * time / STEPS_PER_DAY for time in (hour, hour + 1))
         load = (1 - math.cos(2 * math.pi * hour / STEPS_PER_DAY)) / 2
-        effects += [Effect(start, end, a, b, slow=1 / (1 - load * (1 - 1 / slow))) for a, b in links]
+        effects += [Effect(start, end, a, b, 1 / (1 - load * (1 - 1 / slowdown))) for a, b in links]
     return effects
 
 
@@ -139,5 +137,9 @@ def expand_trace(links: SitePairs, steps: Sequence[tuple[float, float]], horizon
 
 
 KINDS: dict[str, Callable[..., list[Effect]]] = {
-    "moment": expand_one_off, "wandering": expand_moving_slowdown, "bursts": expand_loss_bursts, "daily": expand_diurnal,
-}  # fmt: skip
+    "moment": expand_one_off,
+    "wandering": expand_moving_slowdown,
+    "bursts": expand_loss_bursts,
+    "daily": expand_diurnal,
+}
+"""Expansion functions, by the event kind in stored run specs."""

@@ -33,9 +33,8 @@ class Effect:
 
     def apply(self, link: Link) -> Link:
         """Return the link with this effect applied in both directions."""
-        return replace(
-            link, forward=self._apply_to_channel(link.forward), backward=self._apply_to_channel(link.backward)
-        )
+        forward, backward = map(self._apply_to_channel, (link.forward, link.backward))
+        return replace(link, forward=forward, backward=backward)
 
     def _apply_to_channel(self, channel: Channel) -> Channel:
         values = {name: value for name in ("rate", "delay", "loss") if (value := getattr(self, name)) is not None}
@@ -50,9 +49,8 @@ def build_timeline(network: Network, effects: Sequence[Effect], horizon: float) 
     changes: list[Change] = []
     for link in network.links:
         link_effects = [effect for effect in effects if {effect.a, effect.b} == {link.a, link.b}]
-        changes += _compute_link_changes(
-            link, sorted(link_effects, key=lambda effect: (effect.order, effect.start)), horizon
-        )
+        link_effects.sort(key=lambda effect: (effect.order, effect.start))
+        changes += _compute_link_changes(link, link_effects, horizon)
     return tuple(sorted(changes, key=lambda change: change.time))
 
 

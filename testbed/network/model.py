@@ -26,13 +26,18 @@ class Channel:
     delay: float = 0.0
     """One-way delay in seconds."""
     queue: int | None = None
-    """Queue size in bytes. Defaults to the bandwidth-delay product, but at least `INTERFACE_QUEUE` on a LAN."""
+    """Queue size in bytes. Defaults to the bandwidth-delay product, but at least `TX_QUEUE_SIZE` on a LAN."""
     loss: float = 0.0
     """Packet loss probability."""
     jitter: float = 0.0
     """Standard deviation of the normally distributed delay, in seconds."""
     discipline: str = "fifo"
-    """Queueing discipline: `fifo` (tail drop), `red` or `fq_codel`."""
+    """Stored name of `qdisc`."""
+
+    @property
+    def qdisc(self) -> str:
+        """Queueing discipline: `fifo` (tail drop), `red` or `fq_codel`."""
+        return self.discipline
 
 
 @dataclass(frozen=True)

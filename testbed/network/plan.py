@@ -140,6 +140,6 @@ def remove_unused_netem(plan: Plan, changes: Sequence[Change]) -> Plan:
     ports = []
     for port in plan.ports:
         channels = [port.channel, *(channel for name, channel in updates if port.wan and name == port.name)]
-        delayed = any(c.rate is None or c.delay or c.jitter or c.loss for c in channels)
-        ports.append(replace(port, delayed=bool(delayed)))
+        has_netem = any(c.rate is None or c.delay or c.jitter or c.loss for c in channels)
+        ports.append(replace(port, delayed=has_netem))
     return replace(plan, ports=tuple(ports))

@@ -11,7 +11,7 @@ import re
 import unicodedata
 from collections.abc import Sequence
 from ipaddress import IPv4Address
-from itertools import pairwise, product
+from itertools import count, pairwise, product
 
 from testbed.network import routes
 from testbed.network.model import Change, Channel, Network, Site, Tcp
@@ -32,7 +32,7 @@ def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> 
         ValueError: If the network is disconnected, has parallel links or exceeds the address space.
     """
     _validate(network)
-    switched = network.forwarding == "sdn"
+    uses_sdn = network.forwarding == "sdn"
     layout = _Layout(network)
     updates = [channel for change in changes for channel in (change.link.forward, change.link.backward)]
     lossy = any(0 < channel.loss < 1 for channel in [*(port.channel for port in layout.ports), *updates])
@@ -40,12 +40,12 @@ def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> 
         routers=tuple(layout.routers.values()),
         hosts=tuple(layout.hosts.values()),
         veth_pairs=tuple(layout.veth_pairs),
-        routes=() if switched else _build_routes(network, layout),
+        routes=() if uses_sdn else _build_routes(network, layout),
         ports=tuple(layout.ports),
         sysctls=build_sysctls(tcp, compute_max_bdp(network, changes)),
         segments=1 if lossy else _GSO_MAX_SEGS,
         expectations=_predict_paths(network),
-        switched=network if switched else None,
+        switched=network if uses_sdn else None,
     )
 
 
@@ -60,17 +60,15 @@ class _Layout:
         self.ports: list[Port] = []
         self.gateways: dict[tuple[str, str], str] = {}
         """Next-hop addresses by (site, neighbouring site)."""
-        self._num_interfaces = 0
+        self._ifindices = count(FIRST_INDEX)
         self._next_port: dict[str, int] = {}
-        self._short_names: dict[str, str] = {}
+        self._short_names = {host: f"h{index}" for index, host in enumerate(network.hosts)}
         names = set(network.hosts)
         for index, site in enumerate(network.sites):
             name = _make_unique(_make_router_name(site.name) or f"r_site{index + 1}", names)
             names.add(name)
             self._short_names[name] = f"r{index}"
             self.routers[site.name] = Router(name, site.name, str(_get_subnet(index) + 0xFFFE))
-        for index, host in enumerate(network.hosts):
-            self._short_names[host] = f"h{index}"
         for index, site in enumerate(network.sites):
             self._add_hosts(index, site)
         self._add_links(network)
@@ -78,8 +76,7 @@ class _Layout:
     def _add_interface(self, node: str, address: IPv4Address) -> VethEnd:
         port = self._next_port.get(node, 0)
         self._next_port[node] = port + 1
-        index = FIRST_INDEX + self._num_interfaces
-        self._num_interfaces += 1
+        index = next(self._ifindices)
         name = f"{node}-eth{port}"
         if len(name) > _MAX_IFNAME_LENGTH or not re.fullmatch(r"[\w.-]+", name, flags=re.ASCII):
             name = f"{self._short_names[node]}-eth{port}"
@@ -115,13 +112,13 @@ class _Layout:
 
 
 def _validate(network: Network) -> None:
-    for label, count, limit in (
+    for label, size, limit in (
         ("sites", len(network.sites), MAX_SITES),
         ("links", len(network.links), _MAX_LINKS),
         ("hosts at one site", max((len(site.hosts) for site in network.sites), default=0), _MAX_HOSTS),
     ):
-        if count > limit:
-            raise ValueError(f"{network.name}: too many {label} for the address space: {count} (maximum {limit})")
+        if size > limit:
+            raise ValueError(f"{network.name}: too many {label} for the address space: {size} (maximum {limit})")
     pairs = [frozenset((link.a, link.b)) for link in network.links]
     for pair in pairs:
         if pairs.count(pair) > 1:
@@ -156,15 +153,10 @@ def _make_unique(name: str, taken: set[str]) -> str:
 def _build_routes(network: Network, layout: _Layout) -> tuple[Route, ...]:
     paths = routes.find_site_paths(network)
     return tuple(
-        Route(
-            layout.routers[origin.name].name,
-            str(_get_subnet(index)),
-            16,
-            layout.gateways[origin.name, paths[origin.name][destination.name][1]],
-        )
-        for origin in network.sites
-        for index, destination in enumerate(network.sites)
-        if destination.name != origin.name
+        Route(router.name, str(_get_subnet(index)), 16, layout.gateways[source, paths[source][target][1]])
+        for source, router in layout.routers.items()
+        for index, target in enumerate(layout.routers)
+        if target != source
     )
 
 
@@ -180,7 +172,7 @@ def _predict_site_pair(network: Network, origin: Site, destination: Site) -> lis
     channels = forward + routes.get_channels(network, b, a)
     jitter = math.hypot(*(channel.jitter for channel in channels))
     loss = 1 - math.prod(1 - channel.loss for channel in channels)
-    round_trip, rate = routes.compute_rtt(network, a, b), routes.get_bottleneck_rate(network, a, b)
+    rtt, rate = routes.compute_rtt(network, a, b), routes.get_bottleneck_rate(network, a, b)
     slowest = None if rate is None else [channel.rate for channel in forward].index(rate)
     wan = [f"{x}>{y}" for x, y in pairwise(routes.find_site_paths(network)[origin.name][destination.name])]
     expectations = []
@@ -188,5 +180,5 @@ def _predict_site_pair(network: Network, origin: Site, destination: Site) -> lis
         if source != target:
             ports = [f"{source}>{_label_router(origin.name)}", *wan, f"{_label_router(destination.name)}>{target}"]
             port = None if slowest is None else ports[slowest]
-            expectations.append(Expectation(source, target, round_trip, jitter, loss, rate, port))
+            expectations.append(Expectation(source, target, rtt, jitter, loss, rate, port))
     return expectations

@@ -45,13 +45,13 @@ def ring(workers: int, lan: Channel, link: ChannelPair, name: str = "ring") -> N
     """Build a ring with worker `w<i>` at `site<i>` and the server at `site1`. Uplinks point to the next site."""
     sites = _build_sites(workers, lan)
     pairs = zip(sites, [*sites[1:], sites[0]], strict=True)
-    return _build_uniform(name, sites, pairs, link)
+    return _connect(name, sites, pairs, link)
 
 
 def mesh(workers: int, lan: Channel, link: ChannelPair, name: str = "mesh") -> Network:
     """Build a full mesh with direct routes and hosts placed as in a ring. Uplinks point to the higher-numbered site."""
     sites = _build_sites(workers, lan)
-    return replace(_build_uniform(name, sites, combinations(sites, 2), link), routes="fewest-links")
+    return replace(_connect(name, sites, combinations(sites, 2), link), routes="fewest-links")
 
 
 def _build_sites(workers: int, lan: Channel) -> tuple[Site, ...]:
@@ -59,9 +59,7 @@ def _build_sites(workers: int, lan: Channel) -> tuple[Site, ...]:
     return tuple(Site(f"site{i}", (f"w{i}",) if i > 1 else ("server", "w1"), lan) for i in range(1, workers + 1))
 
 
-def _build_uniform(
-    name: str, sites: tuple[Site, ...], pairs: Iterable[tuple[Site, Site]], link: ChannelPair
-) -> Network:
+def _connect(name: str, sites: tuple[Site, ...], pairs: Iterable[tuple[Site, Site]], link: ChannelPair) -> Network:
     """Build a network that connects all `pairs` with identical links."""
     links = tuple(Link(a.name, b.name, *link) for a, b in pairs)
     return Network(name, sites, links, tuple(site.hosts[-1] for site in sites), "server")

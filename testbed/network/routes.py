@@ -22,9 +22,8 @@ def find_site_paths(network: Network) -> SitePaths:
     The paths to each target form a tree, as required for hop-by-hop forwarding. Neighbours are visited in definition
     order, so ties are broken deterministically.
     """
-    return SitePaths(
-        [site.name for site in network.sites], _make_tree_finder(network) or _make_dijkstra_finder(network)
-    )
+    finder = _make_tree_finder(network) or _make_dijkstra_finder(network)
+    return SitePaths([site.name for site in network.sites], finder)
 
 
 @dataclass(frozen=True, eq=False)

@@ -42,8 +42,8 @@ def scale_tcp(tcp: Tcp, factor: float) -> Tcp:
 
 def scale_event(event: Event, factor: float) -> Event:
     """Return the event with scaled rates; factors and delays do not change."""
-    numbers = {name: value * factor if name == "rate" else value for name, value in event.numbers.items()}
-    return replace(event, numbers=numbers, steps=tuple((time, rate * factor) for time, rate in event.steps))
+    params = {name: value * factor if name == "rate" else value for name, value in event.numbers.items()}
+    return replace(event, numbers=params, steps=tuple((time, rate * factor) for time, rate in event.steps))
 
 
 def scale_traffic(traffic: Traffic, factor: float) -> Traffic:

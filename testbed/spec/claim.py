@@ -31,7 +31,17 @@ Factors = Annotated[
 ]
 
 
-class Claim(Section):
+class _BaseClaim(Section):
+    why: str = ""
+    """Original YAML key of `explanation`."""
+
+    @property
+    def explanation(self) -> str:
+        """Free-text explanation of the outcome."""
+        return self.why
+
+
+class Claim(_BaseClaim):
     """Published speedup claim."""
 
     claim: Annotated[str, Field(examples=["NetMax is 1.9 times faster than AD-PSGD"])]
@@ -45,8 +55,6 @@ class Claim(Section):
     algorithm: Annotated[str, Field(examples=["netmax"])]
     faster_than: Annotated[dict[str, Factors], Field(min_length=1, examples=["{adpsgd: [1.9, 1.9]}"])]
     """Minimum and maximum claimed speedup over each baseline."""
-    why: str = ""
-    """Free-text explanation of the outcome."""
 
     def matches(self, cell: Mapping[str, str]) -> bool:
         """Return whether `where` selects the matrix cell with these axis labels, accepting key aliases."""
@@ -61,7 +69,7 @@ def _parse_score(score: Any) -> Any:
     return parse_quantity(score, PERCENTAGE) if isinstance(score, str) else score
 
 
-class QualityClaim(Section):
+class QualityClaim(_BaseClaim):
     """Published claim about final model quality."""
 
     claim: Annotated[str, Field(examples=["DiLoCo matches all-reduce with 50 local steps"])]
@@ -73,8 +81,6 @@ class QualityClaim(Section):
         Field(min_length=1, examples=["{allreduce: 4.62, diloco: 4.64}"]),
     ]
     """The published score of each algorithm, in the metric of the experiment's target."""
-    why: str = ""
-    """Free-text explanation of the outcome."""
 
 
 class Study(Section):
@@ -91,6 +97,7 @@ class Claims(Section):
 
     claims: list[Claim] = Field(default_factory=list, examples=["[{claim: NetMax is faster than AD-PSGD, ...}]"])
     endings: list[QualityClaim] = Field(default_factory=list, examples=["[{claim: DiLoCo matches all-reduce, ...}]"])
+    """Claims about final model quality. The field name is a YAML key."""
     studies: list[Study] = Field(default_factory=list, examples=["[{question: What makes it fast?, ...}]"])
     summary: str = ""
     """Free-text summary for the top of the generated page."""
@@ -104,9 +111,9 @@ class Claims(Section):
     def strip_explanations(self) -> Claims:
         """Return a copy without the free-text summary, explanations and answers."""
         claims = [claim.model_copy(update={"why": ""}) for claim in self.claims]
-        endings = [ending.model_copy(update={"why": ""}) for ending in self.endings]
+        quality_claims = [claim.model_copy(update={"why": ""}) for claim in self.endings]
         studies = [study.model_copy(update={"answer": ""}) for study in self.studies]
-        return Claims(claims=claims, endings=endings, studies=studies)
+        return Claims(claims=claims, endings=quality_claims, studies=studies)
 
     @property
     def experiments(self) -> list[str]:

@@ -30,7 +30,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
         events = tuple(scale_event(event, workload.scale) for event in events)
         traffic = tuple(scale_traffic(sender, workload.scale) for sender in traffic)
     section = experiment.compute
-    compute = section.to_compute(network.workers, workload.batch) if section else Compute(0.0)
+    compute = section.to_compute(network.workers, workload.batch_size) if section else Compute(0.0)
     return [
         RunSpec(
             experiment=experiment.name,

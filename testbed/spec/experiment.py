@@ -22,16 +22,8 @@ from testbed.spec.horizon import TIME_RTOL, Horizon
 from testbed.spec.matrix import KEY as MATRIX
 from testbed.spec.network.presets import LINK_EXAMPLE
 from testbed.spec.network.topology import Topology, parse_topology
-from testbed.spec.parsing.diagnostics import (
-    Diagnostic,
-    SpecError,
-    field_error,
-    find_closest,
-    format_expected,
-    format_unknown,
-    quote,
-    raise_issues,
-)
+from testbed.spec.parsing.diagnostics import field_error, find_closest, format_unknown, quote, raise_issues
+from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
@@ -95,9 +87,8 @@ class HorizonSection(Section):
     def _check_sustain(cls, sustain: int, info: ValidationInfo) -> int:
         time, interval = info.data.get("time"), info.data.get("evaluate_every")
         if time and interval and sustain > (evaluations := int(time / interval * (1 + TIME_RTOL))):
-            raise ValueError(
-                f"{sustain} exceeds the number of evaluations ({evaluations}); reduce it or evaluate_every."
-            )
+            problem = f"{sustain} exceeds the number of evaluations ({evaluations})"
+            raise ValueError(f"{problem}; reduce it or evaluate_every.")
         return sustain
 
     def to_horizon(self) -> Horizon:
@@ -183,12 +174,9 @@ class Experiment(Section):
     def _check_partition(cls, workload: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
         if "network" in info.data:
             num_parts, group_size = workload.count_partitions(info.data["network"].network)
-            if problem := Context.get(info).catalogue.check_partition(
-                workload.data, workload.partition, num_parts, group_size
-            ):
-                raise field_error(
-                    problem, "partition", *(workload.partition if isinstance(workload.partition, dict) else ())
-                )
+            catalogue, partition = Context.get(info).catalogue, workload.partition
+            if problem := catalogue.check_partition(workload.data, partition, num_parts, group_size):
+                raise field_error(problem, "partition", *(partition if isinstance(partition, dict) else ()))
         return workload
 
     @field_validator("compute")
@@ -229,8 +217,8 @@ class Experiment(Section):
     @classmethod
     def _check_duration(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
         if {"network", "workload"} <= info.data.keys() and info.data.get("compute"):
-            workers, batch = info.data["network"].network.workers, info.data["workload"].batch
-            info.data["compute"].check_horizon(workers, batch, horizon.time, info.data.get("algorithms", ()))
+            workers, batch_size = info.data["network"].network.workers, info.data["workload"].batch
+            info.data["compute"].check_horizon(workers, batch_size, horizon.time, info.data.get("algorithms", ()))
         return horizon
 
     @field_validator("failures")
@@ -330,7 +318,7 @@ def derive_name(path: Path) -> str:
     if _NAME.fullmatch(name):
         return name
     problem = f"cannot derive an experiment name from {quote(path.stem)}"
-    raise SpecError([Diagnostic(str(path), None, (), f'{problem}; rename the file or add e.g. "name: first".')])
+    raise file_error(path, None, f'{problem}; rename the file or add e.g. "name: first".')
 
 
 def _require_mapping(document: Document) -> dict[str, Any]:
@@ -338,5 +326,5 @@ def _require_mapping(document: Document) -> dict[str, Any]:
     if isinstance(document.value, dict):
         return document.value
     keys = ", ".join(name for name, field in Experiment.model_fields.items() if field.is_required() and name != "name")
-    message = format_expected(f"a mapping with the keys {keys}", document.value)
-    raise SpecError([Diagnostic(document.file, document.line(()), (), message)])
+    message = f"expected a mapping with the keys {keys}, got {quote(document.value)}."
+    raise file_error(document.file, document.line(()), message)

@@ -7,7 +7,7 @@
         short: {workload.lr: 0.2, horizon.target: 80%}
         long: {workload.lr: 0.1, horizon.target: 85%}
 
-Each combination (cell) is a separate experiment, with its values substituted into the file.
+Each configuration (cell) is a separate experiment, with its values substituted into the file.
 """
 
 from __future__ import annotations
@@ -36,13 +36,15 @@ _UNSWEEPABLE = {
 _COMPONENT = re.compile(r"([^.\[\]]+)|\[(\d+)\]")
 _PATH = re.compile(r"[^.\[\]]+(\.[^.\[\]]+|\[\d+\])*")
 _UNSAFE = re.compile(r"[^A-Za-z0-9._%+]+")
-_ALIASED_PATH = re.compile(r"(network|workload)\.(?!(sites|roles|workers|places)\.[^.]+$)")
+_ALIASED_PATH = re.compile(
+    r"(network|workload|compute\.(stragglers|changes\[\d+\]))\.(?!(sites|roles|workers|places|coordinates)\.[^.]+$)"
+)
 """Paths that end in a schema key. User-defined names, such as sites and hyperparameters, have no aliases."""
 
 
 @dataclass(frozen=True)
 class Cell:
-    """One combination of the matrix."""
+    """One configuration of a sweep."""
 
     values: Mapping[str, str]
     """Label on each axis, such as {"rate": "5 Mbit/s"}; empty if the file has no matrix."""
@@ -77,7 +79,7 @@ def expand_matrix(document: Document) -> list[Cell]:
     matrix, rest = document.value[KEY], {key: value for key, value in document.value.items() if key != KEY}
     if not isinstance(matrix, dict) or not matrix:
         raise _matrix_error(document, (), format_expected("a mapping such as {workload.lr: [0.05, 0.1]}", matrix))
-    names, combinations = _name_axes(_resolve_paths(document, matrix)), []
+    names, cells = _name_axes(_resolve_paths(document, matrix)), []
     axes = {path: _parse_axis(document, path, values) for path, values in matrix.items()}
     if (count := prod(map(len, axes.values()))) > MAX_CELLS:
         raise _matrix_error(document, (), f"expands to {count:,} experiments; the maximum is {MAX_CELLS:,}.")
@@ -86,13 +88,13 @@ def expand_matrix(document: Document) -> list[Cell]:
         for axis, value in zip(axes, selection, strict=True):
             for path, content, line in value.overrides:
                 cell = _apply_override(document, cell, axis, path, content, line)
-        combinations.append(Cell({name: value.name for name, value in zip(names, selection, strict=True)}, cell))
-    if len({cell.name for cell in combinations}) < len(combinations):
+        cells.append(Cell({name: value.name for name, value in zip(names, selection, strict=True)}, cell))
+    if len({cell.name for cell in cells}) < len(cells):
         raise _matrix_error(document, (), "several values map to the same directory name; give them distinct labels.")
-    if (longest := max(len(cell.name.encode()) for cell in combinations)) > MAX_NAME_BYTES:
+    if (longest := max(len(cell.name.encode()) for cell in cells)) > MAX_NAME_BYTES:
         problem = f"directory name too long ({longest} bytes, maximum {MAX_NAME_BYTES})"
         raise _matrix_error(document, (), f'{problem}; use short labels, e.g. "{{mixed: [1, 1, 2, 4]}}".')
-    return combinations
+    return cells
 
 
 def _parse_axis(document: Document, path: str, values: Any) -> list[_AxisValue]:
@@ -106,9 +108,7 @@ def _parse_axis(document: Document, path: str, values: Any) -> list[_AxisValue]:
         if value is None or isinstance(value, (dict, list)):
             problem = f'{quote(value)} requires a label, e.g. "{{mixed: [1, 1, 2, 4]}}".'
             raise _matrix_error(document, (path, index), problem)
-    return [
-        _AxisValue(quote(value).strip('"'), _read_field(document, path, index)) for index, value in enumerate(values)
-    ]
+    return [_AxisValue(quote(value).strip('"'), _read_field(document, path, i)) for i, value in enumerate(values)]
 
 
 def _resolve_paths(document: Document, paths: Iterable[str], *parent: str) -> list[str]:
@@ -162,7 +162,8 @@ def _apply_override(file: Document, cell: Document, axis: str, path: str, conten
         elif isinstance(child, list) and isinstance(loc[depth], int) and int(loc[depth]) < len(child):
             parent[step] = list(child)
         else:
-            problem = f"cannot set {format_key_path(loc[depth:][:1])} because {format_key_path(loc[:depth])} is {quote(child)}"
+            key, prefix = format_key_path((loc[depth],)), format_key_path(loc[:depth])
+            problem = f"cannot set {key} because {prefix} is {quote(child)}"
             raise _matrix_error(file, (axis,), f"{problem}; define the field in the file or correct the path.")
         parent = parent[step]
     parent[loc[-1]] = content

@@ -33,9 +33,9 @@ class Metric:
         with np.errstate(over="ignore"):
             return np.exp(values)
 
-    def meets_target(self, values: Any, target: float, slack: float) -> Any:
-        """Return whether `values` meet the target within the tolerance `slack`, elementwise for arrays."""
-        return values >= target - slack if self.higher_is_better else values <= target + slack
+    def meets_target(self, values: Any, target: float, tolerance: float) -> Any:
+        """Return whether `values` meet the target within `tolerance`, elementwise for arrays."""
+        return values >= target - tolerance if self.higher_is_better else values <= target + tolerance
 
     def format_value(self, value: float, digits: int | None = None) -> str:
         """Format a value, such as "80%" or "0.512". `digits` is the number of decimals of a percentage."""
@@ -51,12 +51,9 @@ class Metric:
 
 
 ACCURACY = Metric("accuracy", "test accuracy", "accuracy", higher_is_better=True)
-METRICS: dict[str, Metric] = {
-    metric.name: metric
-    for metric in (
-        ACCURACY,
-        Metric("worst", "worst-worker test accuracy", "worst", higher_is_better=True),
-        Metric("loss", "test loss", "loss", higher_is_better=False),
-        Metric("perplexity", "test perplexity", "loss", higher_is_better=False),
-    )
+METRICS = {
+    "accuracy": ACCURACY,
+    "worst": Metric("worst", "worst-worker test accuracy", "worst", higher_is_better=True),
+    "loss": Metric("loss", "test loss", "loss", higher_is_better=False),
+    "perplexity": Metric("perplexity", "test perplexity", "loss", higher_is_better=False),
 }

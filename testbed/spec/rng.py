@@ -22,8 +22,8 @@ class Purpose(IntEnum):
     VALIDATION = 7
 
 
-def make_rng(seed: int, purpose: Purpose, *indices: int) -> np.random.Generator:
-    """Create the generator for `purpose` and `indices`. Spawn keys avoid the collisions of seed arithmetic."""
+def make_rng(seed: int, stream: Purpose, *indices: int) -> np.random.Generator:
+    """Create the generator for `stream` and `indices`. Spawn keys avoid the collisions of seed arithmetic."""
     import numpy as np  # not every guest needs NumPy
 
-    return np.random.default_rng(np.random.SeedSequence(seed, spawn_key=(int(purpose), *indices)))
+    return np.random.default_rng(np.random.SeedSequence(seed, spawn_key=(int(stream), *indices)))

@@ -1,7 +1,8 @@
 """Self-contained specification of a run.
 
 An experiment expands into one `RunSpec` per algorithm and seed. Times are in seconds, sizes in bytes and rates in
-bit/s. These are plain dataclasses so that guests can load them without pydantic.
+bit/s. These are plain dataclasses so that guests can load them without pydantic. Class and field names are part of
+the stored format.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Workload:
     data: str
     model: str
     batch: int
-    """Mini-batch size."""
+    """Stored name of `batch_size`."""
     lr: float
     momentum: float = 0.0
     weight_decay: float = 0.0
@@ -73,9 +74,14 @@ class Workload:
     """The tensor shapes of a named payload model. Empty if the payload is a plain size; None if there is no payload or
     the run predates this field."""
 
-    def padding(self, size: int, model: int) -> int:
-        """Return the number of padding bytes for a vector of `size` bytes, given a model of `model` bytes."""
-        return 0 if self.payload is None else max(0, round(size * self.payload * self.scale / model) - size)
+    @property
+    def batch_size(self) -> int:
+        """Mini-batch size."""
+        return self.batch
+
+    def padding(self, size: int, model_size: int) -> int:
+        """Return the number of padding bytes for a vector of `size` bytes, given a model of `model_size` bytes."""
+        return 0 if self.payload is None else max(0, round(size * self.payload * self.scale / model_size) - size)
 
     @property
     def has_state(self) -> bool:
@@ -85,8 +91,8 @@ class Workload:
     def lr_at(self, samples: int, together: int = 1) -> float:
         """Return the learning rate at the global sample count `samples`.
 
-        The count is rounded down to a multiple of `together`. Workers in the same synchronous step therefore get the
-        same rate, even if some have already started the next step.
+        The count is rounded down to a multiple of `global_batch_size`. Workers in the same synchronous step therefore
+        get the same rate, even if some have already started the next step.
         """
         samples -= samples % together
         rate = math.prod((factor for milestone, factor in self.lr_drops if samples >= milestone), start=self.lr)
@@ -97,17 +103,17 @@ class Workload:
             rate *= 0.01 + 0.99 * (1 + math.cos(math.pi * progress)) / 2
         return rate
 
-    def scheduled_lrs(self, steps: int, samples: int, each: int) -> tuple[float, ...]:
+    def scheduled_lrs(self, steps: int, samples: int, samples_per_step: int) -> tuple[float, ...]:
         """Return the learning rates of the next steps, or an empty tuple if the rate is constant.
 
         Args:
             steps: Number of steps.
             samples: Current global sample count.
-            each: Increase of the global sample count per step.
+            samples_per_step: Increase of the global sample count per step.
         """
         if not (self.lr_drops or self.lr_warm_up or self.lr_cosine):
             return ()
-        return tuple(self.lr_at(samples + index * each) for index in range(steps))
+        return tuple(self.lr_at(samples + index * samples_per_step) for index in range(steps))
 
 
 @dataclass(frozen=True)
@@ -129,11 +135,16 @@ class Stragglers:
     """Transient slow phases with exponentially distributed durations, independent across workers."""
 
     slow: float
-    """Step time multiplier during a slow phase."""
+    """Stored name of `slowdown`."""
     on: float
     """Mean duration of a slow phase in seconds."""
     off: float
     """Mean time between slow phases in seconds."""
+
+    @property
+    def slowdown(self) -> float:
+        """Step time multiplier during a slow phase."""
+        return self.slow
 
 
 @dataclass(frozen=True)
@@ -144,9 +155,19 @@ class SpeedChange:
     """Seconds since the start of training."""
     rank: int
     slow: float
-    """Step time multiplier."""
+    """Stored name of `slowdown`."""
     lasts: float | None = None
-    """Duration in seconds; None if permanent."""
+    """Stored name of `duration`."""
+
+    @property
+    def slowdown(self) -> float:
+        """Step time multiplier."""
+        return self.slow
+
+    @property
+    def duration(self) -> float | None:
+        """Duration in seconds; None if permanent."""
+        return self.lasts
 
 
 @dataclass(frozen=True)
@@ -323,9 +344,8 @@ class RunSpec:
 
         Tuning trials evaluate them only if they determine the score.
         """
-        return self.horizon.score == WORKERS or (
-            not self.workload.validation and self.horizon.evaluates_each_worker(time)
-        )
+        horizon = self.horizon
+        return horizon.score == WORKERS or (not self.workload.validation and horizon.evaluates_each_worker(time))
 
     @property
     def last_round(self) -> int | None:
@@ -349,14 +369,13 @@ class RunSpec:
     @cached_property
     def changes(self) -> tuple[Change, ...]:
         """All link changes up to the horizon, in chronological order."""
-        return expand_events(
-            self.network, self.events, self._make_rngs(Purpose.EVENTS, len(self.events)), self.horizon.time
-        )
+        rngs = self._make_rngs(Purpose.EVENTS, len(self.events))
+        return expand_events(self.network, self.events, rngs, self.horizon.time)
 
     def transfers(self) -> list[Iterator[tuple[float, int]]]:
         """Return an infinite iterator of (time, bytes) transfers for each background flow."""
         streams = self._make_rngs(Purpose.TRAFFIC, len(self.traffic))
         return [generate_transfers(sender, rng) for sender, rng in zip(self.traffic, streams, strict=True)]
 
-    def _make_rngs(self, purpose: Purpose, count: int) -> list[np.random.Generator]:
-        return [make_rng(self.seed, purpose, index) for index in range(count)]
+    def _make_rngs(self, stream: Purpose, count: int) -> list[np.random.Generator]:
+        return [make_rng(self.seed, stream, index) for index in range(count)]

@@ -25,40 +25,40 @@ def to_plain(value: Any) -> Any:
 _COLLECTIONS = (tuple, list, set, frozenset)
 
 
-def from_plain(kind: Any, value: Any) -> Any:
-    """Invert `to_plain` for a type built from dataclasses, collections, optionals and scalars.
+def from_plain(hint: Any, value: Any) -> Any:
+    """Invert `serialise` for a type built from dataclasses, collections, optionals and scalars.
 
     Values of an ambiguous union type are returned unchanged.
     """
-    if dataclasses.is_dataclass(kind):
-        hints = _get_hints(typing.cast(Any, kind))
-        return typing.cast(Any, kind)(**{name: from_plain(hints[name], v) for name, v in value.items()})
-    origin, arguments = typing.get_origin(kind) or kind, typing.get_args(kind)
+    if dataclasses.is_dataclass(hint):
+        hints = _get_hints(typing.cast(Any, hint))
+        return typing.cast(Any, hint)(**{name: from_plain(hints[name], v) for name, v in value.items()})
+    origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
     if origin is typing.Annotated:
-        return from_plain(arguments[0], value)
+        return from_plain(args[0], value)
     if origin in (typing.Union, types.UnionType):
-        return None if value is None else _from_union([a for a in arguments if a is not type(None)], value)
+        return None if value is None else _from_union([a for a in args if a is not type(None)], value)
     if origin in _COLLECTIONS:
-        return origin(from_plain(k, v) for k, v in zip(_item_types(origin, arguments, len(value)), value, strict=True))
-    if origin is dict and arguments:
-        return {key: from_plain(arguments[1], item) for key, item in value.items()}
-    return float(value) if kind is float and value is not None else value
+        return origin(from_plain(k, v) for k, v in zip(_get_item_types(origin, args, len(value)), value, strict=True))
+    if origin is dict and args:
+        return {key: from_plain(args[1], item) for key, item in value.items()}
+    return float(value) if hint is float and value is not None else value
 
 
 @cache
-def _get_hints(kind: Any) -> dict[str, Any]:
+def _get_hints(hint: Any) -> dict[str, Any]:
     """Return the field types of a dataclass. Uncached, this would take a third of the deserialisation time."""
-    return typing.get_type_hints(kind)
+    return typing.get_type_hints(hint)
 
 
-def _from_union(kinds: list[Any], value: Any) -> Any:
-    if len(kinds) > 1 and isinstance(value, list):
-        kinds = [kind for kind in kinds if (typing.get_origin(kind) or kind) in _COLLECTIONS]
-    return from_plain(kinds[0], value) if len(kinds) == 1 else value
+def _from_union(hints: list[Any], value: Any) -> Any:
+    if len(hints) > 1 and isinstance(value, list):
+        hints = [hint for hint in hints if (typing.get_origin(hint) or hint) in _COLLECTIONS]
+    return from_plain(hints[0], value) if len(hints) == 1 else value
 
 
-def _item_types(origin: Any, arguments: tuple[Any, ...], length: int) -> tuple[Any, ...]:
+def _get_item_types(origin: Any, args: tuple[Any, ...], length: int) -> tuple[Any, ...]:
     """Return the type of each item of a collection."""
-    if origin is tuple and arguments and arguments[-1] is not Ellipsis:
-        return arguments
-    return (arguments[0] if arguments else Any,) * length
+    if origin is tuple and args and args[-1] is not Ellipsis:
+        return args
+    return (args[0] if args else Any,) * length

@@ -50,8 +50,8 @@ class Sweep:
 
     @cached_property
     def runs(self) -> list[RunSpec]:
-        """The runs of all parts."""
-        return [run for part in self.parts for run in expand(part.experiment)]
+        """Runs of all configurations."""
+        return [run for config in self.parts for run in expand(config.experiment)]
 
 
 def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None) -> Sweep:
@@ -67,14 +67,14 @@ def parse_sweep(
     document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
 ) -> Sweep:
     """Build a sweep from the parsed content of the file at `path`; see `load_sweep`."""
-    parts, trials = [], ""
+    configs, tuning_dir = [], ""
     for cell in expand_matrix(document):
         original = parse_experiment(cell.document, path, catalogue, networks)
-        trials, experiment = original.name, with_engine(original, engine)
+        tuning_dir, experiment = original.name, with_engine(original, engine)
         _check_tunable(experiment, cell.document)
         name = f"{experiment.name}/{cell.name}" if cell.values else experiment.name
-        parts.append(Part(cell.values, experiment.model_copy(update={"name": name})))
-    return Sweep(parts[0].experiment.name.partition("/")[0], tuple(parts), trials)
+        configs.append(Part(cell.values, experiment.model_copy(update={"name": name})))
+    return Sweep(configs[0].experiment.name.partition("/")[0], tuple(configs), tuning_dir)
 
 
 def _check_tunable(experiment: Experiment, document: Document) -> None:

@@ -1,6 +1,6 @@
-"""Loading of custom code referenced as `./mine.py`, `./mine.py:function` or `package.module:function`.
+"""Loading of custom code referenced as `./custom.py`, `./custom.py:function` or `package.module:function`.
 
-`./mine.txt:characters` refers to a text file used as a dataset.
+`./corpus.txt:characters` refers to a text file used as a dataset.
 
 Each file is executed from source in a separate module, so no bytecode is cached and files with the same name do not
 clash. Guests import this module, so heavy imports are deferred.
@@ -36,7 +36,7 @@ def is_user_code(name: str) -> bool:
     return ":" in name
 
 
-def format_unknown_name(name: str, kind: str, known: Iterable[str]) -> str:
+def format_unknown_name(name: str, kind: str, choices: Iterable[str]) -> str:
     """Format an error for an unknown name, with a hint if it looks like a reference to custom code."""
     from testbed.spec.parsing.diagnostics import format_unknown, quote  # imports pydantic
 
@@ -45,14 +45,14 @@ def format_unknown_name(name: str, kind: str, known: Iterable[str]) -> str:
     if name.endswith(".txt"):
         return f"{quote(name)} is not {kind}; to load a text file as a dataset, use {name}:characters."
     if "/" in name or name.startswith("."):
-        return f"{quote(name)} is not {kind}; specify a file and a function, e.g. ./mine.py:function."
-    return format_unknown(name, kind, known)
+        return f"{quote(name)} is not {kind}; specify a file and a function, e.g. ./custom.py:function."
+    return format_unknown(name, kind, choices)
 
 
-def resolve_reference(name: str, folder: Path) -> str:
-    """Resolve the file of a reference against `folder`. Module references are returned unchanged."""
+def resolve_reference(name: str, base_dir: Path) -> str:
+    """Resolve the file of a reference against `base_dir`. Module references are returned unchanged."""
     source, _, function = name.rpartition(":")
-    return f"{(folder / source).resolve()}:{function}" if source.endswith(USER_FILE_SUFFIXES) else name
+    return f"{(base_dir / source).resolve()}:{function}" if source.endswith(USER_FILE_SUFFIXES) else name
 
 
 def find_source_files(name: str) -> list[Path]:
@@ -64,9 +64,9 @@ def find_source_files(name: str) -> list[Path]:
         spec, package = (importlib.util.find_spec(module) for module in (source, source.partition(".")[0]))
     except (Exception, SystemExit):  # find_spec imports the parent package, which may raise anything
         return []  # the actual import reports the error
-    first = [Path(spec.origin)] if spec and spec.origin else []
-    folders = (package.submodule_search_locations if package else None) or ()
-    return first + sorted(file for folder in folders for file in Path(folder).rglob("*.py") if file not in first)
+    origin = [Path(spec.origin)] if spec and spec.origin else []
+    roots = (package.submodule_search_locations if package else None) or ()
+    return origin + sorted(file for root in roots for file in Path(root).rglob("*.py") if file not in origin)
 
 
 def read_sources(files: Iterable[Path]) -> bytes:
@@ -86,14 +86,13 @@ def load_function(name: str) -> Callable[..., Any]:
     if not callable(target):
         from testbed.spec.parsing.diagnostics import format_unknown  # imports pydantic
 
-        known = [attr for attr, value in vars(module).items() if callable(value) and not attr.startswith("_")]
-        raise UserCodeError(
-            f"{source}: {format_unknown(function, 'a function in this module', known).removesuffix('.')}"
-        )
+        choices = [attr for attr, value in vars(module).items() if callable(value) and not attr.startswith("_")]
+        message = format_unknown(function, "a function in this module", choices).removesuffix(".")
+        raise UserCodeError(f"{source}: {message}")
     return target  # type: ignore[no-any-return]
 
 
-def call_user_function(name: str, action: str, *arguments: Any) -> Any:
+def call_user_function(name: str, action: str, *args: Any) -> Any:
     """Call a custom function. `action` describes the call in error messages, as in "building the model".
 
     Raises:
@@ -102,7 +101,7 @@ def call_user_function(name: str, action: str, *arguments: Any) -> Any:
     function = load_function(name)
     try:
         with chdir("."):  # restores the working directory if the function changes it
-            return function(*arguments)
+            return function(*args)
     except (Exception, SystemExit) as error:
         raise UserCodeError(format_call_error(name, action, error)) from error
 
@@ -126,12 +125,12 @@ def import_file(path: Path) -> ModuleType:
     Raises:
         UserCodeError: If the file cannot be read, compiled or executed.
     """
-    module = ModuleType(f"own:{path}")
+    module = ModuleType(f"user:{path}")
     module.__file__ = str(path)
     code = _compile_file(path)
     sys.modules[module.__name__] = module  # required to resolve dataclass annotations and type hints
-    if (folder := str(path.parent.resolve())) not in sys.path:
-        sys.path.append(folder)  # append, so that local files cannot shadow libraries
+    if (directory := str(path.parent.resolve())) not in sys.path:
+        sys.path.append(directory)  # append, so that local files cannot shadow libraries
     try:
         with chdir("."):
             exec(code, module.__dict__)
@@ -180,9 +179,8 @@ def format_user_error(path: Path, action: str, error: BaseException) -> str:
     if len(message) > MAX_ERROR_LENGTH:
         message = f"{message[:MAX_ERROR_LENGTH]}..."
     reason = f"{type(error).__name__}: {message}" if message else type(error).__name__
-    return "; ".join(
-        filter(None, (f"{_locate_error(path, error)}: {action} failed with {reason}", _suggest_fix(error, message)))
-    )
+    hint = _suggest_fix(error, message)
+    return f"{_locate_error(path, error)}: {action} failed with {reason}" + (f"; {hint}" if hint else "")
 
 
 def _suggest_fix(error: BaseException, message: str) -> str:

@@ -40,23 +40,23 @@ class StartingPoint(Algorithm[Hyper]):
         model = node.initial_model()
         for version in count():
             await node.broadcast(node.workers, "model", model, version=version)
-            pushed = await node.gather("change", node.workers, version=version)
-            change = weighted_mean([message.vector for message in pushed])  # (1/N) sum_i (w_i - W_v)
-            model += np.float32(self.hyper.server_lr) * change  # W_{v+1} = W_v + eta * change
+            updates = await node.gather("delta", node.workers, version=version)
+            delta = weighted_mean([message.vector for message in updates])  # (1/N) sum_i (w_i - W_v)
+            model += np.float32(self.hyper.server_lr) * delta  # W_{v+1} = W_v + eta * delta
             node.snapshot(model, version + 1)  # record every new version for evaluation
 
     async def worker(self, node: Node) -> None:
         while True:
-            pulled = await node.recv("model", node.server)
-            trained = await node.train(pulled.vector, self.hyper.local_steps)
-            await node.send(node.server, "change", trained - pulled.vector, version=pulled.version)
+            message = await node.recv("model", node.server)
+            local_model = await node.train(message.vector, self.hyper.local_steps)
+            await node.send(node.server, "delta", local_model - message.vector, version=message.version)
 
 
 # Overview of the Node API; see testbed/api/node.py for details.
 #
 #   await node.gradient(model)                compute a mini-batch gradient, for custom update rules
 #                                             (again=True reuses the previous mini-batch)
-#   node.poll("change")                       receive a message without blocking, or return None
+#   node.poll("delta")                        receive a message without blocking, or return None
 #   node.publish(model, version)              serve a snapshot to peers in the background
 #   await node.pull(peer, after=version)      fetch a peer's latest snapshot newer than `version`
 #   node.on_exchange(give, take)              register the callbacks for exchanges started by peers
@@ -65,11 +65,11 @@ class StartingPoint(Algorithm[Hyper]):
 #   await node.mix(weights, "models", x)      gossip averaging; all neighbours must call it
 #   await node.all_reduce(group, "sum", x)    sum over a group; see also reduce_scatter and all_gather
 #   node.spawn(self.other(node))              start a concurrent task, which can be awaited or cancelled
-#   node.note("staleness", 3, peer)           record a custom metric
+#   node.log("staleness", 3, peer)            record a custom metric
 #   node.now(), await node.sleep(seconds)     virtual time
 #   node.members("monitor")                   list the nodes with a role. roles = ("server", "monitor") requires
 #                                             `async def monitor(self, node: Node) -> None`; a network can place
 #                                             the role with `roles: {monitor: w1}`
 #
-# Blocking calls accept `deadline=seconds`. They raise DeadlinePassed on timeout and PeerLost if the peer has failed;
-# import both from testbed.api.
+# Blocking calls accept `deadline=seconds`. They raise DeadlineExceededError on timeout and PeerLostError if the peer
+# has failed; import both from testbed.api.

@@ -30,6 +30,5 @@ def test_zero_local_steps_leave_model_unchanged() -> None:
 def test_same_seed_is_bitwise_reproducible() -> None:
     first, second = (trial(StartingPoint, seed=7, horizon=2.0) for _ in range(2))
     assert first.messages == second.messages
-    assert [(s.time, s.model.tobytes()) for s in first.snapshots] == [
-        (s.time, s.model.tobytes()) for s in second.snapshots
-    ]
+    for a, b in zip(first.snapshots, second.snapshots, strict=True):
+        assert (a.time, a.model.tobytes()) == (b.time, b.model.tobytes())

@@ -8,18 +8,18 @@ network:
   preset: star        # the parameter server at the hub and one site per worker; see `testbed network list`
   workers: 4
   links:              # one per worker, or a single mapping for all
-    # Optional: `loss: 0.1 %`, `jitter: 1 ms`, `queue: 64 kB`, `discipline: fq_codel`, `up: {...}`, `down: {...}`.
+    # Optional: `loss: 0.1%`, `jitter: 1 ms`, `queue: 64 kB`, `qdisc: fq_codel`, `up: {...}`, `down: {...}`.
     - {bandwidth: 100 Mbit/s, rtt: 20 ms}
     - {bandwidth: 50 Mbit/s, rtt: 40 ms}
     - {bandwidth: 20 Mbit/s, rtt: 80 ms}
     - {bandwidth: 10 Mbit/s, rtt: 120 ms}
   tcp: {congestion: cubic}    # or bbr, reno
-  # events: [{every: 30 s, slow: [2, 100]}]                # link changes during the run
+  # events: [{every: 30 s, slowdown: [2, 100]}]                # link changes during the run
   # traffic: [{between: [w1, w2], bandwidth: 5 Mbit/s}]    # background traffic
 
 workload:
-  data: fashion-mnist # see `testbed data list`, or a custom dataset: ./mine.py:load
-  model: mlp          # see `testbed models`, or a custom model: ./mine.py:net
+  data: fashion-mnist # see `testbed data list`, or a custom dataset: ./custom.py:load
+  model: mlp          # see `testbed models`, or a custom model: ./custom.py:net
   batch_size: 32
   lr: 0.1
   partition: {classes: 5}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
@@ -30,7 +30,7 @@ compute:
   step: 80 ms         # the time of one mini-batch; or a device from `testbed profiles`
   slowdown: [1, 1, 1.5, 2]    # one per worker; or {w4: 2}
   jitter: {lognormal: 0.1}
-  # stragglers: {slow: 5, on: 10 s, off: 60 s}
+  # stragglers: {slowdown: 5, on: 10 s, off: 60 s}
 
 algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_idea.py
   - ssgd
@@ -44,7 +44,7 @@ seeds: 1..3
 horizon:
   time: 120 s
   evaluate_every: 3 s
-  target: 75%        # or {loss: 0.5}, {perplexity: 6}, {worst: 70 %}
+  target: 75%        # or {loss: 0.5}, {perplexity: 6}, {worst: 70%}
   sustain: 3          # consecutive evaluations that must meet the target
   score: workers      # decentralised methods: the mean score of the workers' models; or consensus, the averaged model
 

@@ -46,10 +46,10 @@ class Scaffold:
         ]
 
 
-def create_algorithm(name: str, cwd: Path, folder: Path | None = None, project: Path = PROJECT) -> Scaffold:
+def create_algorithm(name: str, cwd: Path, out_dir: Path | None = None, project: Path = PROJECT) -> Scaffold:
     """Generate an algorithm and its test file.
 
-    The files are written to `folder`, or to `cwd` by default. Inside a source checkout, the default is `algorithms/`
+    The files are written to `out_dir`, or to `cwd` by default. Inside a source checkout, the default is `algorithms/`
     and `tests/sim/` instead.
 
     Raises:
@@ -57,23 +57,23 @@ def create_algorithm(name: str, cwd: Path, folder: Path | None = None, project: 
     """
     _check_name(name)
     is_checkout = (project / "tests" / "sim").is_dir()
-    in_tree = cwd.resolve().is_relative_to(project) if folder is None else folder.resolve() == project / "algorithms"
+    in_tree = cwd.resolve().is_relative_to(project) if out_dir is None else out_dir.resolve() == project / "algorithms"
     algorithm, tests = _read_template("algorithm"), _read_template("algorithm_checks")
     class_name = _make_class_name(name, algorithm + tests)
     if is_checkout and in_tree:
         result = Scaffold(project / "algorithms" / f"{name}.py", project / "tests" / "sim" / f"test_{name}.py", name)
         tests = _import_from_package(tests, name, class_name)
     else:
-        destination = cwd if folder is None else folder
+        destination = cwd if out_dir is None else out_dir
         result = Scaffold(destination / f"{name}.py", destination / f"test_{name}.py", f"./{name}.py")
         tests = _import_from_file(tests, name)
     texts = {result.algorithm: algorithm, result.test: tests}
-    _write({path: text.replace(_CLASS, class_name) for path, text in texts.items()}, "another --folder")
+    _write({path: text.replace(_CLASS, class_name) for path, text in texts.items()}, "another --directory")
     return result
 
 
-def create_experiment(file: Path, like: str) -> Path:
-    """Copy the built-in experiment `like` to `file` and return the new path.
+def create_experiment(file: Path, template: str) -> Path:
+    """Copy the built-in experiment `template` to `file` and return the new path.
 
     If Fashion-MNIST is not installed, the copy uses the digits dataset, which needs no download.
 
@@ -82,20 +82,20 @@ def create_experiment(file: Path, like: str) -> Path:
     """
     from testbed.workload.datasets.registry import get_dataset_info
 
-    known = {path.stem: path for path in EXPERIMENTS.glob("*.yaml") if "\nnetwork:" in path.read_text(encoding="utf-8")}
-    known["template"] = Path(__file__).with_name("experiment.yaml")
-    if like not in known:
-        raise TemplateError(format_unknown(like, "a built-in experiment", known))
+    paths = {path.stem: path for path in EXPERIMENTS.glob("*.yaml") if "\nnetwork:" in path.read_text(encoding="utf-8")}
+    paths["template"] = Path(__file__).with_name("experiment.yaml")
+    if template not in paths:
+        raise TemplateError(format_unknown(template, "a built-in experiment", paths))
     if not file.name:
         raise TemplateError("expected a file name such as first.yaml")
     file = file if file.suffix else file.with_suffix(".yaml")
-    text = known[like].read_text(encoding="utf-8").replace(f"experiments/{like}.yaml", str(file))
-    missing = get_dataset_info("fashion-mnist").missing() if "fashion-mnist" in text else ""
-    if missing:
+    text = paths[template].read_text(encoding="utf-8").replace(f"experiments/{template}.yaml", str(file))
+    error = get_dataset_info("fashion-mnist").missing() if "fashion-mnist" in text else ""
+    if error:
         text = text.replace("fashion-mnist #", "digits        #").replace("fashion-mnist", "digits")
     _write({file: text})
-    if missing:
-        log.info("using the digits dataset instead: %s", missing)
+    if error:
+        log.info("using the digits dataset instead: %s", error)
     return file
 
 
@@ -137,8 +137,8 @@ def _import_from_package(tests: str, name: str, class_name: str) -> str:
 def _import_from_file(tests: str, name: str) -> str:
     """Rewrite the test template to load the algorithm from a file in the same directory."""
     lines = (
-        "from testbed.node.algorithm_loader import algorithm_of_file\n\n"
-        f'{_CLASS} = algorithm_of_file(Path(__file__).with_name("{name}.py"))\n'
+        "from testbed.node.algorithm_loader import load_algorithm_file\n\n"
+        f'{_CLASS} = load_algorithm_file(Path(__file__).with_name("{name}.py"))\n'
         f"Hyper = {_CLASS}.Hyper\n"
     )
     numpy = "import numpy as np\n"

@@ -27,9 +27,14 @@ BUILD_TIMEOUT = 120.0
 """Timeout for importing PyTorch and building a model, in seconds."""
 EXIT_USER_ERROR = 3
 """Subprocess exit code indicating that the last line of stderr is a user-facing error message."""
+_PUBLIC_NAMES = {
+    "residual": "way", "lstm": "memory", "head": "scores", "norm1": "before_attention",
+    "qkv": "asked", "proj": "attended", "norm2": "before_layer", "mlp": "layer", "norm": "last",
+}  # fmt: skip
+"""Submodule names of the built-in models as exposed in `Tensor.name`, frozen because algorithms may match on them."""
 
 
-def check_model(model: str, data: str, batch: int = 2) -> str:
+def check_model(model: str, data: str, batch_size: int = 2) -> str:
     """Return an error message if a model does not support the dataset or batch size, otherwise an empty string.
 
     A custom model is built and validated unless its layout is already cached.
@@ -41,7 +46,7 @@ def check_model(model: str, data: str, batch: int = 2) -> str:
             return str(error)
         return ""
     info = get_dataset_info(data)
-    if batch < 2 and MODELS[model].batch_norm:
+    if batch_size < 2 and MODELS[model].batch_norm:
         return f"{model} uses batch normalisation; use a batch size of at least 2."
     if not (reason := MODELS[model].check_dataset(data, info)):
         return ""
@@ -85,7 +90,7 @@ def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
 def get_layout_path(model: str, data: str) -> Path:
     """Return the layout's cache path, keyed by the model's source and the dataset's metadata."""
     info = get_dataset_info(data)
-    key = repr((model, info.kind, info.shape, info.classes, info.samples, info.groups)).encode()
+    key = repr((model, info.kind, info.shape, info.num_classes, info.samples, info.groups)).encode()
     name = model.rpartition(":")[2]
     digest = hashlib.sha256(key + read_sources(_list_sources(model))).hexdigest()[:16]
     return get_cache_dir() / "layouts" / f"{name}-{digest}.json"
@@ -126,7 +131,8 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
 
             check_trainable(model, net, info)
     for name, parameter in net.named_parameters():
-        layout.append((name, tuple(parameter.shape), start, start + parameter.numel()))
+        public_name = name if is_user_code(model) else ".".join(_PUBLIC_NAMES.get(key, key) for key in name.split("."))
+        layout.append((public_name, tuple(parameter.shape), start, start + parameter.numel()))
         start += parameter.numel()
     with ensure_writable(path.parent):
         write_atomically(path, json.dumps(layout))

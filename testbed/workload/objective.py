@@ -65,11 +65,10 @@ class Objective:
             message = f"{workload.model} now has {self.dimension} parameters instead of {self.tensors[-1].stop}"
             raise ValueError(f"{message}; the stale layout was deleted, so rerun the command")
         self.parts = partition_dataset(workload, self.data, sites or range(workers), seed)
-        self._batches = [BatchSampler(part, workload.batch, seed, rank) for rank, part in enumerate(self.parts)]
+        self._batches = [BatchSampler(shard, workload.batch_size, seed, i) for i, shard in enumerate(self.parts)]
         self.strata = Strata(workload.partition, self._info, self.data, self.parts)
-        self._mean, self._std = (
-            np.array(values, np.float32).reshape(-1, 1, 1) for values in (self.data.mean, self.data.deviation)
-        )
+        self._mean = np.array(self.data.mean, np.float32).reshape(-1, 1, 1)
+        self._std = np.array(self.data.deviation, np.float32).reshape(-1, 1, 1)
         self._test_cache: Array | None = None
 
     @classmethod
@@ -100,12 +99,12 @@ class Objective:
 
     # Training
 
-    def gradient_of(self, model: Vector, chosen: npt.NDArray[np.int64], *, raw: bool = False) -> tuple[Vector, float]:
+    def gradient_of(self, model: Vector, indices: npt.NDArray[np.int64], *, raw: bool = False) -> tuple[Vector, float]:
         """Compute the mean gradient and loss of the given training samples.
 
         Args:
             model: Flat parameter vector.
-            chosen: Indices into the training set.
+            indices: Indices into the training set.
             raw: Whether to skip gradient clipping and the L2 penalty.
 
         Returns:
@@ -115,7 +114,7 @@ class Objective:
             NonFiniteError: If the loss is NaN or infinite.
         """
         workload = self.workload
-        inputs, labels = self._preprocess(self.data.train_inputs[chosen]), self.data.train_labels[chosen]
+        inputs, labels = self._preprocess(self.data.train_inputs[indices]), self.data.train_labels[indices]
         gradient, loss = self._net.compute_gradient(model, inputs, labels)
         if not np.isfinite(loss):
             raise NonFiniteError(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
@@ -124,26 +123,26 @@ class Objective:
         optimiser = Optimiser(workload)
         return optimiser.regularise(model, optimiser.clip(gradient)), loss
 
-    def raw_gradient(self, model: Vector, rank: int, first: int, batch: int) -> tuple[Vector, float]:
+    def raw_gradient(self, model: Vector, rank: int, start: int, batch_size: int) -> tuple[Vector, float]:
         """Compute `gradient` without clipping or the L2 penalty."""
-        return self.gradient_of(model, self._batches[rank].take(first, batch), raw=True)
+        return self.gradient_of(model, self._batches[rank].take(start, batch_size), raw=True)
 
-    def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
+    def gradient(self, model: Vector, rank: int, start: int, batch: int | None = None) -> tuple[Vector, float]:
         """Compute the mean gradient and loss of one of a worker's mini-batches.
 
         Args:
             model: Flat parameter vector.
             rank: Rank of the worker.
-            first: Offset in the worker's sample stream.
-            batch: Batch size. Defaults to the workload's.
+            start: Offset in the worker's sample stream.
+            batch_size: Batch size. Defaults to the workload's.
 
         Returns:
             The gradient, which is valid until the next call, and the loss.
         """
-        return self.gradient_of(model, self._batches[rank].take(first, batch or self.workload.batch))
+        return self.gradient_of(model, self._batches[rank].take(start, batch or self.workload.batch_size))
 
     def train(
-        self, model: Vector, rank: int, first: int, steps: int, batch: int | None = None,
+        self, model: Vector, rank: int, start: int, steps: int, batch: int | None = None,
         optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
     ) -> tuple[Vector, float]:  # fmt: skip
         """Run local training steps on a copy of the model.
@@ -151,21 +150,21 @@ class Objective:
         Args:
             model: Flat parameter vector.
             rank: Rank of the worker.
-            first: Offset in the worker's sample stream.
+            start: Offset in the worker's sample stream.
             steps: Number of steps.
-            batch: Batch size. Defaults to the workload's.
+            batch_size: Batch size. Defaults to the workload's.
             optimiser: Optimiser whose state is updated in place. Defaults to a new one.
             lr: Constant or per-step learning rate. Defaults to the workload's initial rate.
 
         Returns:
             The updated model and the mean loss of the last step.
         """
-        size, rate = batch or self.workload.batch, self.workload.lr if lr is None else lr
+        size, rate = batch or self.workload.batch_size, self.workload.lr if lr is None else lr
         rates = [rate] * steps if isinstance(rate, float) else rate
         optimiser = optimiser or Optimiser(self.workload)
         updated, loss = model.copy(), 0.0
         for step in range(steps):
-            gradient, loss = self.gradient(updated, rank, first + step * size, size)
+            gradient, loss = self.gradient(updated, rank, start + step * size, size)
             optimiser.step(updated, gradient, rates[step])
         return updated, loss
 
@@ -187,11 +186,11 @@ class Objective:
         for batch in np.array_split(shuffled, max(1, len(shuffled) // BN_BATCH_SIZE)):
             yield self._preprocess(self.data.train_inputs[batch])
 
-    def evaluate(self, model: Vector, first: int, last: int, statistics: Sequence[Any] = ()) -> ScoreSums:
-        """Sum the losses and correct predictions over the test samples in [first, last).
+    def evaluate(self, model: Vector, start: int, stop: int, statistics: Sequence[Any] = ()) -> ScoreSums:
+        """Sum the losses and correct predictions over the test samples in [start, stop).
 
         `statistics` is the result of `recalibrate` for this model.
         """
-        labels = self.data.test_labels[first:last]
-        losses, correct = self._net.evaluate(model, self._get_test_inputs(first, last), labels, statistics)
-        return self.strata.sums(losses.astype(np.float64), correct.astype(np.float64), first)
+        labels = self.data.test_labels[start:stop]
+        losses, correct = self._net.evaluate(model, self._get_test_inputs(start, stop), labels, statistics)
+        return self.strata.sums(losses.astype(np.float64), correct.astype(np.float64), start)

@@ -76,9 +76,8 @@ class Optimiser:
             velocity = self._get_moments(model)[0]
             velocity *= np.float32(workload.momentum)
             velocity += gradient
-            direction = velocity
-            if workload.optimiser == "nesterov":
-                direction = gradient + np.float32(workload.momentum) * velocity
+            nesterov = workload.optimiser == "nesterov"
+            direction = gradient + np.float32(workload.momentum) * velocity if nesterov else velocity
         else:
             direction = gradient
         model -= np.float32(lr) * direction

@@ -51,21 +51,19 @@ class Scores:
 class Strata:
     """The strata of a run's test set."""
 
-    def __init__(self, partition: Partition, info: DatasetInfo, data: Dataset, parts: Sequence[Indices]) -> None:
+    def __init__(self, partition: Partition, info: DatasetInfo, data: Dataset, shards: Sequence[Indices]) -> None:
         if partition == "natural" and data.test_groups is not None:
-            train_keys, test_keys = data.train_groups, data.test_groups
-        elif info.kind is Modality.TEXT or not info.classes:
-            train_keys = test_keys = None
+            train_ids, test_ids = data.train_groups, data.test_groups
+        elif info.kind is Modality.TEXT or not info.num_classes:
+            train_ids, test_ids = np.zeros(len(data.train_labels), np.int32), np.zeros(len(data.test_labels), np.int32)
         else:
-            train_keys, test_keys = data.train_labels, data.test_labels
-        self._num_classes = info.classes
-        self.test_ids: npt.NDArray[np.int64] = (
-            np.zeros(len(data.test_labels), np.int64) if test_keys is None else np.asarray(test_keys, np.int64)
-        )
-        ids = np.zeros(len(data.train_labels), np.int64) if train_keys is None else np.asarray(train_keys, np.int64)
+            train_ids, test_ids = data.train_labels, data.test_labels
+        self._num_classes = info.num_classes
+        self.test_ids: Indices = np.asarray(test_ids, np.int64)
+        ids = np.asarray(train_ids, np.int64)
         count = int(max(self.test_ids.max(), ids.max())) + 1
         self._sizes = np.bincount(self.test_ids, minlength=count)
-        counts = np.stack([np.bincount(ids[part], minlength=count) for part in parts]) * (self._sizes > 0)
+        counts = np.stack([np.bincount(ids[shard], minlength=count) for shard in shards]) * (self._sizes > 0)
         # A worker whose strata are not in the test set is scored on the whole test set.
         counts = np.where(counts.sum(axis=1, keepdims=True) > 0, counts, self._sizes)
         self._weights: FloatArray = counts / counts.sum(axis=1, keepdims=True)

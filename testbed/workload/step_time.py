@@ -19,8 +19,8 @@ class StepTimes:
     A step takes step * slowdown * jitter, scaled by the straggler phase and scheduled changes in effect at its start.
     """
 
-    def __init__(self, compute: Compute, batch: int, rank: int, seed: int) -> None:
-        self._compute, self._batch = compute, batch
+    def __init__(self, compute: Compute, batch_size: int, rank: int, seed: int) -> None:
+        self._compute, self._batch_size = compute, batch_size
         self._jitter = sample_jitter(compute.jitter, make_jitter_rng(seed, rank))
         self._slowdown = compute.slowdown[rank] if compute.slowdown else 1.0
         self._changes = [change for change in compute.changes if change.rank == rank]
@@ -37,7 +37,7 @@ class StepTimes:
         if measured is None:
             nominal = compute.step * self._slowdown
             fixed = compute.base / compute.step if compute.base else 0.0
-            scale = fixed + (1 - fixed) * (size / self._batch)
+            scale = fixed + (1 - fixed) * (size / self._batch_size)
         else:
             nominal, scale = measured / steps * self._slowdown, 1.0
         times: list[float] = []
@@ -51,7 +51,7 @@ class StepTimes:
         """Sample step times without dynamic slowdowns, and return them with a list of (time, slowdown) changes."""
         transitions = {0.0, *(self._phases.get_transitions(until) if self._phases else ())}
         for change in self._changes:
-            transitions |= {change.at, *([] if change.lasts is None else [change.at + change.lasts])}
+            transitions |= {change.at, *([] if change.duration is None else [change.at + change.duration])}
         nominal = self._compute.step * self._slowdown
         durations = [nominal * next(self._jitter) for _ in range(steps)]
         return durations, [(time, self.get_slowdown(time)) for time in sorted(transitions)]
@@ -60,8 +60,8 @@ class StepTimes:
         """Return the combined slowdown from straggling and scheduled changes at `time`."""
         factor = self._phases.get_slowdown(time) if self._phases else 1.0
         for change in self._changes:
-            if change.at <= time and (change.lasts is None or time < change.at + change.lasts):
-                factor *= change.slow
+            if change.at <= time and (change.duration is None or time < change.at + change.duration):
+                factor *= change.slowdown
         return factor
 
 
@@ -82,7 +82,7 @@ class StragglerPhases:
         while self._transitions[-1] <= time:
             mean = self._stragglers.on if len(self._transitions) % 2 else self._stragglers.off
             self._transitions.append(self._transitions[-1] + float(self._rng.exponential(mean)))
-        return self._stragglers.slow if bisect_right(self._transitions, time) % 2 else 1.0
+        return self._stragglers.slowdown if bisect_right(self._transitions, time) % 2 else 1.0
 
     def get_transitions(self, until: float) -> list[float]:
         """Return the phase transition times up to `until`."""

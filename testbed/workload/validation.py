@@ -66,9 +66,9 @@ def subsample_test_set(data: Dataset) -> Dataset:
 
 
 def subtract_validation(info: DatasetInfo, partition: Partition, fraction: float) -> DatasetInfo:
-    """Return the metadata of the remaining training set, with `samples` set to 0 if the split is infeasible."""
-    classes = 1 if info.kind is Modality.TEXT else max(1, info.classes)
-    eligible = info.samples - (info.groups if partition == "natural" else classes)
+    """Return the metadata of the remaining training set, with `num_samples` set to 0 if the split is infeasible."""
+    num_classes = 1 if info.kind is Modality.TEXT else max(1, info.num_classes)
+    eligible = info.samples - (info.groups if partition == "natural" else num_classes)
     count = _get_split_size(info.samples, fraction)
     if count > eligible:
         return replace(info, samples=0)

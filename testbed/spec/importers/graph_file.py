@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Hashable, Mapping
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 from xml.etree.ElementTree import ParseError
@@ -33,6 +34,8 @@ _MAX_LISTED = 5
 
 Node: TypeAlias = dict[str, Any]
 """The attributes of a node, with keys in lower case."""
+Positions: TypeAlias = Mapping[Hashable, tuple[float, float]]
+"""Latitude and longitude in degrees, by node."""
 Rates: TypeAlias = dict[tuple[Hashable, Hashable], float | None]
 """Bandwidth in bit/s by (source, target); None if unspecified."""
 
@@ -66,7 +69,7 @@ def load_graph(path: Path) -> Backbone:
         _build_links(rates, coords, names),
         {names[key]: position for key, position in coords.items()},
         aliases=build_aliases(labels, list(names.values())),
-        note=f"{path.name} without {_format_nodes(missing, nodes)}: no coordinates" if missing else "",
+        note=f"{path.name}: skipped nodes with no coordinates: {_format_nodes(missing, nodes)}" if missing else "",
     )
 
 
@@ -136,18 +139,17 @@ def _expand_hyperedge(hub: Hashable, rates: Rates) -> None:
     outbound = {b: rate for (a, b), rate in rates.items() if a == hub}
     for end in inbound:
         del rates[end, hub], rates[hub, end]
-    for a, first in inbound.items():
-        for b, second in outbound.items():
-            if a != b:
-                _add_link(rates, a, b, None if first is None or second is None else min(first, second))
+    for (a, first), (b, second) in product(inbound.items(), outbound.items()):
+        if a != b:
+            _add_link(rates, a, b, None if first is None or second is None else min(first, second))
 
 
-def _is_transit(node: Hashable, coords: Mapping[Hashable, Any], rates: Rates) -> bool:
+def _is_transit(node: Hashable, coords: Positions, rates: Rates) -> bool:
     """Return whether the node connects at least two sites."""
     return sum(a == node and b in coords for a, b in rates) > 1
 
 
-def _check_connected(path: Path, coords: Mapping[Hashable, Any], rates: Rates, nodes: Mapping[Hashable, Node]) -> None:
+def _check_connected(path: Path, coords: Positions, rates: Rates, nodes: Mapping[Hashable, Node]) -> None:
     """Raise `SpecError` unless the sites form a connected graph with at least two nodes."""
     if len(coords) < 2:
         raise file_error(path, None, f"expected at least two nodes with a longitude and latitude, got {len(coords)}.")
@@ -163,9 +165,7 @@ def _check_connected(path: Path, coords: Mapping[Hashable, Any], rates: Rates, n
         raise file_error(path, None, f"{problem} {_format_nodes(unreachable, nodes)}; add a link or remove the node.")
 
 
-def _build_links(
-    rates: Rates, coords: Mapping[Hashable, tuple[float, float]], names: Mapping[Hashable, str]
-) -> tuple[Link, ...]:
+def _build_links(rates: Rates, coords: Positions, names: Mapping[Hashable, str]) -> tuple[Link, ...]:
     """Build the links in file order."""
     links: dict[frozenset[Hashable], Link] = {}
     for a, b in rates:

@@ -74,11 +74,9 @@ def _split_intervals(times: Sequence[int]) -> Iterator[tuple[float, int]]:
     for index, (previous, time) in enumerate(pairwise([0, *times])):
         if time - previous > OUTAGE_MS:
             yield from _bisect_interval(times[first:index], start, previous)
-            after = bisect_right(times, time)
-            lead = (
-                min(TOLERANCE_MS, times[after] - time) if after < len(times) else TOLERANCE_MS
-            )  # reuse the next packet gap
-            start, first = time - lead, index
+            next_index = bisect_right(times, time)
+            next_gap = times[next_index] - time if next_index < len(times) else TOLERANCE_MS
+            start, first = time - min(TOLERANCE_MS, next_gap), index  # end the outage one packet gap early
             yield start, 0
     yield from _bisect_interval(times[first:], start, times[-1])
 

@@ -121,6 +121,7 @@ def _parse_pairs(table: Table, report: Reporter) -> Measurements:
     if columns is None:
         return (), {}
     source, target, delay, rate = columns
+    rate_unit = "" if rate is None else parse_heading(header.cells[rate]).unit
     names: dict[str, str] = {}
     directions: Directions = {}
     for row in table.body:
@@ -137,12 +138,8 @@ def _parse_pairs(table: Table, report: Reporter) -> Measurements:
         directions[a, b] = Direction(row.line, 0.0)
         try:
             latency = _parse_delay(table, row.cells[delay], header.cells[delay])
-            bps = (
-                None
-                if rate is None
-                else table.parse_cell(row.cells[rate], parse_heading(header.cells[rate]).unit, RATE)
-            )
-            directions[a, b] = Direction(row.line, latency, bps)
+            bandwidth = None if rate is None else table.parse_cell(row.cells[rate], rate_unit, RATE)
+            directions[a, b] = Direction(row.line, latency, bandwidth)
         except ValueError as error:
             report(row.line, str(error))
     for a, b in combinations(names.values(), 2):
@@ -219,12 +216,10 @@ def _parse_square(table: Table, report: Reporter) -> Measurements:
                 directions[site, other] = Direction(row.line, 0.0)
     if missing := [site for site in columns if site not in lines]:
         report(table.rows[-1].line, f"missing row for {quote(missing[0])}.")
-    return tuple(columns), _check_cells(directions, tuple(columns), lines, report)
+    return tuple(columns), _check_cells(directions, columns, lines, report)
 
 
-def _check_cells(
-    directions: Directions, sites: tuple[str, ...], lines: Mapping[str, int], report: Reporter
-) -> Directions:
+def _check_cells(directions: Directions, sites: list[str], lines: Mapping[str, int], report: Reporter) -> Directions:
     """Check a matrix for missing cells. For a triangular matrix, drop the empty or zero half instead."""
 
     def has_delay(a: str, b: str) -> bool:

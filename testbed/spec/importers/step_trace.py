@@ -31,12 +31,10 @@ def read_step_trace(path: Path) -> tuple[float, ...]:
     for row in table.body:
         try:
             times.append(table.parse_cell(row.cells[column], unit, DURATION))
+            if not 0 < times[-1] < 1e9:
+                raise ValueError(f"step time must be greater than 0 and less than 1e9 s, got {times[-1]:g} s.")
         except ValueError as error:
             raise file_error(path, row.line, str(error)) from None
-        if not 0 < times[-1] < 1e9:
-            raise file_error(
-                path, row.line, f"step time must be greater than 0 and less than 1e9 s, got {times[-1]:g} s."
-            )
     if not 2 <= len(times) <= MAX_STEPS:
         raise file_error(path, table.rows[-1].line, f"expected 2 to {MAX_STEPS:,} steps, got {len(times):,}.")
     mean = math.fsum(times) / len(times)

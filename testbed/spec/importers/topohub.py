@@ -19,12 +19,12 @@ SECONDS_PER_KM = 4.9e-6
 @cache
 def list_topohub_names() -> tuple[str, ...]:
     """Return the names of all topohub networks, such as "topozoo/Abilene"."""
-    names, folders = [], [("", resources.files(topohub) / "data")]
-    while folders:
-        prefix, folder = folders.pop()
-        for entry in folder.iterdir():
+    names, stack = [], [("", resources.files(topohub) / "data")]
+    while stack:
+        prefix, directory = stack.pop()
+        for entry in directory.iterdir():
             if entry.is_dir():
-                folders.append((f"{prefix}{entry.name}/", entry))
+                stack.append((f"{prefix}{entry.name}/", entry))
             elif entry.name.endswith(".json"):
                 names.append(prefix + entry.name.removesuffix(".json"))
     return tuple(sorted(names))
@@ -45,8 +45,8 @@ def load_topohub(name: str) -> Backbone:
     """
     if name not in list_topohub_names():
         closest = find_closest(name, list_topohub_names()) or find_closest(f"topozoo/{name}", list_topohub_names())
-        guess = f'did you mean "{closest}"?' if closest else 'use e.g. "topozoo/Abilene" or "sndlib/polska".'
-        raise ValueError(f"{quote(name)} is not a topohub network; {guess} See www.topohub.org for the full list.")
+        hint = f'did you mean "{closest}"?' if closest else 'use e.g. "topozoo/Abilene" or "sndlib/polska".'
+        raise ValueError(f"{quote(name)} is not a topohub network; {hint} See www.topohub.org for the full list.")
     data = topohub.get(name)
     nodes = {node["id"]: node for node in data["nodes"]}
     labels = [clean_name(node.get("name") or f"site{node_id}") for node_id, node in nodes.items()]

@@ -20,15 +20,7 @@ from testbed.spec.importers.site_names import clean_name
 from testbed.spec.importers.topohub import load_topohub
 from testbed.spec.network.events import Events
 from testbed.spec.network.presets import MAX_WORKERS, Preset
-from testbed.spec.parsing.diagnostics import (
-    Issue,
-    field_error,
-    format_expected,
-    format_unknown,
-    quote,
-    raise_issues,
-    value_error,
-)
+from testbed.spec.parsing.diagnostics import field_error, format_expected, format_unknown, quote, raise_issues
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.units import Rate
 
@@ -52,7 +44,7 @@ def _parse_workers(value: Any) -> int | dict[str, int]:
 class BackboneSection(Preset):
     """A network on a backbone; by default with one worker per site and the server at the first worker's site.
 
-    `bandwidth` overrides the bandwidth of every backbone link, and `slow` divides it.
+    `bandwidth` overrides the bandwidth of every backbone link, and `slowdown` divides it.
     """
 
     workers: Annotated[int | dict[str, int] | None, PlainValidator(_parse_workers), Field(examples=["8"])] = None
@@ -60,6 +52,7 @@ class BackboneSection(Preset):
     """The server's site."""
     rate: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
     slow: Annotated[float, Field(gt=0, examples=["100"])] = 1.0
+    """Original YAML key of `slowdown`."""
     name: str = ""
     """Network name; defaults to the name of the backbone."""
 
@@ -80,11 +73,9 @@ class BackboneSection(Preset):
         return "; ".join(filter(None, [self.source, self.get_backbone().note]))
 
     def get_coordinates(self) -> dict[str, tuple[float, float]]:
-        """Return the latitude and longitude by site, with `places` overriding the imported values."""
-        return {
-            **self.get_backbone().coordinates,
-            **{self.resolve_site(site): pos for site, pos in self.places.items()},
-        }
+        """Return the latitude and longitude by site, with `coordinates` overriding the imported values."""
+        overrides = {self.resolve_site(site): position for site, position in self.places.items()}
+        return {**self.get_backbone().coordinates, **overrides}
 
     def build(self) -> Network:
         backbone = self.get_backbone()
@@ -93,8 +84,7 @@ class BackboneSection(Preset):
         if server is not None and server not in backbone.sites:
             raise field_error(format_unknown(server, _SITE, backbone.sites), "server")
         if server is None:
-            first = next(site for site, count in workers.items() if count)
-            server = "server" if "server" in backbone.sites else first
+            server = "server" if "server" in backbone.sites else next(site for site, count in workers.items() if count)
         name = self.name or backbone.name
         return place_hosts(backbone.with_rates(self.rate, self.slow), workers, server, self.lan.to_channel(), name)
 
@@ -102,7 +92,7 @@ class BackboneSection(Preset):
         sites = self.get_backbone().sites
         if not isinstance(self.workers, dict):
             return assign_round_robin(sort_by_rank(sites), self.workers or len(sites))
-        issues: list[Issue] = []
+        issues = []
         by_site: dict[str, int] = {}
         for label, count in self.workers.items():
             site = self.resolve_site(label)
@@ -147,7 +137,7 @@ class GraphSection(BackboneSection):
 
 def _load_topohub(value: Any) -> Backbone:
     if not isinstance(value, str):
-        raise value_error('a topohub name such as "topozoo/Abilene"', value)
+        raise ValueError(format_expected('a topohub name such as "topozoo/Abilene"', value))
     return load_topohub(value)
 
 

@@ -1,16 +1,17 @@
 """The `network.events` section: link changes during a run.
 
     events:
-      - {at: 60 s, between: [paris, tokyo], slow: 20, lasts: 30 s}     1/20 of the bandwidth for 30 s
-      - {at: 90 s, between: [paris, tokyo], delay: 200 ms, loss: 1%}  permanent, in both directions
-      - {at: 2 min, site: tokyo, cut: true, lasts: 20 s}               site outage for 20 s
-      - {at: 3 min, between: [paris, tokyo], flap: 5 s, lasts: 1 min}  alternately down and up for 5 s
-      - {every: 5 min, slow: [2, 100]}                                 a new random slow link every 5 min
-      - {bursts: 60 s, last: 2 s, loss: 20%}                          bursty packet loss, independent per link
-      - {day: 24 h, slow: 3}                                           diurnal cycle, down to 1/3 after 12 h
-      - {trace: ./lte.csv, site: tokyo}                                looped bandwidth trace; 0 is an outage
+      - {at: 60 s, between: [paris, tokyo], slowdown: 20, duration: 30 s}   1/20 of the bandwidth for 30 s
+      - {at: 90 s, between: [paris, tokyo], delay: 200 ms, loss: 1%}        permanent, in both directions
+      - {at: 2 min, site: tokyo, cut: true, duration: 20 s}                 site outage for 20 s
+      - {at: 3 min, between: [paris, tokyo], flap: 5 s, duration: 1 min}    alternately down and up for 5 s
+      - {every: 5 min, slowdown: [2, 100]}                                  a new random slow link every 5 min
+      - {bursts: 60 s, duration: 2 s, loss: 20%}                            bursty packet loss, independent per link
+      - {day: 24 h, slowdown: 3}                                            diurnal cycle, down to 1/3 after 12 h
+      - {trace: ./lte.csv, site: tokyo}                                     looped bandwidth trace; 0 is an outage
 
-The last four apply to all links unless restricted by `between` or `site`.
+The last four apply to all links unless restricted by `between` or `site`. Field names, event kinds and parameter keys
+are fixed by the file formats; see `testbed.spec.parsing.key_aliases` for the preferred spellings.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ import sys
 from abc import abstractmethod
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Annotated, Any, Self, TypeAlias
+from typing import Annotated, Any, ClassVar, Self, TypeAlias
 
-from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, model_validator
+from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator, model_validator
 
 from testbed.network import dynamics
 from testbed.network.model import Network
@@ -31,7 +32,7 @@ from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Rate
 
-EXAMPLE = "{at: 60 s, between: [paris, tokyo], slow: 20}"
+EXAMPLE = "{at: 60 s, between: [paris, tokyo], slowdown: 20}"
 Interval: TypeAlias = Annotated[Duration, Field(gt=0), Field(ge=1e-3)]
 """Interval in seconds. Faster variation would dominate the run time and should be modelled as jitter."""
 
@@ -103,7 +104,7 @@ class TimedEvent(Event):
         if self.between is None and self.site is None:
             raise field_error('no link selected; add e.g. "between: [paris, tokyo]" or "site: tokyo".')
         if not self.model_fields_set & {"slow", "rate", "delay", "loss", "cut", "flap"}:
-            raise field_error('event has no effect; set "slow", "bandwidth", "delay", "loss", "cut" or "flap".')
+            raise field_error('event has no effect; set "slowdown", "bandwidth", "delay", "loss", "cut" or "flap".')
         return self
 
     def get_parameters(self) -> tuple[str, dict[str, float]]:
@@ -138,6 +139,8 @@ class RandomSlowdown(Event):
 class LossBursts(Event):
     """Bursty packet loss, independent across links."""
 
+    _aliases: ClassVar[dict[str, str]] = {"duration": "last"}
+
     bursts: Annotated[Interval, Field(examples=["60 s"])]
     """Mean interval between bursts."""
     last: Annotated[Interval, Field(examples=["2 s"])]
@@ -145,11 +148,12 @@ class LossBursts(Event):
     loss: Annotated[Percent, Field(gt=0, examples=["20%"])]
     """Packet loss probability during a burst."""
 
-    @model_validator(mode="after")
-    def _check_duration(self) -> Self:
-        if self.last >= self.bursts:
-            raise field_error("must be less than the interval between bursts.", "last")
-        return self
+    @field_validator("last")
+    @classmethod
+    def _check_duration(cls, duration: float, info: ValidationInfo) -> float:
+        if "bursts" in info.data and duration >= info.data["bursts"]:
+            raise ValueError("must be less than the interval between bursts.")
+        return duration
 
     def get_parameters(self) -> tuple[str, dict[str, float]]:
         return "bursts", {"every": self.bursts, "last": self.last, "loss": self.loss}

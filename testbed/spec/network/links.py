@@ -10,15 +10,7 @@ from pydantic import Field, PlainValidator, model_validator
 from testbed.network.model import MIN_QUEUE_SIZE, Channel
 from testbed.spec.parsing.diagnostics import Issue, field_error, raise_issues
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import (
-    DURATION,
-    SIZE,
-    Duration,
-    NegativeQuantityError,
-    Percent,
-    Rate,
-    parse_quantity,
-)
+from testbed.spec.parsing.units import DURATION, SIZE, Duration, NegativeQuantityError, Percent, Rate, parse_quantity
 
 FULL_FRAME = 1514
 """Maximum Ethernet frame size in bytes. A smaller queue would drop every full-size frame."""
@@ -49,6 +41,7 @@ class ChannelSection(Section):
     jitter: Annotated[Duration, Field(examples=["1 ms"])] = 0.0
     queue: Annotated[int | float | None, PlainValidator(_parse_queue), Field(examples=["64 kB"])] = None
     discipline: Annotated[Literal["fifo", "red", "fq_codel"], Field(examples=["fifo"])] = "fifo"
+    """Original YAML key of `qdisc`."""
 
     def to_kwargs(self) -> dict[str, float | str]:
         """Return the explicitly set keys as keyword arguments for `Channel`."""
@@ -116,9 +109,8 @@ class DuplexLink(ChannelSection):
         section: ChannelSection | None = getattr(self, key)
         override = section.to_kwargs() if section else {}
         if self.rtt is not None and "delay" in override:
-            raise field_error(
-                'cannot be combined with "rtt"; set a delay per direction and remove "rtt".', key, "delay"
-            )
+            message = 'cannot be combined with "rtt"; set a delay per direction and remove "rtt".'
+            raise field_error(message, key, "delay")
         values = shared | override
         loc = (key,) if section else ()
         raise_issues(((*loc, name), message) for field, (name, message) in _REQUIRED.items() if field not in values)

@@ -24,8 +24,7 @@ def _parse_coordinates(value: Any) -> dict[str, tuple[float, float]]:
 def _is_valid_position(position: Any) -> bool:
     if not isinstance(position, list) or [type(degrees) in (int, float) for degrees in position] != [True, True]:
         return False
-    latitude, longitude = position
-    return bool(abs(latitude) <= 90 and abs(longitude) <= 180)
+    return bool(abs(position[0]) <= 90 and abs(position[1]) <= 180)
 
 
 Coordinates: TypeAlias = Annotated[
@@ -39,4 +38,4 @@ class NetworkMetadata(Section):
     source: Annotated[str, Field(examples=["measured in May 2025"])] = ""
     """Data source and licence, displayed with the network."""
     places: Coordinates = Field(default_factory=dict)
-    """Latitude and longitude of sites, for maps."""
+    """Latitude and longitude of sites, for maps. This is the original YAML key of `coordinates`."""

@@ -148,9 +148,8 @@ class Sites(NetworkMetadata):
         """Build the network, including its roles."""
         sites = tuple(Site(name, site.hosts, site.lan.to_channel()) for name, site in self.sites.items())
         links = tuple(Link(*link.between, *link.to_channels()) for link in self.links)
-        network = Network(
-            self.name, sites, links, self._list_workers(), self.server, routes=self.routes, forwarding=self.forwarding
-        )
+        workers = self._list_workers()
+        network = Network(self.name, sites, links, workers, self.server, routes=self.routes, forwarding=self.forwarding)
         return with_roles(network, self.roles)
 
 
@@ -170,11 +169,10 @@ def _check_connected(sites: list[str], links: tuple[SiteLink, ...]) -> list[Issu
     for link in links:
         for source, target in permutations(link.between):
             neighbours[source].append(target)
-    visited = dict.fromkeys(sites[:1])
-    stack = list(visited)
+    visited, stack = set(sites[:1]), sites[:1]
     while stack:
-        frontier = [site for site in neighbours[stack.pop()] if site not in visited]
-        visited |= dict.fromkeys(frontier)
+        frontier = set(neighbours[stack.pop()]) - visited
+        visited |= frontier
         stack += frontier
     names = ", ".join(quote(site) for site in sites if site not in visited)
     return [((), f'no path from "{sites[0]}" to {names}; add a link.')] if names else []

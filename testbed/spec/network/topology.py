@@ -77,7 +77,7 @@ def parse_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path())
 
     Args:
         value: Section content: a mapping, a network name or a path.
-        folders: Directories to search for named networks.
+        folders: Directories to search for named networks. The parameter name is public.
         base_dir: Base directory for relative paths.
 
     Raises:
@@ -91,15 +91,15 @@ def parse_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path())
     return result
 
 
-def parse_partial_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
+def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Path = Path()) -> Topology:
     """Parse a `network` section like `parse_topology`, but allow links without a bandwidth."""
     if not isinstance(value, str) and not (isinstance(value, dict) and "use" in value):
         return _build(value, base_dir)
     loc = () if isinstance(value, str) else ("use",)
     value = {"use": value} if isinstance(value, str) else value
     overrides = _resolve_traces({key: content for key, content in value.items() if key != "use"}, base_dir)
-    if forms := [form for form in SCHEMAS if form in overrides]:
-        raise field_error('cannot be combined with "use"; remove one.', forms[0])
+    if conflicts := [key for key in SCHEMAS if key in overrides]:
+        raise field_error('cannot be combined with "use"; remove one.', conflicts[0])
     if _has_suffix(value["use"], GRAPHS):
         return _build({"graph": value["use"], **overrides}, base_dir)
     if _has_suffix(value["use"], TABLES):
@@ -108,7 +108,7 @@ def parse_partial_topology(value: Any, folders: Iterable[Path], base_dir: Path =
     if looks_like_topohub(value["use"]) and not _has_suffix(value["use"], YAML):
         return _build({"topohub": value["use"], **overrides}, base_dir)
     try:
-        path = _find_file(value["use"], folders, base_dir)
+        path = _find_file(value["use"], search_path, base_dir)
         original = load_topology(path)
     except ValidationError as error:
         raise prefix_errors(error, *loc) from None
@@ -182,7 +182,8 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
         coords, network_events, source = section.get_coordinates(), section.resolve_events(), section.format_source()
         legacy = {alias: site for alias, site in section.get_backbone().aliases.items() if alias != site.casefold()}
     sites = [site.name for site in network.sites]
-    raise_issues((("places", s), format_unknown(s, "a site of this network", sites)) for s in coords if s not in sites)
+    key = "places" if "places" in value else "coordinates"
+    raise_issues(((key, s), format_unknown(s, "a site of this network", sites)) for s in coords if s not in sites)
     traffic = tuple(sender.to_traffic() for sender in section.traffic)
     events = tuple(event.to_event(network) for event in network_events)
     return Topology(network, section.tcp.to_tcp(), events, traffic, source, coords, legacy)
@@ -195,9 +196,9 @@ def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
         if not isinstance(preset, str) or preset not in PRESETS:
             raise field_error(format_unknown(str(preset), "a preset", PRESETS), "preset")
         return PRESETS[preset]
-    for key, form in SCHEMAS.items():
+    for key, schema in SCHEMAS.items():
         if key in value:
-            return form
+            return schema
     if "algorithms" in value:
         raise field_error('expected a network file, got an experiment; use "testbed check".', "algorithms")
     if "use" in value:
@@ -208,7 +209,7 @@ def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
     raise field_error('missing "preset" or "sites"; add one of them or use a network name.')
 
 
-def _find_file(name: Any, folders: Iterable[Path], base_dir: Path) -> Path:
+def _find_file(name: Any, search_path: Iterable[Path], base_dir: Path) -> Path:
     """Resolve a path against `base_dir`, or search `folders` in order for a named network."""
     if not isinstance(name, str):
         raise field_error(format_expected('a path or a network name such as "star"', name))
@@ -217,9 +218,8 @@ def _find_file(name: Any, folders: Iterable[Path], base_dir: Path) -> Path:
             raise field_error(f"no such network file: {quote(name)}; paths are relative to {base_dir.resolve()}.")
         return base_dir / name
     files: dict[str, Path] = {}
-    for folder in folders:
-        entries = sorted(folder.iterdir()) if folder.is_dir() else []
-        for path in (path for path in entries if _has_suffix(path.name, YAML)):
+    for directory in search_path:
+        for path in sorted(path for path in directory.glob("*") if _has_suffix(path.name, YAML)):
             files.setdefault(path.stem, path)
     if name not in files:
         hint = f' For the local file, use "./{name}.yaml".' if is_file(base_dir / f"{name}.yaml") else ""

@@ -39,9 +39,8 @@ class TrafficSection(Section):
             key = "off" if self.off is None else "on"
             raise field_error('"on" and "off" must be set together, e.g. "on: 5 s, off: 20 s".', key)
         if self.size is not None and self.on is not None:
-            raise field_error(
-                'cannot be combined with "on": sized transfers start at random times; remove one.', "size"
-            )
+            message = 'cannot be combined with "on": sized transfers start at random times; remove one.'
+            raise field_error(message, "size")
         return self
 
     def to_traffic(self) -> Traffic:
@@ -59,13 +58,13 @@ Flows: TypeAlias = Annotated[tuple[TrafficSection, ...], PlainValidator(_parse_f
 """Background flows in file order."""
 
 
-def validate_traffic(senders: Flows, network: Network) -> None:
+def validate_traffic(flows: Flows, network: Network) -> None:
     """Raise a `ValidationError` under `traffic` unless each flow connects two distinct hosts of the network."""
     issues: list[Issue] = []
-    for index, sender in enumerate(senders):
+    for index, flow in enumerate(flows):
         loc: KeyPath = ("traffic", index, "between")
-        unknown_ends = [(i, end) for i, end in enumerate(sender.between) if end not in network.hosts]
+        unknown_ends = [(i, end) for i, end in enumerate(flow.between) if end not in network.hosts]
         issues += [((*loc, i), format_unknown(end, "a host of this network", network.hosts)) for i, end in unknown_ends]
-        if len(set(sender.between)) == 1:
-            issues.append((loc, f'source and destination must differ, got "{sender.between[0]}" for both.'))
+        if len(set(flow.between)) == 1:
+            issues.append((loc, f'source and destination must differ, got "{flow.between[0]}" for both.'))
     raise_issues(issues)

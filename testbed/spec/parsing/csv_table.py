@@ -34,7 +34,7 @@ _QUOTED = re.compile(r'"[^"]*"')
 _EXCEL_SEP_LINE = re.compile(r'"?sep=(.)"?[,;\t]*', re.IGNORECASE)
 _UNDECODED = re.compile("[\udc80-\udcff\ufffd]")
 """Undecodable bytes: surrogate escapes from `read_text`, or the Unicode replacement character."""
-_SUSPECT = re.compile(f"{_UNDECODED.pattern}|#|Err:")
+_NEEDS_CHECKS = re.compile(f"{_UNDECODED.pattern}|#|Err:")
 """Fast pre-check: text without a match contains no comments or invalid cells."""
 _SNIFF_LINES = 1000
 """Number of lines used to detect the delimiter."""
@@ -69,11 +69,12 @@ class Table:
         if not self.rows:
             return ()
         header, width = self.rows[0], _count_columns(self.rows[:1])
-        if wide := [row for row in self.rows if _count_columns([row]) > width]:
+        if long_rows := [row for row in self.rows if _count_columns([row]) > width]:
             problem = f"expected {width} values as in the header on line {header.line}, got"
             hint = "name every column and format numbers as 1234.5"
             raise SpecError(
-                Diagnostic(str(self.path), row.line, (), f"{problem} {_count_columns([row])}; {hint}.") for row in wide
+                Diagnostic(str(self.path), row.line, (), f"{problem} {_count_columns([row])}; {hint}.")
+                for row in long_rows
             )
         return tuple(Row(row.line, row.cells[:width]) for row in self.rows[1:])
 
@@ -131,8 +132,8 @@ def read_table(path: Path) -> Table:
         SpecError: If the file is unreadable or malformed.
     """
     text = read_text(path)
-    suspect = _SUSPECT.search(text) is not None
-    lines = ["" if _is_comment(line) else line for line in text.split("\n")] if suspect else text.split("\n")
+    needs_checks = _NEEDS_CHECKS.search(text) is not None
+    lines = ["" if _is_comment(line) else line for line in text.split("\n")] if needs_checks else text.split("\n")
     first = next((i for i, line in enumerate(lines) if line.strip()), 0)
     if hint := _EXCEL_SEP_LINE.fullmatch(lines[first].strip(" ")):
         lines[first], separator = "", hint[1]
@@ -140,12 +141,10 @@ def read_table(path: Path) -> Table:
         separator = _detect_delimiter([line.strip(" ") for line in islice(filter(str.strip, lines), _SNIFF_LINES)])
     split = _split_quoted(path, lines, separator) if '"' in text else _split(lines, separator)
     rows = [row for row in split if any(row.cells)]
-    if suspect:
+    if needs_checks:
         rows = [row for row in rows if not _is_comment(row.cells[0])]
-        errors = [
-            Diagnostic(str(path), line, (), error) for line, cells in rows for error in map(_check_cell, cells) if error
-        ]
-        if errors:
+        checks = ((line, _check_cell(cell)) for line, cells in rows for cell in cells)
+        if errors := [Diagnostic(str(path), line, (), error) for line, error in checks if error]:
             raise SpecError(errors)
     rows = rows[_count_title_rows(rows) :]
     width = _count_columns(rows)

@@ -65,7 +65,7 @@ def raise_diagnostics(diagnostics: Iterable[Diagnostic], file: str) -> None:
 
 
 def format_key_path(loc: KeyPath) -> str:
-    """Format a location in dotted notation, such as `network.links[0].delay` or `algorithms[0]["./mine.py"].beta`."""
+    """Format a location in dotted notation, such as `network.links[0].delay` or `algorithms[0]["./algo.py"].beta`."""
     return "".join(map(_format_component, loc)).removeprefix(".")
 
 
@@ -96,24 +96,23 @@ def quote(value: Any) -> str:
 
 def find_closest(word: str, choices: Iterable[str]) -> str | None:
     """Return the choice most similar to `word`, or None if there is no close match."""
-    words = list(choices)
-    for candidate in words:
-        if candidate.casefold() == word.casefold():
-            return candidate
-    if (synonym := SYNONYMS.get(word.casefold())) in words:
+    names = list(choices)
+    if matches := [name for name in names if name.casefold() == word.casefold()]:
+        return matches[0]
+    if (synonym := SYNONYMS.get(word.casefold())) in names:
         return synonym
-    return next(iter(difflib.get_close_matches(word, words, n=1, cutoff=0.6)), None)
+    return next(iter(difflib.get_close_matches(word, names, n=1, cutoff=0.6)), None)
 
 
 def format_unknown(word: str, kind: str, choices: Iterable[str]) -> str:
     """Format an error for an unknown name, with a suggestion and the valid choices. `kind` is e.g. "an engine"."""
-    words = sorted(choices)
-    closest = find_closest(word, words)
-    if closest and len(words) > MAX_CHOICES_WITH_HINT:
+    names = sorted(choices)
+    closest = find_closest(word, names)
+    if closest and len(names) > MAX_CHOICES_WITH_HINT:
         return f'{quote(word)} is not {kind}; did you mean "{closest}"?'
-    guess = f'; did you mean "{closest}"?' if closest else "."
-    remainder = f" and {len(words) - MAX_CHOICES} more" if len(words) > MAX_CHOICES else ""
-    return f"{quote(word)} is not {kind}{guess} Choices: {', '.join(words[:MAX_CHOICES]) or 'none'}{remainder}."
+    hint = f'; did you mean "{closest}"?' if closest else "."
+    remainder = f" and {len(names) - MAX_CHOICES} more" if len(names) > MAX_CHOICES else ""
+    return f"{quote(word)} is not {kind}{hint} Choices: {', '.join(names[:MAX_CHOICES]) or 'none'}{remainder}."
 
 
 def format_expected(expected: str, value: Any) -> str:
@@ -149,13 +148,11 @@ def wrap_spec_error(error: SpecError) -> ValidationError:
 
 def prefix_errors(error: ValidationError, *prefix: str | int) -> ValidationError:
     """Return a copy of `error` with `prefix` prepended to every location."""
-    return ValidationError.from_exception_data(
-        "spec", [convert_error(e, prefix) for e in error.errors(include_url=False)]
-    )
+    return ValidationError.from_exception_data("spec", [convert_error(e, prefix) for e in error.errors()])
 
 
 def convert_error(error: ErrorDetails, prefix: KeyPath = ()) -> InitErrorDetails:
-    """Replace the message of a pydantic error with ours and prepend `prefix` to its location."""
+    """Convert a pydantic error to a user-facing one and prepend `prefix` to its location."""
     return make_details(prefix + tuple(error["loc"]), describe_error(error), error.get("ctx", {}).get("nested", ()))
 
 
@@ -170,10 +167,8 @@ def to_diagnostics(error: ValidationError, file: str, get_line: Callable[[KeyPat
     """Convert a `ValidationError` to diagnostics for `file`, using `get_line` to look up line numbers."""
     diagnostics: list[Diagnostic] = []
     for details in error.errors(include_url=False):
-        loc = tuple(details["loc"])
-        diagnostics += details.get("ctx", {}).get("nested") or [
-            Diagnostic(file, get_line(loc), loc, describe_error(details))
-        ]
+        loc, nested = tuple(details["loc"]), details.get("ctx", {}).get("nested")
+        diagnostics += nested or [Diagnostic(file, get_line(loc), loc, describe_error(details))]
     return diagnostics
 
 

@@ -6,10 +6,19 @@ respelling a key does not invalidate existing results.
 
 from typing import Any
 
-ALIASES = {"bandwidth": "rate", "batch_size": "batch", "optimizer": "optimiser"}
+ALIASES = {
+    "bandwidth": "rate",
+    "batch_size": "batch",
+    "coordinates": "places",
+    "duration": "lasts",
+    "explanation": "why",
+    "optimizer": "optimiser",
+    "qdisc": "discipline",
+    "slowdown": "slow",
+}
 """Canonical key for each alias."""
-PREFERRED = {key: alias for alias, key in ALIASES.items()}
-"""Alias for each canonical key."""
+PREFERRED = {key: alias for alias, key in ALIASES.items()} | {"last": "duration"}
+"""Alias for each canonical key. Loss bursts store their duration as `last`."""
 
 
 def canonicalise(path: str) -> str:
@@ -23,5 +32,5 @@ def merge_keys(base: dict[str, Any], overrides: dict[str, Any]) -> dict[str, Any
 
     A base that contains both spellings keeps both, so that validation still rejects it.
     """
-    replaced = {(ALIASES | PREFERRED).get(key) for key in overrides if key not in base}
-    return {key: value for key, value in base.items() if key not in replaced} | overrides
+    replaced = {PREFERRED.get(key, key) for key in overrides if key not in base}
+    return {key: value for key, value in base.items() if PREFERRED.get(key, key) not in replaced} | overrides

@@ -55,8 +55,7 @@ def _interpret(digits: str) -> dict[str, str]:
     parses = {}
     for separator in ".,":
         integer, mark, fraction = digits.partition(separator)
-        if (integer.isdecimal() or not integer or _GROUPED.fullmatch(integer)) and (
-            fraction.isdecimal() or not fraction
-        ):
+        is_valid_integer = integer.isdecimal() or not integer or _GROUPED.fullmatch(integer)
+        if is_valid_integer and (fraction.isdecimal() or not fraction):
             parses[separator] = re.sub(r"\D", "", integer) + (mark and f".{fraction}")
     return parses

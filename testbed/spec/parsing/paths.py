@@ -17,9 +17,9 @@ def is_file(path: Path) -> bool:
     return os.path.isfile(path)
 
 
-def read_relative(value: Any, folder: Path | None, read: Callable[[Path], T], kind: str) -> T:
-    """Call `read` on the path `value`, relative to `folder`. `kind` describes the file in error messages."""
-    base_dir = folder or Path()
+def read_relative(value: Any, base_dir: Path | None, read: Callable[[Path], T], kind: str) -> T:
+    """Call `read` on the path `value`, relative to `base_dir`. `kind` describes the file in error messages."""
+    base_dir = base_dir or Path()
     if not isinstance(value, str) or not is_file(base_dir / value):
         raise ValueError(f"no such file: {quote(value)}; expected {kind}, relative to {base_dir.resolve()}.")
     try:

@@ -10,14 +10,7 @@ from typing import Any, ClassVar, Self
 
 from pydantic import BaseModel, ConfigDict, ModelWrapValidatorHandler, ValidationError, model_validator
 
-from testbed.spec.parsing.diagnostics import (
-    convert_error,
-    field_error,
-    find_closest,
-    format_expected,
-    format_unknown,
-    make_details,
-)
+from testbed.spec.parsing.diagnostics import convert_error, find_closest, format_unknown, make_details, value_error
 from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED
 
 
@@ -43,7 +36,7 @@ class Section(BaseModel):
         if isinstance(value, cls):
             return value
         if not isinstance(value, dict):
-            raise field_error(format_expected(f"a mapping such as {cls.format_example()}", value))
+            raise value_error(f"a mapping such as {cls.format_example()}", value)
         fields, errors, data = cls._map_keys(), [], {}
         spellings: dict[str | int, str] = {}
         for key, item in value.items():

@@ -49,12 +49,12 @@ def list_unit_candidates(unit: str, rate: bool) -> list[str]:
         byte_units.append(f"{prefix.upper()}iB")
     is_bytes = len(base) > 1 or (base == "B" and suffix in ("", "/s", "ps"))
     if is_bytes or not (rate or base):
-        meanings = byte_units
+        candidates = byte_units
     elif base == "b" and rate and letter in ("", "k", "K", "M", "G", "T"):
-        meanings = [f"{prefix}bit"]
+        candidates = [f"{prefix}bit"]
     else:
-        meanings = [f"{prefix}bit", *byte_units]
-    return [f"{meaning}/s" if rate else meaning for meaning in meanings]
+        candidates = [f"{prefix}bit", *byte_units]
+    return [f"{name}/s" if rate else name for name in candidates]
 
 
 def _get_prefix(match: re.Match[str]) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import difflib
 import math
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Annotated, Any
@@ -42,7 +43,8 @@ _ALIASES = {
 }  # fmt: skip
 
 
-def _add_aliases(units: dict[str, Decimal]) -> dict[str, Decimal]:
+def _add_aliases(factors: Mapping[str, str | Decimal]) -> dict[str, Decimal]:
+    units = {unit: Decimal(factor) for unit, factor in factors.items()}
     return units | {name: units[unit] for name, unit in _ALIASES.items() if unit in units}
 
 
@@ -72,18 +74,10 @@ RATE = Quantity(
     "data rate", _add_aliases({f"{size}/s": factor for size, factor in _make_sizes(byte="8").items()}),
     "100 Mbit/s", tuple((f"{name}/s", factor) for name, factor in _BITS.items()),
 )  # fmt: skip
-DURATION = Quantity(
-    "duration", _add_aliases({unit: Decimal(factor) for unit, factor in _TIMES.items()}),
-    "20 ms", tuple(_TIMES.items())[:4],
-)  # fmt: skip
+DURATION = Quantity("duration", _add_aliases(_TIMES), "20 ms", tuple(_TIMES.items())[:4])
 SIZE = Quantity("size", _make_sizes(byte="1"), "64 kB", tuple(_BYTES.items()))
-PERCENTAGE = Quantity(
-    "percentage", _add_aliases({"%": Decimal("0.01"), "percent": Decimal("0.01")}), "80%", (("%", "0.01"),)
-)
-POWER = Quantity(
-    "power", _add_aliases({unit: Decimal(factor) for unit, factor in _WATTS.items()}),
-    "10 W", tuple(_WATTS.items()),
-)  # fmt: skip
+PERCENTAGE = Quantity("percentage", _add_aliases({"%": "0.01", "percent": "0.01"}), "80%", (("%", "0.01"),))
+POWER = Quantity("power", _add_aliases(_WATTS), "10 W", tuple(_WATTS.items()))
 ENERGY_PER_DATA = Quantity(
     "per-byte energy",
     {
@@ -176,8 +170,8 @@ def _format_invalid_unit(text: str, number: str, unit: str, kind: Quantity) -> s
     candidates = _list_candidates(unit, kind)
     if len(candidates) > 1:
         return f"ambiguous unit in {quote(text)}; use {' or '.join(f'{number} {name}' for name in candidates)}."
-    if guess := candidates or _suggest_unit(unit, kind):
-        return f'unknown unit in {quote(text)}; did you mean "{guess[0]}"?'
+    if suggestions := candidates or _suggest_unit(unit, kind):
+        return f'unknown unit in {quote(text)}; did you mean "{suggestions[0]}"?'
     return format_expected(_describe(kind), text)
 
 
@@ -186,10 +180,8 @@ def _list_candidates(unit: str, kind: Quantity) -> list[str]:
     if kind in (RATE, SIZE):
         return list_unit_candidates(unit, rate=kind is RATE)
     energy, _, size = unit.partition("/")
-    per_data = (
-        [f"{energy}/{name}" for name in list_unit_candidates(size, rate=False)] if kind is ENERGY_PER_DATA else []
-    )
-    return [name for name in per_data if name in kind.units] or _match_loosely(unit, kind)
+    sizes = list_unit_candidates(size, rate=False) if kind is ENERGY_PER_DATA else []
+    return [f"{energy}/{name}" for name in sizes if f"{energy}/{name}" in kind.units] or _match_loosely(unit, kind)
 
 
 def _match_loosely(unit: str, kind: Quantity) -> list[str]:
@@ -206,8 +198,8 @@ def _suggest_unit(unit: str, kind: Quantity) -> list[str]:
     names = [name for name in kind.units if len(name) > 3 and name[0].casefold() == unit[0].casefold()]
     names = [name for name in names if name[:2] not in _BINARY_PREFIXES]
     names += [f"{prefix}byte{rate}" for prefix in "kMGT" for rate in ("", "/s")]  # ambiguous: decimal or binary
-    close = difflib.get_close_matches(unit, names, n=1, cutoff=0.8)
-    return [_canonicalise(name, kind) for name in close if name in kind.units]
+    matches = difflib.get_close_matches(unit, names, n=1, cutoff=0.8)
+    return [_canonicalise(name, kind) for name in matches if name in kind.units]
 
 
 def _canonicalise(name: str, kind: Quantity) -> str:

@@ -259,9 +259,8 @@ class _Builder:
 
     def _check_encoding(self, text: str, line: int) -> None:
         if match := _UNDECODED_CHARACTER.search(text):
-            raise file_error(
-                self.file, line, f"byte {ord(match[0]) - 0xF700:#04x} is not UTF-8; save the file as UTF-8."
-            )
+            byte = ord(match[0]) - 0xF700
+            raise file_error(self.file, line, f"byte {byte:#04x} is not UTF-8; save the file as UTF-8.")
 
     def _report(self, line: int, loc: KeyPath, message: str) -> None:
         self.diagnostics.append(Diagnostic(self.file, line, loc, message))

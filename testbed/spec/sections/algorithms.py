@@ -76,8 +76,12 @@ def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
             raise field_error(f"missing colon after the name; {_SYNTAX_HINT}")
         settings, loc = {} if inner is None else inner, (name,)
     else:
-        flat = isinstance(entry, dict) and None in entry.values()
-        problem = "hyperparameters must be indented below the name" if flat else f"{quote(entry)} is not an algorithm"
+        is_unindented = isinstance(entry, dict) and None in entry.values()
+        problem = (
+            "hyperparameters must be indented below the name"
+            if is_unindented
+            else f"{quote(entry)} is not an algorithm"
+        )
         raise field_error(f"{problem}; {_SYNTAX_HINT}")
     try:
         if not isinstance(name, str):
@@ -95,9 +99,8 @@ def _find(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema
     algorithms = context.catalogue.algorithms
     if not is_path(name):
         if name not in algorithms:
-            raise field_error(
-                format_unknown(name, "an algorithm", algorithms) + suggest_algorithm(name, context.folder, algorithms)
-            )
+            hint = suggest_algorithm(name, context.folder, algorithms)
+            raise field_error(format_unknown(name, "an algorithm", algorithms) + hint)
         try:
             return AlgorithmChoice(name, name), algorithms[name]
         except ValueError as error:
@@ -110,8 +113,8 @@ def _find(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema
         raise field_error(f"{error}.{suggest_algorithm(name, context.folder, algorithms)}") from None
 
 
-def suggest_algorithm(name: str, folder: Path, algorithms: Collection[str]) -> str:
-    """Suggest a correction for an invalid algorithm name or path, relative to `folder`.
+def suggest_algorithm(name: str, base_dir: Path, algorithms: Collection[str]) -> str:
+    """Suggest a correction for an invalid algorithm name or path, relative to `base_dir`.
 
     Returns:
         A sentence with a leading space, or an empty string.
@@ -121,11 +124,11 @@ def suggest_algorithm(name: str, folder: Path, algorithms: Collection[str]) -> s
         return f' For the built-in algorithm, use "{stem}".'
     path = name if is_path(name) else f"./{name}"
     with suppress(OSError, ValueError):  # not a valid path
-        if (folder / f"{path}.py").is_file():
+        if (base_dir / f"{path}.py").is_file():
             return f' For the local file, use "{path}.py".'
-        if is_path(name) and not (folder / name).exists():
-            similar = find_closest(stem, sorted(file.stem for file in (folder / name).parent.glob("*.py")))
-            return f' Did you mean "{Path(name).with_name(f"{similar}.py")}"?' if similar else ""
+        if is_path(name) and not (base_dir / name).exists():
+            closest = find_closest(stem, sorted(file.stem for file in (base_dir / name).parent.glob("*.py")))
+            return f' Did you mean "{Path(name).with_name(f"{closest}.py")}"?' if closest else ""
     return ""
 
 
@@ -151,46 +154,44 @@ def _apply_settings(base: AlgorithmChoice, settings: dict[str, Any], schema: Alg
     return dataclasses.replace(base, label=label, hyper=values, lr=None if lr is None else float(lr))
 
 
-def validate_hyper(hyper: type, settings: dict[str, Any]) -> dict[str, Any]:
-    """Validate `settings` against the dataclass `hyper` and return them as plain values, without defaults.
+def validate_hyper(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
+    """Validate `settings` against the dataclass `cls` and return them as plain values, without defaults.
 
     Raises:
         ValidationError: For unknown keys, wrong types, out-of-range values and errors raised by `__post_init__`.
     """
     try:
-        model = _build_schema(hyper)
+        model = _build_schema(cls)
     except (PydanticUserError, NameError, TypeError, RuntimeError) as error:
         reason = str(error).splitlines()[0]
-        raise field_error(f"unsupported type in {hyper.__name__} ({reason}); use numbers, strings or lists.") from None
+        raise field_error(f"unsupported type in {cls.__name__} ({reason}); use numbers, strings or lists.") from None
     section = model.model_validate(settings)
     values = {name: getattr(section, name) for name in model.model_fields if name in section.model_fields_set}
     try:
-        hyper(**values)
+        cls(**values)
     except Exception as error:  # a custom __post_init__ may raise anything
         raise field_error(f"{error or type(error).__name__}.") from None
     return dict(to_plain(values))
 
 
-class _HyperSection(Section):
+class _HParamsSection(Section):
     allows_null = True
     key_kind = "a hyperparameter"
     _aliases: ClassVar[dict[str, str]] = {}
 
 
 @functools.cache
-def _build_schema(hyper: type) -> type[_HyperSection]:
+def _build_schema(cls: type) -> type[_HParamsSection]:
     """Build a section class with the fields of the dataclass."""
-    hints = typing.get_type_hints(hyper, include_extras=True)
+    hints = typing.get_type_hints(cls, include_extras=True)
     fields: dict[str, Any] = {}
-    for field in dataclasses.fields(hyper):
-        if not field.init:
-            continue
+    for field in (field for field in dataclasses.fields(cls) if field.init):
         kind = _accept_lists(hints[field.name])
         if field.default_factory is not dataclasses.MISSING:
             fields[field.name] = (kind, Field(default_factory=field.default_factory))
         else:
             fields[field.name] = (kind, ... if field.default is dataclasses.MISSING else field.default)
-    section = create_model("Hyper", __base__=_HyperSection, **fields)
+    section = create_model("Hyper", __base__=_HParamsSection, **fields)
     section.model_rebuild()  # build eagerly to detect unsupported types here
     return section
 

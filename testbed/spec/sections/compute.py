@@ -9,12 +9,13 @@
       slowdown: {w3: 2}                            constant factor per worker
       jitter: {lognormal: 0.1}                     random factor with mean 1 per step; or {pareto: 2}
       jitter: {trace: ./steps.csv}                 or measured factors; see `testbed.spec.importers.step_trace`
-      stragglers: {slow: 5, on: 10 s, off: 60 s}   slow phases, independent across workers
-      changes: [{at: 300 s, worker: w3, slow: 4, lasts: 60 s}]
+      stragglers: {slowdown: 5, on: 10 s, off: 60 s}
+      changes: [{at: 300 s, worker: w3, slowdown: 4, duration: 60 s}]
       compression: 500 MB/s                        encoding and decoding; or per method: {top_k: 200 MB/s}
       aggregation: 5 GB/s                          summing or storing received vectors
 
-Simultaneous factors multiply. The speed of a step is fixed when it starts.
+Simultaneous factors multiply. The speed of a step is fixed when it starts. Field names are the original YAML keys; see
+`testbed.spec.parsing.key_aliases` for the preferred spellings.
 """
 
 from __future__ import annotations
@@ -58,9 +59,8 @@ def _parse_step(value: Any, info: ValidationInfo) -> Step:
     if isinstance(value, str) and value[:1].isalpha():
         profiles = {name: profile for name, profile in load_builtin_profiles().items() if profile.has_step_time}
         if value not in profiles:
-            raise ValueError(
-                format_unknown(value, "a duration, profile path or built-in profile", [MEASURED, *profiles])
-            )
+            choices = [MEASURED, *profiles]
+            raise ValueError(format_unknown(value, "a duration, profile path or built-in profile", choices))
         return profiles[value]
     seconds = parse_quantity(value, DURATION)
     if seconds < MIN_STEP_TIME:
@@ -84,9 +84,8 @@ class _JitterSection(Section):
     @model_validator(mode="after")
     def _check_exclusive(self) -> Self:
         if [self.lognormal, self.pareto, self.trace].count(None) != 2:
-            raise field_error(
-                "expected exactly one distribution: {lognormal: 0.1}, {pareto: 2} or {trace: ./steps.csv}."
-            )
+            examples = "{lognormal: 0.1}, {pareto: 2} or {trace: ./steps.csv}"
+            raise field_error(f"expected exactly one distribution: {examples}.")
         return self
 
 
@@ -151,9 +150,9 @@ class ComputeSection(Section):
         float | tuple[float, ...] | dict[str, float], PlainValidator(_parse_slowdown), Field(examples=["1"])
     ] = 1.0
     jitter: Annotated[Jitter, PlainValidator(_parse_jitter), Field(examples=["{lognormal: 0.1}"])] = Jitter()
-    stragglers: Annotated[StragglersSection | None, Field(examples=["{slow: 5, on: 10 s, off: 60 s}"])] = None
+    stragglers: Annotated[StragglersSection | None, Field(examples=["{slowdown: 5, on: 10 s, off: 60 s}"])] = None
     changes: Annotated[
-        tuple[ChangeSection, ...], Field(strict=False, examples=["[{at: 300 s, worker: w3, slow: 4}]"])
+        tuple[ChangeSection, ...], Field(strict=False, examples=["[{at: 300 s, worker: w3, slowdown: 4}]"])
     ] = ()
     compression: CompressionKey = None
     aggregation: ThroughputKey = None
@@ -169,11 +168,11 @@ class ComputeSection(Section):
             issues.append((("slowdown",), f'{problem}; to slow down selected workers, use e.g. "{{w3: 2}}".'))
         return issues
 
-    def to_compute(self, workers: Sequence[str], batch: int) -> Compute:
-        """Build the compute model for `workers`, given in rank order, and the batch size `batch`."""
+    def to_compute(self, workers: Sequence[str], batch_size: int) -> Compute:
+        """Build the compute model for `workers`, given in rank order."""
         step = self.step.step_model if isinstance(self.step, Profile) else self.step
         if isinstance(step, StepModel):
-            seconds, base = step.predict(batch), step.base
+            seconds, base = step.predict(batch_size), step.base
         else:
             seconds, base = step if isinstance(step, float) else 0.0, 0.0
         device = self.step if isinstance(self.step, Profile) else self
@@ -190,9 +189,11 @@ class ComputeSection(Section):
             aggregation=self.aggregation or device.aggregation,
         )
 
-    def check_horizon(self, workers: Sequence[str], batch: int, end: float, choices: Iterable[AlgorithmChoice]) -> None:
+    def check_horizon(
+        self, workers: Sequence[str], batch_size: int, end: float, choices: Iterable[AlgorithmChoice]
+    ) -> None:
         """Reject a horizon of `end` seconds that is shorter than a step or far shorter than a round."""
-        compute = self.to_compute(workers, batch)
+        compute = self.to_compute(workers, batch_size)
         for worker, factor in zip(workers, compute.slowdown, strict=True):
             if (step := compute.step * factor) > end:
                 problem = f"{end:g} s is too short for the first step of {worker} ({step:g} s)"

@@ -54,20 +54,17 @@ class Energy:
 
 def _load_device(value: Any, info: ValidationInfo) -> Power:
     """Load the power model of a built-in or custom device profile."""
+    example = PowerSection.format_example()
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
         custom = read_relative(value, Context.get(info).folder, read_profile, "a device profile")
         if custom.energy is None:
-            raise ValueError(f'{quote(value)} has no power data; add e.g. "energy: {PowerSection.format_example()}".')
+            raise ValueError(f'{quote(value)} has no power data; add e.g. "energy: {example}".')
         return custom.energy.power
     devices = {name: profile.energy.power for name, profile in load_builtin_profiles().items() if profile.energy}
     if not isinstance(value, str):
-        raise value_error(
-            f"a device such as {min(devices)} or a mapping such as {PowerSection.format_example()}", value
-        )
+        raise value_error(f"a device such as {min(devices)} or a mapping such as {example}", value)
     if value not in devices:
-        raise ValueError(
-            format_unknown(value, f"a device or a mapping such as {PowerSection.format_example()}", devices)
-        )
+        raise ValueError(format_unknown(value, f"a device or a mapping such as {example}", devices))
     return devices[value]
 
 

@@ -125,7 +125,5 @@ class WorkersSection(Section):
     """Worker isolation settings; ignored by the `sim` engine."""
 
     container: Annotated[
-        ContainerSection,
-        BeforeValidator(_expand_installed),
-        Field(examples=["{image: wan-testbed, cpus: 0.5, memory: 1 GB}"]),
+        ContainerSection, BeforeValidator(_expand_installed), Field(examples=["{image: wan-testbed, cpus: 0.5}"])
     ]

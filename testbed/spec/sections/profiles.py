@@ -6,7 +6,7 @@
     samples_per_s: {8: 10.4, 32: 11}         or the throughput at one or more batch sizes
     energy: {computing: 7 W, waiting: 2 W}   see `testbed.spec.sections.power`
 
-`testbed measure-step --write` generates such a file. The built-in profiles are in `profiles.yaml`.
+`testbed measure-step --output` generates such a file. The built-in profiles are in `profiles.yaml`.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ class StepModel(Section):
             raise field_error('must be greater than 0 if base is 0, e.g. "1 ms".', "sample")
         return self
 
-    def predict(self, batch: int) -> float:
-        """Return the step time in seconds for the batch size `batch`."""
-        return self.base + self.sample * batch
+    def predict(self, batch_size: int) -> float:
+        """Return the step time in seconds for a batch size."""
+        return self.base + self.sample * batch_size
 
     def __str__(self) -> str:
         return (f"{format_step_time(self.base)} + " if self.base else "") + f"{format_step_time(self.sample)} x batch"
@@ -64,24 +64,24 @@ def fit_step_model(times: Mapping[int, float]) -> StepModel:
     from scipy.optimize import nnls  # takes 0.3 s to import and is rarely needed
 
     if len(times) == 1:
-        ((batch, seconds),) = times.items()
-        base, sample = 0.0, seconds / batch
+        ((size, seconds),) = times.items()
+        base, sample = 0.0, seconds / size
     else:
-        (base, sample), _ = nnls([[1 / t, batch / t] for batch, t in times.items()], [1.0] * len(times))
+        (base, sample), _ = nnls([[1 / t, size / t] for size, t in times.items()], [1.0] * len(times))
     return StepModel.model_construct(base=float(base), sample=float(sample))
 
 
-def _parse_throughput(value: Any) -> dict[int, float]:
+def _parse_rates(value: Any) -> dict[int, float]:
     """Parse a mapping from batch sizes to samples per second."""
     if not isinstance(value, dict) or not value:
         raise value_error(f"samples per second by batch size, such as {_EXAMPLE}", value)
-    for batch, rate in value.items():
-        if not re.fullmatch(r"[1-9]\d{0,6}", str(batch)):
-            raise field_error(format_expected("a positive integer batch size", batch), batch)
+    for size, rate in value.items():
+        if not re.fullmatch(r"[1-9]\d{0,6}", str(size)):
+            raise field_error(format_expected("a positive integer batch size", size), size)
         if isinstance(rate, bool) or not isinstance(rate, (int, float)) or not 1e-6 <= rate <= 1e12:
-            raise field_error(format_expected("a throughput from 1e-6 to 1e12 samples/s", rate), batch)
-    rates = {int(batch): float(rate) for batch, rate in sorted(value.items(), key=lambda entry: int(entry[0]))}
-    times = [batch / rate for batch, rate in rates.items()]
+            raise field_error(format_expected("a throughput from 1e-6 to 1e12 samples/s", rate), size)
+    rates = {int(size): float(rate) for size, rate in sorted(value.items(), key=lambda entry: int(entry[0]))}
+    times = [size / rate for size, rate in rates.items()]
     if times != sorted(times):
         raise field_error("the implied step time decreases with the batch size; check the throughputs.")
     return rates
@@ -93,9 +93,7 @@ class Profile(Section):
     device: Annotated[str, Field(examples=["Raspberry Pi 4"])]
     model: Annotated[str, Field(examples=["MobileNetV2"])] = ""
     step: Annotated[StepModel | None, Field(examples=["{base: 10 ms, sample: 1 ms}"])] = None
-    samples_per_s: Annotated[dict[int, float] | None, PlainValidator(_parse_throughput), Field(examples=[_EXAMPLE])] = (
-        None
-    )
+    samples_per_s: Annotated[dict[int, float] | None, PlainValidator(_parse_rates), Field(examples=[_EXAMPLE])] = None
     energy: Annotated[PowerSection | None, Field(examples=["{computing: 7 W, waiting: 2 W}"])] = None
     compression: CompressionKey = None
     aggregation: ThroughputKey = None
@@ -115,9 +113,8 @@ class Profile(Section):
         if not self.model:
             raise field_error('missing required key; use e.g. "model: MobileNetV2".', "model")
         if (self.step is None) == (self.samples_per_s is None):
-            raise field_error(
-                f'expected exactly one of "step: {StepModel.format_example()}" and "samples_per_s: {_EXAMPLE}".'
-            )
+            example = StepModel.format_example()
+            raise field_error(f'expected exactly one of "step: {example}" and "samples_per_s: {_EXAMPLE}".')
         return self
 
     @property
@@ -127,8 +124,8 @@ class Profile(Section):
 
     @property
     def step_model(self) -> StepModel:
-        """The step's time as a function of the batch size."""
-        return self.step or fit_step_model({batch: batch / rate for batch, rate in (self.samples_per_s or {}).items()})
+        """Step time as a function of the batch size."""
+        return self.step or fit_step_model({size: size / rate for size, rate in (self.samples_per_s or {}).items()})
 
     @property
     def name(self) -> str:

@@ -56,7 +56,7 @@ _PROGRAMS = TypeAdapter(list[Annotated[ProgramSection, BeforeValidator(_expand_s
 
 def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
     """Parse a group of programs that run together, or a mapping from labels to groups to compare."""
-    folder = str(Context.get(info).folder.resolve())
+    cwd = str(Context.get(info).folder.resolve())
     if isinstance(value, dict) and value and "run" not in value:
         if invalid := next((name for name in value if not is_valid_name(name, LABEL)), None):
             raise field_error(f"invalid label {quote(invalid)}; {LABEL_RULE}", invalid)
@@ -64,7 +64,7 @@ def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, 
     else:
         group = _parse_group(value)
         groups = {_derive_label(group): group}
-    return tuple(AlgorithmChoice(name, name, programs=group, folder=folder) for name, group in groups.items())
+    return tuple(AlgorithmChoice(name, name, programs=group, folder=cwd) for name, group in groups.items())
 
 
 def _parse_group(value: Any) -> tuple[OwnProgram, ...]:

@@ -1,8 +1,8 @@
 """The `workload` section: dataset, model and training settings.
 
     workload:
-      data: fashion-mnist             see `testbed data list`, or a custom dataset: ./mine.py:load
-      model: lenet                    see `testbed models`, or a custom model: ./mine.py:net
+      data: fashion-mnist             see `testbed data list`, or a custom dataset: ./custom.py:load
+      model: lenet                    see `testbed models`, or a custom model: ./custom.py:net
       batch_size: 32
       lr: 0.1
       partition: {dirichlet: 0.1}     see `testbed.spec.sections.partition`; `partition_by: site` splits by site
@@ -99,14 +99,13 @@ class WorkloadSection(Section):
     def _resolve_name(cls, name: str, info: ValidationInfo) -> str:
         context = Context.get(info)
         kinds = {"data": ("a dataset", context.catalogue.data), "model": ("a model", context.catalogue.models)}
-        kind, known = kinds[str(info.field_name)]
+        kind, choices = kinds[str(info.field_name)]
         if is_user_code(name):
             name = resolve_reference(name, context.folder)
             if info.field_name == "data" and (problem := context.catalogue.check_dataset(name)):
                 raise ValueError(problem)
-            return name
-        if name not in known:
-            raise ValueError(format_unknown_name(name, kind, known))
+        elif name not in choices:
+            raise ValueError(format_unknown_name(name, kind, choices))
         return name
 
     @model_validator(mode="after")
@@ -117,9 +116,8 @@ class WorkloadSection(Section):
         if self.optimiser == "nesterov" and not self.momentum:
             raise field_error('required by nesterov; add e.g. "momentum: 0.9".', "momentum")
         if self.optimiser in ADAPTIVE and self.momentum:
-            raise field_error(
-                f'does not apply to {self.optimiser}; use "betas: [{self.momentum:g}, 0.999]".', "momentum"
-            )
+            hint = f'use "betas: [{self.momentum:g}, 0.999]"'
+            raise field_error(f"does not apply to {self.optimiser}; {hint}.", "momentum")
         if self.optimiser not in ADAPTIVE and "betas" in self.model_fields_set:
             raise field_error(f"does not apply to {self.optimiser}; remove it or use adam.", "betas")
         if self.lr_cosine is not None and self.lr_warm_up >= self.lr_cosine:

@@ -22,12 +22,10 @@ class ModelBackend(Protocol):
     def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
         """Return the mean gradient and loss. The gradient buffer is writable and valid until the next call."""
 
-    def evaluate(
-        self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[Any] = ()
-    ) -> tuple[Array, Array]:
+    def evaluate(self, model: Vector, inputs: Array, labels: Array, stats: Sequence[Any] = ()) -> tuple[Array, Array]:
         """Return per-sample losses and accuracies. For text, accuracy is averaged over the sequence.
 
-        `statistics` is the result of `recalibrate` for this model.
+        `stats` is the result of `recalibrate` for this model.
         """
 
     def recalibrate(self, model: Vector, batches: Iterable[Array]) -> list[Any]:
@@ -45,9 +43,8 @@ def make_model_backend(model: str, data: DatasetInfo, seed: int, device: str) ->
 
 def list_slow_imports(runs: Iterable[RunSpec]) -> list[str]:
     """Return the slow-to-import modules that the runs need, for preloading before forking."""
-    needs_torch = any(
-        not _uses_numpy(run.workload.model, get_dataset_info(run.workload.data), run.torch.device) for run in runs
-    )
+    settings = ((run.workload.model, get_dataset_info(run.workload.data), run.torch.device) for run in runs)
+    needs_torch = not all(_uses_numpy(*args) for args in settings)
     return ["testbed.workload.backends.pytorch"] if needs_torch else []
 
 

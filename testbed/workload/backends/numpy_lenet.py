@@ -26,7 +26,7 @@ _HIDDEN_SIZES = (120, 84)
 
 def supports_dataset(data: DatasetInfo) -> bool:
     """Return whether this backend supports the dataset: e.g. 28 x 28 and 32 x 32 images, but not 8 x 8."""
-    return data.classes > 0 and all(side >= 16 and side % 4 == 0 for side in data.shape[1:])
+    return data.num_classes > 0 and all(side >= 16 and side % 4 == 0 for side in data.shape[1:])
 
 
 class _PooledConvolution:
@@ -50,9 +50,8 @@ class _PooledConvolution:
         out_channel, in_channel, dy, dx, y, x = np.meshgrid(*map(np.arange, shape), indexing="ij")
         row, column = y + dy, x + dx
         block = row // block_size * self._tile_size + column // block_size
-        in_index = (
-            (block * in_channels + in_channel) * block_size + row % block_size
-        ) * block_size + column % block_size
+        pixel = row % block_size * block_size + column % block_size
+        in_index = (block * in_channels + in_channel) * block_size**2 + pixel
         pooled = y // 2 * (self._conv_size // 2) + x // 2
         out_index = ((y % 2 * 2 + x % 2) * self._out_channels + out_channel) * self._pooled_area + pooled
         indices: npt.NDArray[np.int64] = (out_index * self._shape[1] + in_index).reshape(-1, self._conv_size**2)
@@ -118,7 +117,7 @@ class LeNet:
         channels, height, width = data.shape
         self._padded_shape = (channels, height + _KERNEL_SIZE - 1, width + _KERNEL_SIZE - 1)
         fan_ins = (channels * _KERNEL_SIZE**2, _CHANNELS[0] * _KERNEL_SIZE**2)
-        widths = (_CHANNELS[1] * (height // 4 - 2) * (width // 4 - 2), *_HIDDEN_SIZES, data.classes)
+        widths = (_CHANNELS[1] * (height // 4 - 2) * (width // 4 - 2), *_HIDDEN_SIZES, data.num_classes)
         sizes = [*zip(fan_ins, _CHANNELS, strict=True), *pairwise(widths)]
         self.initial: Vector = init_parameters(sizes, seed)
         self._gradient = np.empty_like(self.initial)
@@ -175,9 +174,7 @@ class LeNet:
         return self._gradient, float(loss.mean())
 
     @np.errstate(over="ignore", invalid="ignore")
-    def evaluate(
-        self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[Any] = ()
-    ) -> tuple[Array, Array]:
+    def evaluate(self, model: Vector, inputs: Array, labels: Array, stats: Sequence[Any] = ()) -> tuple[Array, Array]:
         logits = np.ascontiguousarray(self._forward(model, inputs)[-1].T)
         correct = logits.argmax(axis=1) == labels
         return cross_entropy(logits, labels)[0], correct

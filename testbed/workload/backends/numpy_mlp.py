@@ -35,14 +35,14 @@ def get_mlp_layout(model: str, data: DatasetInfo) -> tuple[Tensor, ...]:
 
 
 def _get_layer_sizes(model: str, data: DatasetInfo) -> list[int]:
-    return [math.prod(data.shape), *HIDDEN_SIZES[model], data.classes or 1]
+    return [math.prod(data.shape), *HIDDEN_SIZES[model], data.num_classes or 1]
 
 
 class NumpyMLP:
     """`ModelBackend` for linear layers with ReLU activations."""
 
     def __init__(self, model: str, data: DatasetInfo, seed: int) -> None:
-        self._num_classes = data.classes
+        self._num_classes = data.num_classes
         self._tensors = get_mlp_layout(model, data)
         self.initial: Vector = init_parameters(pairwise(_get_layer_sizes(model, data)), seed)
         self._gradient = np.empty_like(self.initial)
@@ -88,9 +88,7 @@ class NumpyMLP:
         return cross_entropy(logits, labels)
 
     @np.errstate(over="ignore", invalid="ignore")
-    def evaluate(
-        self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[Any] = ()
-    ) -> tuple[Array, Array]:
+    def evaluate(self, model: Vector, inputs: Array, labels: Array, stats: Sequence[Any] = ()) -> tuple[Array, Array]:
         logits = self._forward(model, inputs)[-1]
         correct = logits.argmax(axis=1) == labels if self._num_classes else np.zeros(len(labels))
         return self._compute_loss(logits, labels)[0], correct

@@ -46,7 +46,7 @@ class TorchNet:
 
     def _compute_loss(self, logits: torch.Tensor, labels: Array) -> torch.Tensor:
         """Return per-sample losses: cross-entropy (averaged over a sequence) or half the squared error."""
-        if not self._info.classes:
+        if not self._info.num_classes:
             return (logits.squeeze(1) - torch.from_numpy(labels.astype(np.float32)).to(self._device)).square() / 2
         targets = torch.from_numpy(labels.astype(np.int64)).to(self._device)
         if self._info.kind is Modality.TEXT:
@@ -67,17 +67,15 @@ class TorchNet:
 
     @torch.no_grad()
     def evaluate(
-        self, model: Vector, inputs: Array, labels: Array, statistics: Sequence[torch.Tensor] = ()
+        self, model: Vector, inputs: Array, labels: Array, stats: Sequence[torch.Tensor] = ()
     ) -> tuple[Array, Array]:
         self._flat.copy_(torch.from_numpy(model))
-        for buffer, value in zip(self._get_running_stats(), statistics, strict=True):
+        for buffer, value in zip(self._get_running_stats(), stats, strict=True):
             buffer.copy_(value)
         self._net.eval()
         size = TEXT_EVAL_BATCH_SIZE if self._info.kind is Modality.TEXT else max(1, len(labels))
-        results = [
-            self._evaluate_batch(inputs[start : start + size], labels[start : start + size])
-            for start in range(0, max(1, len(labels)), size)
-        ]
+        starts = range(0, max(1, len(labels)), size)
+        results = [self._evaluate_batch(inputs[i : i + size], labels[i : i + size]) for i in starts]
         self._net.train()
         losses, correct = zip(*results, strict=True)
         return np.concatenate(losses), np.concatenate(correct)

@@ -45,9 +45,9 @@ def read_named_files(root: Path, names: Collection[str]) -> dict[str, bytes]:
 
 def _iter_files(root: Path) -> Iterator[tuple[PurePosixPath, Callable[[], bytes]]]:
     if root.is_dir():
-        for folder, _, names in os.walk(root):
+        for directory, _, names in os.walk(root):
             for name in names:
-                path = Path(folder, name)
+                path = Path(directory, name)
                 yield PurePosixPath(path.relative_to(root)), path.read_bytes
     elif not root.is_file():
         raise ValueError("not a directory or regular file")

@@ -68,7 +68,7 @@ class DatasetInfo:
     shape: tuple[int, ...]
     """Shape of one input."""
     classes: int
-    """Number of classes, or 0 for regression."""
+    """Original public name of `num_classes`."""
     samples: int
     """Number of training samples."""
     read: Callable[[], Dataset]
@@ -80,3 +80,8 @@ class DatasetInfo:
     """Number of groups in the training set, or 0 if unknown."""
     about: str = ""
     """One-line description and citation."""
+
+    @property
+    def num_classes(self) -> int:
+        """Number of classes, or 0 for regression."""
+        return self.classes

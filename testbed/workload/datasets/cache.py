@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, cast
 
 import numpy as np
 
@@ -17,6 +17,7 @@ from testbed.paths import get_cache_dir
 from testbed.workload.datasets.base import Array, DatasetError
 
 _METADATA_FILE = "facts.json"
+"""File name fixed by the cache format."""
 
 
 def get_array_path(name: str) -> Path:
@@ -55,22 +56,21 @@ def save_arrays(name: str, arrays: Mapping[str, Array], metadata: Mapping[str, A
     Raises:
         DatasetError: If the cache directory is not writable.
     """
-    folder = _get_dataset_dir(name)
-    with ensure_writable(folder):
-        (folder / _METADATA_FILE).unlink(missing_ok=True)
+    directory = _get_dataset_dir(name)
+    with ensure_writable(directory):
+        (directory / _METADATA_FILE).unlink(missing_ok=True)
         for key, array in arrays.items():
             with replace_atomically(get_array_path(f"{name}/{key}")) as temp_path:
                 np.save(temp_path, np.ascontiguousarray(array))
-        write_atomically(folder / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
+        write_atomically(directory / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
 
 
 def load_metadata(name: str) -> dict[str, Any] | None:
     """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:
-        metadata: dict[str, Any] = json.loads((_get_dataset_dir(name) / _METADATA_FILE).read_bytes())
+        return cast(dict[str, Any], json.loads((_get_dataset_dir(name) / _METADATA_FILE).read_bytes()))
     except (OSError, ValueError):
         return None
-    return metadata
 
 
 def load_arrays(name: str, hint: str) -> dict[str, Array]:
@@ -101,19 +101,19 @@ def check_cache(name: str, hint: str) -> str:
 
 def lock_dataset(name: str) -> IO[bytes]:
     """Lock a dataset so that only one process builds it at a time. Closing the returned file releases the lock."""
-    folder = _get_dataset_dir(name)
-    with ensure_writable(folder):
-        return lock_file(folder / ".lock")
+    directory = _get_dataset_dir(name)
+    with ensure_writable(directory):
+        return lock_file(directory / ".lock")
 
 
 @contextmanager
-def ensure_writable(folder: Path) -> Iterator[None]:
+def ensure_writable(directory: Path) -> Iterator[None]:
     """Create a directory and convert any `OSError` in the block to `DatasetError`."""
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         yield
     except OSError as error:
-        message = f"{folder} cannot be written: {error.strerror or error}"
+        message = f"{directory} cannot be written: {error.strerror or error}"
         raise DatasetError(f"{message}; free up space or set XDG_CACHE_HOME to another directory") from None
 
 
@@ -124,7 +124,6 @@ def _get_dataset_dir(name: str) -> Path:
 def _map_array(path: Path) -> Array | None:
     """Memory-map an array, or return None if the file is missing, truncated or invalid."""
     try:
-        array: Array = np.load(path, mmap_mode="r").view(np.ndarray)  # slicing np.memmap is ten times slower
+        return cast(Array, np.load(path, mmap_mode="r").view(np.ndarray))  # slicing np.memmap is ten times slower
     except (OSError, ValueError, EOFError):
         return None
-    return array

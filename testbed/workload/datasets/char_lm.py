@@ -61,11 +61,11 @@ def read_characters(file: Path) -> dict[str, Array]:
 
 def load_tiny_shakespeare() -> Dataset:
     """Load Tiny Shakespeare, a standard corpus of one million characters for small language models."""
-    return Dataset(**TINY_SHAKESPEARE.load(), scale=1, mean=(0.0,), deviation=(1.0,))
+    return Dataset(**TINY_SHAKESPEARE.load())
 
 
-def _fetch(folder: Path) -> Path:
-    target = folder / "input.txt"
+def _fetch(directory: Path) -> Path:
+    target = directory / "input.txt"
     try:
         with urllib.request.urlopen(TINY_SHAKESPEARE_URL, timeout=DOWNLOAD_TIMEOUT) as response:
             target.write_bytes(response.read())

@@ -124,26 +124,21 @@ def _has_torchvision() -> bool:
     return importlib.util.find_spec("torchvision") is not None
 
 
-def _fetch(name: str, folder: Path) -> Path:
+def _fetch(name: str, root: Path) -> Path:
     """Download and verify a dataset with torchvision."""
     if not _has_torchvision():
         raise ValueError("downloading requires torchvision; install it (pip install torchvision)")
     try:
-        getattr(importlib.import_module("torchvision.datasets"), name)(root=str(folder), download=True)
+        getattr(importlib.import_module("torchvision.datasets"), name)(root=str(root), download=True)
     except (OSError, RuntimeError, ImportError) as error:
         raise ValueError(f"torchvision download failed ({error}); check its installation and the network") from None
-    return folder
+    return root
 
 
-CIFAR10 = DatasetInstaller(
-    "cifar10",
-    "cifar-10-binary.tar.gz",
-    HOMEPAGE,
-    partial(_fetch, "CIFAR10"),
-    partial(read_cifar, CIFAR10_LAYOUT),
-    _has_torchvision,
-)
-CIFAR100 = DatasetInstaller(
-    "cifar100", "cifar-100-binary.tar.gz", HOMEPAGE, partial(_fetch, "CIFAR100"), partial(read_cifar, CIFAR100_LAYOUT),
-    _has_torchvision,
-)  # fmt: skip
+def _make_installer(name: str, archive: str, layout: CifarLayout) -> DatasetInstaller:
+    fetch, read = partial(_fetch, name.upper()), partial(read_cifar, layout)
+    return DatasetInstaller(name, archive, HOMEPAGE, fetch, read, _has_torchvision)
+
+
+CIFAR10 = _make_installer("cifar10", "cifar-10-binary.tar.gz", CIFAR10_LAYOUT)
+CIFAR100 = _make_installer("cifar100", "cifar-100-binary.tar.gz", CIFAR100_LAYOUT)

@@ -18,18 +18,14 @@ from typing import Any
 
 from testbed.spec.serialisation import from_plain, to_plain
 from testbed.spec.user_code import UserCodeError, call_user_function, find_source_files, read_sources
+from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
-from testbed.workload.datasets.cache import (
-    check_cache,
-    hash_arrays,
-    load_arrays,
-    load_metadata,
-    lock_dataset,
-    save_arrays,
-)
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.dependencies import have_changed, track_dependencies
 from testbed.workload.datasets.validation import Metadata, check_arrays
+
+# Keys fixed by the cache format.
+_METADATA, _SOURCE_HASH, _CONTENT_HASH = "facts", "text", "content"
 
 
 def get_custom_info(name: str) -> DatasetInfo:
@@ -42,13 +38,13 @@ def get_custom_info(name: str) -> DatasetInfo:
     """
     key = _make_cache_key(name)
     if (record := _load_record(name)) is None:
-        with lock_dataset(key):
+        with cache.lock_dataset(key):
             record = _load_record(name) or _build(name)  # another process may have built it in the meantime
-    metadata, hint = from_plain(Metadata, record["facts"]), f"get it with: testbed data get {name}"
-    return DatasetInfo(
-        Modality(metadata.kind), metadata.shape, metadata.classes, metadata.samples, partial(_read, key, hint, metadata),
-        partial(check_cache, key, hint), rarest=metadata.rarest, groups=metadata.groups, about="custom",
-    )  # fmt: skip
+    meta: Metadata = from_plain(Metadata, record[_METADATA])
+    hint = f"get it with: testbed data get {name}"
+    load, check = partial(_read, key, hint, meta), partial(cache.check_cache, key, hint)
+    kind = Modality(meta.kind)
+    return DatasetInfo(kind, meta.shape, meta.classes, meta.samples, load, check, meta.rarest, meta.groups, "custom")
 
 
 def refresh_custom(name: str) -> None:
@@ -59,25 +55,25 @@ def refresh_custom(name: str) -> None:
         return "dependencies" in metadata and not have_changed(metadata["dependencies"])
 
     if not is_current():
-        with lock_dataset(_make_cache_key(name)):
+        with cache.lock_dataset(_make_cache_key(name)):
             if not is_current():
                 _build(name)
 
 
 def rebuild_custom(name: str) -> None:
     """Rebuild the cached dataset unconditionally."""
-    with lock_dataset(_make_cache_key(name)):
+    with cache.lock_dataset(_make_cache_key(name)):
         _build(name)
 
 
 def get_custom_digest(name: str) -> str:
     """Return the digest of the cached arrays, or an empty string if there are none."""
-    return str((load_metadata(_make_cache_key(name)) or {}).get("content", ""))
+    return str((cache.load_metadata(_make_cache_key(name)) or {}).get(_CONTENT_HASH, ""))
 
 
 def _read(key: str, hint: str, metadata: Metadata) -> Dataset:
     scale = 255 if metadata.kind == Modality.IMAGE else 1
-    return Dataset(**load_arrays(key, hint), scale=scale, mean=metadata.mean, deviation=metadata.deviation)
+    return Dataset(**cache.load_arrays(key, hint), scale=scale, mean=metadata.mean, deviation=metadata.deviation)
 
 
 def _make_cache_key(name: str) -> str:
@@ -86,8 +82,8 @@ def _make_cache_key(name: str) -> str:
 
 def _load_record(name: str) -> dict[str, Any] | None:
     """Return the cached metadata, or None if it is missing or the loader has changed."""
-    metadata = load_metadata(_make_cache_key(name))
-    return metadata if metadata and metadata["text"] == _hash_source(name) else None
+    metadata = cache.load_metadata(_make_cache_key(name))
+    return metadata if metadata and metadata[_SOURCE_HASH] == _hash_source(name) else None
 
 
 def _hash_source(name: str) -> str:
@@ -107,14 +103,13 @@ def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
 def _build(name: str) -> dict[str, Any]:
     path, _, function = name.rpartition(":")
     with track_dependencies(name) as dependencies:
-        digest = _hash_source(name)
-        result = (
-            _read_text(path, function) if path.endswith(".txt") else call_user_function(name, f"calling {function}")
-        )
+        source_hash, is_text = _hash_source(name), path.endswith(".txt")
+        result = _read_text(path, function) if is_text else call_user_function(name, f"calling {function}")
     try:
         arrays, metadata = check_arrays(result)
     except ValueError as error:
         raise UserCodeError(f"{name}: {error}") from None
-    record = {"facts": to_plain(metadata), "text": digest, "content": hash_arrays(arrays), "dependencies": dependencies}
-    save_arrays(_make_cache_key(name), arrays, record)
+    hashes = {_SOURCE_HASH: source_hash, _CONTENT_HASH: cache.hash_arrays(arrays)}
+    record = {_METADATA: to_plain(metadata), **hashes, "dependencies": dependencies}
+    cache.save_arrays(_make_cache_key(name), arrays, record)
     return record

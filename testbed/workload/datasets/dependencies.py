@@ -29,22 +29,22 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
     _install_hook()
     stamps: dict[str, str] = {}
     sources, key = find_source_files(name)[:1], object()
-    folder = sources[0].parent if sources else Path.cwd()
+    root = sources[0].parent if sources else Path.cwd()
     # Reimport user modules, which may have changed or may read data at import time.
     import_file.cache_clear()
-    imported = {module: sys.modules.pop(module) for module in _find_modules(folder)}
+    imported = {module: sys.modules.pop(module) for module in _find_modules(root)}
     paths = _active_trackers[key] = set()
     try:
         yield stamps
-        sources += _find_modules(folder).values()
+        sources += _find_modules(root).values()
     finally:
         del _active_trackers[key]
         sys.modules.update(imported)
     for source in filter(Path.is_file, sources):
         literals = list_literals(source.name, source.read_bytes())
-        candidates = [os.path.join(base, text) for text in literals for base in ("", folder)]
+        candidates = [os.path.join(base, text) for text in literals for base in ("", root)]
         paths |= {str(source), *filter(os.path.isfile, candidates)}
-    ignored = (*SYSTEM_FOLDERS, *_list_library_folders(), f"{get_cache_dir()}/")
+    ignored = (*SYSTEM_FOLDERS, *_list_library_dirs(), f"{get_cache_dir()}/")
     stamps.update({path: _stamp_path(path) for path in sorted(paths) if not os.path.abspath(path).startswith(ignored)})
 
 
@@ -59,19 +59,19 @@ def _stamp_path(path: str) -> str:
     return stamp_file(path)
 
 
-def _list_library_folders() -> tuple[str, ...]:
-    folders = (*site.getsitepackages(), site.getusersitepackages(), os.path.dirname(os.__file__), PACKAGE)
-    return tuple(f"{folder}/" for folder in folders)
+def _list_library_dirs() -> tuple[str, ...]:
+    roots = (*site.getsitepackages(), site.getusersitepackages(), os.path.dirname(os.__file__), PACKAGE)
+    return tuple(f"{root}/" for root in roots)
 
 
-def _find_modules(folder: Path) -> dict[str, Path]:
+def _find_modules(root: Path) -> dict[str, Path]:
     """Return the source files of user modules imported from a directory, by module name."""
-    libraries = _list_library_folders()
+    libraries = _list_library_dirs()
     files = {name: str(getattr(module, "__dict__", {}).get("__file__")) for name, module in list(sys.modules.items())}
     return {
         name: Path(file)
         for name, file in files.items()
-        if file.startswith(f"{folder}/{name.partition('.')[0]}") and not file.startswith(libraries)
+        if file.startswith(f"{root}/{name.partition('.')[0]}") and not file.startswith(libraries)
     }
 
 
@@ -80,12 +80,12 @@ def _install_hook() -> None:
     sys.addaudithook(_record_access)
 
 
-def _record_access(event: str, arguments: tuple[Any, ...]) -> None:
+def _record_access(event: str, args: tuple[Any, ...]) -> None:
     if not _active_trackers or event not in ("open", "os.listdir", "os.scandir", "sqlite3.connect"):
         return
-    if isinstance(arguments[0], int) or (event == "open" and arguments[2] & os.O_WRONLY):
+    if isinstance(args[0], int) or (event == "open" and args[2] & os.O_WRONLY):
         return
     if "importlib" not in sys._getframe(1).f_code.co_filename:
-        path = os.fsdecode(arguments[0] or ".")
+        path = os.fsdecode(args[0] or ".")
         for paths in list(_active_trackers.values()):
             paths |= {path, os.path.abspath(path)}  # the working directory may differ next time

@@ -16,10 +16,8 @@ def load_uci_digits() -> Dataset:
     images, labels = table[:, :-1].reshape(-1, 8, 8), np.ascontiguousarray(table[:, -1])
     test = np.arange(len(labels)) % 5 == 4
     scaled = images[~test] / 16
-    return Dataset(
-        images[~test], labels[~test], images[test], labels[test],
-        scale=16, mean=(float(scaled.mean()),), deviation=(float(scaled.std()),),
-    )  # fmt: skip
+    mean, std = (float(scaled.mean()),), (float(scaled.std()),)
+    return Dataset(images[~test], labels[~test], images[test], labels[test], scale=16, mean=mean, deviation=std)
 
 
 def _read_table() -> Array:

@@ -13,7 +13,7 @@ from pathlib import Path
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.cache import check_cache, hash_arrays, load_arrays, load_metadata, save_arrays
 
-DOWNLOAD_TIMEOUT = 600.0
+TIMEOUT = 600.0
 """Timeout of a download command, in seconds."""
 
 
@@ -50,11 +50,11 @@ class DatasetInstaller:
         """Memory-map the installed arrays."""
         return load_arrays(self.name, self._hint)
 
-    def install(self, samples: int, path: Path | None = None) -> None:
+    def install(self, num_samples: int, path: Path | None = None) -> None:
         """Install the dataset in the cache.
 
         Args:
-            samples: Expected number of training samples.
+            num_samples: Expected number of training samples.
             path: Local archive or directory. If None, the dataset is downloaded.
 
         Raises:
@@ -62,29 +62,28 @@ class DatasetInstaller:
         """
         if path is not None and not path.exists():
             raise DatasetError(f"{path} does not exist; check the path")
-        with tempfile.TemporaryDirectory(prefix="wan-testbed-") as folder:
-            source = path or self._download(Path(folder))
+        with tempfile.TemporaryDirectory(prefix="wan-testbed-") as temp_dir:
+            source = path or self._download(Path(temp_dir))
             try:
                 arrays = self.read(source)
-                if (count := len(arrays["train_labels"])) != samples:
-                    raise ValueError(f"expected {samples:,} training samples, got {count:,}")
+                if (count := len(arrays["train_labels"])) != num_samples:
+                    raise ValueError(f"expected {num_samples:,} training samples, got {count:,}")
             except ValueError as error:
-                raise DatasetError(
-                    f"{path or self.name}: {error}; get {self.archive} again ({self.upstream})"
-                ) from None
+                hint = f"get {self.archive} again ({self.upstream})"
+                raise DatasetError(f"{path or self.name}: {error}; {hint}") from None
         save_arrays(self.name, arrays, {"content": hash_arrays(dict(sorted(arrays.items())))})
 
-    def _download(self, folder: Path) -> Path:
+    def _download(self, directory: Path) -> Path:
         try:
-            return self.fetch(folder)
+            return self.fetch(directory)
         except ValueError as error:
             command = f"testbed data get {self.name} --from {self.archive}"
             hint = f"download {self.archive} manually ({self.upstream}) and run: {command}"
             raise DatasetError(f"{self.name}: {error}, or {hint}") from None
 
 
-def run_downloader(command: Sequence[str], folder: Path) -> Path:
-    """Run a download command in `folder` and return the single file it creates.
+def run_downloader(command: Sequence[str], cwd: Path) -> Path:
+    """Run a download command in `cwd` and return the single file it creates.
 
     Raises:
         ValueError: If the command is not installed, fails or times out.
@@ -94,17 +93,11 @@ def run_downloader(command: Sequence[str], folder: Path) -> Path:
         raise ValueError(f"{client} is not installed; install it (sudo apt-get install {client})")
     try:
         result = subprocess.run(
-            command,
-            cwd=folder,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=DOWNLOAD_TIMEOUT,
-            check=False,
+            command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT, check=False
         )
     except subprocess.TimeoutExpired:
-        raise ValueError(f"{client} timed out after {DOWNLOAD_TIMEOUT:g} s; check the network") from None
-    files = list(folder.iterdir())
+        raise ValueError(f"{client} timed out after {TIMEOUT:g} s; check the network") from None
+    files = list(cwd.iterdir())
     if result.returncode or len(files) != 1:
         raise ValueError(f"{client} download failed ({_find_error_line(result.stderr)}); check the network")
     return files[0]

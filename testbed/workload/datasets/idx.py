@@ -56,16 +56,15 @@ def check_fashion_mnist() -> str:
 
 def load_fashion_mnist() -> Dataset:
     """Load Fashion-MNIST (Xiao, Rasul, Vollgraf 2017): 60,000 training and 10,000 test images of 28 x 28 pixels."""
-    if missing := check_fashion_mnist():
-        raise DatasetError(missing)
+    if error := check_fashion_mnist():
+        raise DatasetError(error)
     # Published mean and standard deviation of the training set.
     return load_idx_dataset(FASHION_FILES, REINSTALL_FASHION, 0.2860, 0.3530)
 
 
 def load_idx_dataset(files: Sequence[Path], hint: str, mean: float, std: float) -> Dataset:
     """Load and cache four IDX files: training images, training labels, test images and test labels."""
-    arrays = [
+    train_images, train_labels, test_images, test_labels = (
         load_or_build_array(f"{path.stem}-{get_file_version(path)}", partial(read_idx, path, hint)) for path in files
-    ]
-    train_images, train_labels, test_images, test_labels = arrays
+    )
     return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(std,))

@@ -25,7 +25,9 @@ DATASETS: dict[str, DatasetInfo] = {
         Modality.IMAGE, (1, 28, 28), 10, 60_000, load_mnist, MNIST.check, rarest=5_421,
         about="handwritten digits, LeCun et al. 1998",
     ),
-    "digits": DatasetInfo(Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, rarest=127, about="small handwritten digits, UCI"),
+    "digits": DatasetInfo(
+        Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, rarest=127, about="small handwritten digits, UCI"
+    ),
     "cifar10": DatasetInfo(
         Modality.IMAGE, (3, 32, 32), 10, 50_000, load_cifar10, CIFAR10.check, rarest=5_000,
         about="natural images, Krizhevsky 2009",
@@ -42,7 +44,9 @@ DATASETS: dict[str, DatasetInfo] = {
         Modality.TEXT, (64,), 65, 250_948, load_tiny_shakespeare, TINY_SHAKESPEARE.check,
         about="one million characters of Shakespeare, Karpathy 2015",
     ),
-    "linear": DatasetInfo(Modality.TABLE, (20,), 0, 10_000, make_least_squares, groups=20, about="synthetic least squares"),
+    "linear": DatasetInfo(
+        Modality.TABLE, (20,), 0, 10_000, make_least_squares, groups=20, about="synthetic least squares"
+    ),
 }  # fmt: skip
 
 INSTALLERS = {item.name: item for item in (MNIST, CIFAR10, CIFAR100, SHAKESPEARE, TINY_SHAKESPEARE)}

@@ -44,8 +44,8 @@ def check_arrays(result: object) -> tuple[dict[str, Array], Metadata]:
     inputs, test_inputs = arrays["train_inputs"], arrays["test_inputs"]
     if inputs.shape[1:] != test_inputs.shape[1:] or inputs.dtype != test_inputs.dtype:
         raise ValueError(f"train_inputs is {_describe(inputs)} but test_inputs is {_describe(test_inputs)}")
-    groups = _encode_groups(arrays) if "train_groups" in arrays else 0
-    counts = {"samples": len(inputs), "groups": groups}
+    num_groups = _encode_groups(arrays) if "train_groups" in arrays else 0
+    counts = {"samples": len(inputs), "groups": num_groups}
     if inputs.dtype.kind == "f":
         return _prepare_table(arrays, counts)
     if inputs.dtype.kind in "iu" and inputs.ndim == 2 and arrays["train_labels"].ndim == 2:
@@ -123,9 +123,7 @@ def _encode_groups(arrays: dict[str, Array]) -> int:
         if (unknown := ~np.isin(test_groups, names)).any():
             raise ValueError(f"test group {test_groups[unknown][0]} is not in train_groups; drop its samples")
         arrays["test_groups"] = np.searchsorted(names, test_groups)
-    for key in GROUP_KEYS:
-        if key in arrays:
-            arrays[key] = arrays[key].astype(np.int32)
+    arrays.update({key: arrays[key].astype(np.int32) for key in GROUP_KEYS if key in arrays})
     return len(names)
 
 
@@ -141,18 +139,18 @@ def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[di
                 raise ValueError(f"{key} is {_describe(arrays[key])}; expected one target per sample")
             arrays[key] = arrays[key].astype(np.float32)
         return arrays, Metadata(Modality.TABLE, inputs.shape[1:], 0, **counts)
-    classes, min_count = _prepare_labels(arrays)
-    return arrays, Metadata(Modality.TABLE, inputs.shape[1:], classes, rarest=min_count, **counts)
+    num_classes, min_count = _prepare_labels(arrays)
+    return arrays, Metadata(Modality.TABLE, inputs.shape[1:], num_classes, rarest=min_count, **counts)
 
 
 def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
     images = arrays["train_inputs"]
     if images.ndim == 4 and images.shape[3] <= 4 < images.shape[1]:
         raise ValueError(f"train_inputs is {_describe(images)}; put channels first: transpose(0, 3, 1, 2)")
-    classes, min_count = _prepare_labels(arrays)
+    num_classes, min_count = _prepare_labels(arrays)
     shape = images.shape[1:] if images.ndim == 4 else (1, *images.shape[1:])
     mean, std = _compute_pixel_stats(images.reshape(-1, shape[0], shape[1] * shape[2]))
-    return arrays, Metadata(Modality.IMAGE, shape, classes, rarest=min_count, mean=mean, deviation=std, **counts)
+    return arrays, Metadata(Modality.IMAGE, shape, num_classes, rarest=min_count, mean=mean, deviation=std, **counts)
 
 
 def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
@@ -161,10 +159,10 @@ def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dic
             raise ValueError(f"{key} is {_describe(arrays[key])}; expected integer character IDs (N x length)")
         if (min_id := int(arrays[key].min())) < 0:
             raise ValueError(f"{key} contains {min_id}; character IDs must be non-negative")
-    classes = 1 + max(int(arrays[key].max()) for key in REQUIRED_KEYS)
+    num_classes = 1 + max(int(arrays[key].max()) for key in REQUIRED_KEYS)
     for key in REQUIRED_KEYS:
-        arrays[key] = arrays[key].astype(np.min_scalar_type(classes - 1))
-    return arrays, Metadata(Modality.TEXT, arrays["train_inputs"].shape[1:], classes, **counts)
+        arrays[key] = arrays[key].astype(np.min_scalar_type(num_classes - 1))
+    return arrays, Metadata(Modality.TEXT, arrays["train_inputs"].shape[1:], num_classes, **counts)
 
 
 def _prepare_labels(arrays: dict[str, Array]) -> tuple[int, int]:

@@ -76,9 +76,7 @@ class _Linear(Function):
         grad_input, grad_weight = torch.empty_like(x_2d), torch.empty_like(weight)
         np.dot(grad, weight.numpy(), out=grad_input.numpy())
         np.dot(grad.T, x_2d.numpy(), out=grad_weight.numpy())
-        grad_bias = None
-        if ctx.needs_input_grad[2]:
-            grad_bias = torch.from_numpy(np.dot(np.ones(len(grad), grad.dtype), grad))
+        grad_bias = torch.from_numpy(np.dot(np.ones(len(grad), grad.dtype), grad)) if ctx.needs_input_grad[2] else None
         return grad_input.view(x.shape), grad_weight, grad_bias
 
 

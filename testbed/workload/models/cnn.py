@@ -18,5 +18,5 @@ def cnn(data: DatasetInfo) -> nn.Module:
         nn.Conv2d(channels, 32, 5, padding=2), nn.ReLU(), nn.MaxPool2d(2),
         nn.Conv2d(32, 64, 5, padding=2), nn.ReLU(), nn.MaxPool2d(2),
         nn.Flatten(), nn.Linear(64 * (height // 4) * (width // 4), 512), nn.ReLU(),
-        nn.Linear(512, data.classes),
+        nn.Linear(512, data.num_classes),
     )  # fmt: skip

@@ -74,11 +74,11 @@ def _check_parameters(net: nn.Module) -> str:
 
 def _check_output(logits: Any, data: DatasetInfo) -> str:
     """Return an error message if the model's output is invalid, otherwise an empty string."""
-    expected = (DUMMY_BATCH_SIZE, *(data.shape if data.kind is Modality.TEXT else ()), data.classes or 1)
+    expected = (DUMMY_BATCH_SIZE, *(data.shape if data.kind is Modality.TEXT else ()), data.num_classes or 1)
     if not isinstance(logits, torch.Tensor):
         return f"returns {describe_type(logits)}; expected a tensor of logits"
     if tuple(logits.shape) != expected:
-        hint = "" if data.classes else " (float labels imply regression)"
+        hint = "" if data.num_classes else " (float labels imply regression)"
         return f"returns shape {tuple(logits.shape)} for {DUMMY_BATCH_SIZE} samples; expected {expected}{hint}"
     if not logits.requires_grad:
         return "returns logits that do not require grad; compute them from the parameters, without detach or no_grad"

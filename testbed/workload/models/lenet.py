@@ -23,5 +23,5 @@ def lenet(data: DatasetInfo) -> nn.Module:
         nn.Conv2d(channels, 6, 5, padding=2), nn.ReLU(), nn.MaxPool2d(2),
         nn.Conv2d(6, 16, 5, padding=padding), nn.ReLU(), nn.MaxPool2d(2),
         nn.Flatten(), nn.Linear(16 * _get_output_size(height) * _get_output_size(width), 120), nn.ReLU(),
-        nn.Linear(120, 84), nn.ReLU(), nn.Linear(84, data.classes),
+        nn.Linear(120, 84), nn.ReLU(), nn.Linear(84, data.num_classes),
     )  # fmt: skip

@@ -14,13 +14,13 @@ class Lstm(nn.Module):
     def __init__(self, vocab_size: int) -> None:
         super().__init__()
         self.embedding = nn.Embedding(vocab_size, 8)
-        self.memory = nn.LSTM(8, 256, num_layers=2, batch_first=True)
-        self.scores = nn.Linear(256, vocab_size)
+        self.lstm = nn.LSTM(8, 256, num_layers=2, batch_first=True)
+        self.head = nn.Linear(256, vocab_size)
 
     def forward(self, tokens: torch.Tensor) -> torch.Tensor:
         """Map token IDs (batch, seq_len) to logits (batch, seq_len, vocab_size)."""
-        hidden, _ = self.memory(self.embedding(tokens))
-        logits: torch.Tensor = self.scores(hidden)
+        hidden, _ = self.lstm(self.embedding(tokens))
+        logits: torch.Tensor = self.head(hidden)
         return logits
 
 
@@ -31,4 +31,4 @@ def lstm(data: DatasetInfo) -> nn.Module:
     265 * vocab_size + 798,720 parameters, or 822,570 for 90 characters. The paper's count of 866,578 is consistent with
     258 characters, peephole connections and one bias per gate instead of PyTorch's two.
     """
-    return Lstm(data.classes)
+    return Lstm(data.num_classes)

@@ -29,4 +29,4 @@ def mobilenet(data: DatasetInfo, width: float = 0.5) -> nn.Module:
         layers += _make_block(nn.Conv2d(in_channels, in_channels, 3, stride, 1, groups=in_channels, bias=False))
         layers += _make_block(nn.Conv2d(in_channels, out_channels, 1, bias=False))
         in_channels = out_channels
-    return nn.Sequential(*layers, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(in_channels, data.classes))
+    return nn.Sequential(*layers, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(in_channels, data.num_classes))

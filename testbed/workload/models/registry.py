@@ -34,7 +34,7 @@ class ModelInfo:
         """Return an error message if the dataset is unsupported, otherwise an empty string."""
         if info.kind not in self.modalities:
             return f"expects {' or '.join(self.modalities)}, but {data} contains {info.kind}"
-        if not info.classes and not self.regression:
+        if not info.num_classes and not self.regression:
             return f"is a classifier, but {data} has no classes"
         if info.kind is Modality.IMAGE and min(info.shape[1:]) < self.min_side:
             height, width = info.shape[1:]
@@ -43,20 +43,17 @@ class ModelInfo:
 
 
 _IMAGES, _DENSE, _TEXT = (Modality.IMAGE,), (Modality.IMAGE, Modality.TABLE), (Modality.TEXT,)
+_RESNET_GN, _RESNET_BN = "He et al. 2016, group norm", "He et al. 2016, batch norm"
 
 MODELS: dict[str, ModelInfo] = {
     "softmax": ModelInfo("mlp:softmax", _DENSE, "one linear layer", "mnist", regression=True),
     "mlp": ModelInfo("mlp:mlp", _DENSE, "one hidden layer of 64 units", "mnist", regression=True),
     "lenet": ModelInfo("lenet:lenet", _IMAGES, "LeNet-5, LeCun et al. 1998", "mnist", min_side=8),
     "cnn": ModelInfo("cnn:cnn", _IMAGES, "FedAvg CNN, McMahan et al. 2017", "mnist", min_side=4),
-    "resnet20": ModelInfo("resnet:resnet20", _IMAGES, "He et al. 2016, group norm", "cifar10", min_side=8),
-    "resnet20-bn": ModelInfo(
-        "resnet:resnet20_bn", _IMAGES, "He et al. 2016, batch norm", "cifar10", min_side=8, batch_norm=True
-    ),
-    "resnet18": ModelInfo("resnet:resnet18", _IMAGES, "He et al. 2016, group norm", "cifar10", min_side=8),
-    "resnet18-bn": ModelInfo(
-        "resnet:resnet18_bn", _IMAGES, "He et al. 2016, batch norm", "cifar10", min_side=8, batch_norm=True
-    ),
+    "resnet20": ModelInfo("resnet:resnet20", _IMAGES, _RESNET_GN, "cifar10", min_side=8),
+    "resnet20-bn": ModelInfo("resnet:resnet20_bn", _IMAGES, _RESNET_BN, "cifar10", min_side=8, batch_norm=True),
+    "resnet18": ModelInfo("resnet:resnet18", _IMAGES, _RESNET_GN, "cifar10", min_side=8),
+    "resnet18-bn": ModelInfo("resnet:resnet18_bn", _IMAGES, _RESNET_BN, "cifar10", min_side=8, batch_norm=True),
     "mobilenet": ModelInfo("mobilenet:mobilenet", _IMAGES, "Howard et al. 2017, width 0.5", "cifar10", min_side=16),
     "lstm": ModelInfo("lstm:lstm", _TEXT, "FedAvg LSTM, McMahan et al. 2017", "shakespeare"),
     "transformer": ModelInfo("transformer:transformer", _TEXT, "a small GPT-2, Radford et al. 2019", "shakespeare"),

@@ -37,7 +37,7 @@ class Block(nn.Module):
         Otherwise it subsamples the input and zero-pads the new channels (option A).
         """
         super().__init__()
-        self.way = nn.Sequential(
+        self.residual = nn.Sequential(
             nn.Conv2d(in_planes, planes, 3, stride, 1, bias=False), norm(planes), nn.ReLU(),
             nn.Conv2d(planes, planes, 3, 1, 1, bias=False), norm(planes),
         )  # fmt: skip
@@ -49,7 +49,7 @@ class Block(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Apply the block."""
-        return nn.functional.relu(self.way(x) + self.shortcut(x))
+        return nn.functional.relu(self.residual(x) + self.shortcut(x))
 
 
 def _resnet(
@@ -71,7 +71,7 @@ def _resnet(
 def resnet20(data: DatasetInfo, norm: Norm = _make_group_norm) -> nn.Module:
     """Build the CIFAR-10 ResNet-20: three blocks each of 16, 32 and 64 channels (0.27 million parameters)."""
     stem = [nn.Conv2d(data.shape[0], 16, 3, 1, 1, bias=False), norm(16), nn.ReLU()]
-    return _resnet(stem, [16, 32, 64], 3, norm, False, data.classes)
+    return _resnet(stem, [16, 32, 64], 3, norm, False, data.num_classes)
 
 
 def resnet18(data: DatasetInfo, norm: Norm = _make_group_norm) -> nn.Module:
@@ -83,7 +83,7 @@ def resnet18(data: DatasetInfo, norm: Norm = _make_group_norm) -> nn.Module:
         stem = [nn.Conv2d(data.shape[0], 64, 3, 1, 1, bias=False), norm(64), nn.ReLU()]
     else:
         stem = [nn.Conv2d(data.shape[0], 64, 7, 2, 3, bias=False), norm(64), nn.ReLU(), nn.MaxPool2d(3, 2, 1)]
-    return _resnet(stem, [64, 128, 256, 512], 2, norm, True, data.classes)
+    return _resnet(stem, [64, 128, 256, 512], 2, norm, True, data.num_classes)
 
 
 def resnet20_bn(data: DatasetInfo) -> nn.Module:

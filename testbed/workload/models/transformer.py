@@ -12,30 +12,30 @@ from testbed.workload.models.blas_ops import Linear, causal_attention, linear
 class Block(nn.Module):
     """Pre-norm transformer block: causal self-attention and a feed-forward network, with residual connections."""
 
-    def __init__(self, dim: int, heads: int) -> None:
+    def __init__(self, dim: int, num_heads: int) -> None:
         super().__init__()
-        self.heads = heads
-        self.before_attention, self.before_layer = nn.LayerNorm(dim), nn.LayerNorm(dim)
-        self.asked = Linear(dim, 3 * dim)
+        self.num_heads = num_heads
+        self.norm1, self.norm2 = nn.LayerNorm(dim), nn.LayerNorm(dim)
+        self.qkv = Linear(dim, 3 * dim)
         """Packed query, key and value projection."""
-        self.attended = Linear(dim, dim)
-        self.layer = nn.Sequential(Linear(dim, 4 * dim), nn.GELU(), Linear(4 * dim, dim))
+        self.proj = Linear(dim, dim)
+        self.mlp = nn.Sequential(Linear(dim, 4 * dim), nn.GELU(), Linear(4 * dim, dim))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Apply the block to a tensor of shape (batch, seq_len, dim)."""
-        x = x + self.attended(causal_attention(self.asked(self.before_attention(x)), self.heads))
-        return x + self.layer(self.before_layer(x))  # type: ignore[no-any-return]
+        x = x + self.proj(causal_attention(self.qkv(self.norm1(x)), self.num_heads))
+        return x + self.mlp(self.norm2(x))  # type: ignore[no-any-return]
 
 
 class Transformer(nn.Module):
     """Decoder-only transformer for next-character prediction."""
 
-    def __init__(self, vocab_size: int, seq_len: int, dim: int = 128, heads: int = 4, depth: int = 4) -> None:
+    def __init__(self, vocab_size: int, seq_len: int, dim: int = 128, num_heads: int = 4, depth: int = 4) -> None:
         super().__init__()
         self.embedding = nn.Embedding(vocab_size, dim)
         self.position = nn.Parameter(torch.empty(seq_len, dim))
-        self.blocks = nn.Sequential(*(Block(dim, heads) for _ in range(depth)))
-        self.last = nn.LayerNorm(dim)
+        self.blocks = nn.Sequential(*(Block(dim, num_heads) for _ in range(depth)))
+        self.norm = nn.LayerNorm(dim)
         for parameter in self.parameters():
             if parameter.dim() == 2:
                 nn.init.normal_(parameter, std=0.02)
@@ -46,7 +46,7 @@ class Transformer(nn.Module):
     def forward(self, tokens: torch.Tensor) -> torch.Tensor:
         """Map token IDs (batch, seq_len) to logits (batch, seq_len, vocab_size)."""
         x = self.embedding(tokens) + self.position[: tokens.shape[1]]
-        return linear(self.last(self.blocks(x)), self.embedding.weight)
+        return linear(self.norm(self.blocks(x)), self.embedding.weight)
 
 
 def transformer(data: DatasetInfo) -> nn.Module:
@@ -55,4 +55,4 @@ def transformer(data: DatasetInfo) -> nn.Module:
     Following Radford et al.: Language Models are Unsupervised Multitask Learners, 2019, weights are initialised with a
     standard deviation of 0.02 and the input and output embeddings are tied. There is no dropout.
     """
-    return Transformer(data.classes, data.shape[0])
+    return Transformer(data.num_classes, data.shape[0])

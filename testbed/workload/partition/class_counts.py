@@ -57,7 +57,7 @@ def check_partition(
 
 def check_metric(data: str, metric: str) -> str:
     """Return an error message if a metric is undefined on a dataset, otherwise an empty string."""
-    if metric != "loss" and not (info := get_dataset_info(data)).classes:
+    if metric != "loss" and not (info := get_dataset_info(data)).num_classes:
         error = f"{data} has no classes, so {metric} is undefined{_format_label_hint(data, info)}"
         return f"{error}; use a loss target such as {{loss: 0.01}}."
     return ""
@@ -79,12 +79,12 @@ def _check_groups(data: str, info: DatasetInfo, num_parts: int) -> str:
 
 
 def _check_classes(data: str, info: DatasetInfo, num_parts: int, count: int) -> str:
-    if count > info.classes:
-        return f"{data} has {info.classes} classes, not {count}; use at most {info.classes}."
-    if num_parts * count < info.classes:
-        error = f"{num_parts} workers with {{classes: {count}}} cannot cover all {info.classes} classes of {data}"
-        return f"{error}; use at least {-(-info.classes // num_parts)}."
-    if -(-num_parts * count // info.classes) > info.rarest:
+    if count > info.num_classes:
+        return f"{data} has {info.num_classes} classes, not {count}; use at most {info.num_classes}."
+    if num_parts * count < info.num_classes:
+        error = f"{num_parts} workers with {{classes: {count}}} cannot cover all {info.num_classes} classes of {data}"
+        return f"{error}; use at least {-(-info.num_classes // num_parts)}."
+    if -(-num_parts * count // info.num_classes) > info.rarest:
         error = f"{data} has too few samples per class for {num_parts} workers with {count} classes each"
         return f"{error}; use fewer workers."
     return ""
@@ -97,11 +97,10 @@ def count_classes(run: RunSpec) -> list[dict[str, Any]]:
     """
     data, info = load_dataset(run.workload.data), get_dataset_info(run.workload.data)
     labels = get_class_labels(data)
-    count = 1 if info.kind is Modality.TEXT else max(1, info.classes)
+    count = 1 if info.kind is Modality.TEXT else max(1, info.num_classes)
+    shards = partition_dataset(run.workload, data, run.sites, run.seed)
     return [
         {"node": worker, "label": label, "samples": int(samples)}
-        for worker, part in zip(
-            run.network.workers, partition_dataset(run.workload, data, run.sites, run.seed), strict=True
-        )
-        for label, samples in enumerate(np.bincount(labels[part], minlength=count))
+        for worker, shard in zip(run.network.workers, shards, strict=True)
+        for label, samples in enumerate(np.bincount(labels[shard], minlength=count))
     ]

@@ -25,7 +25,7 @@ def make_node_rng(seed: int, index: int) -> np.random.Generator:
 
 def split_iid(labels: npt.NDArray[np.uint8], workers: int, seed: int) -> list[Indices]:
     """Split samples randomly into parts whose sizes differ by at most one."""
-    return [np.sort(part) for part in np.array_split(make_rng(seed, Purpose.SPLIT).permutation(len(labels)), workers)]
+    return [np.sort(shard) for shard in np.array_split(make_rng(seed, Purpose.SPLIT).permutation(len(labels)), workers)]
 
 
 class BatchSampler:
@@ -34,20 +34,20 @@ class BatchSampler:
     Batch `k` depends only on the seed, the rank and `k`, so any process can compute it. Batches may span epochs.
     """
 
-    def __init__(self, part: Indices, batch: int, seed: int, rank: int) -> None:
-        self._part, self._batch, self._seed, self._rank = part, batch, seed, rank
+    def __init__(self, shard: Indices, batch_size: int, seed: int, rank: int) -> None:
+        self._shard, self._batch_size, self._seed, self._rank = shard, batch_size, seed, rank
         self._get_epoch = lru_cache(maxsize=2)(self._shuffle)
 
     def _shuffle(self, epoch: int) -> Indices:
-        return make_rng(self._seed, Purpose.ORDER, self._rank, epoch).permutation(self._part)
+        return make_rng(self._seed, Purpose.ORDER, self._rank, epoch).permutation(self._shard)
 
     def __getitem__(self, index: int) -> Indices:
         """Return the sample indices of a batch."""
-        return self.take(index * self._batch, self._batch)
+        return self.take(index * self._batch_size, self._batch_size)
 
     def take(self, position: int, count: int) -> Indices:
         """Return `count` sample indices, starting at `position` in the stream."""
-        size = len(self._part)
+        size = len(self._shard)
         chunks: list[Indices] = []
         while count:
             epoch, offset = divmod(position, size)

@@ -21,7 +21,7 @@ from testbed.workload.partition.iid_sampling import Indices, split_iid
 Labels: TypeAlias = npt.NDArray[np.uint8]
 
 
-def split_dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> list[Indices]:
+def split_dirichlet(labels: Labels, num_workers: int, seed: int, alpha: float) -> list[Indices]:
     """Split samples into equal-sized parts with Dirichlet-distributed label proportions.
 
     From Hsu, Qi, Brown: Measuring the Effects of Non-Identical Data Distribution for Federated Visual Classification,
@@ -34,9 +34,9 @@ def split_dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> li
     rng = make_rng(seed, Purpose.SPLIT)
     by_label = _group_by_label(labels, rng)
     remaining = np.array([len(indices) for indices in by_label])
-    proportions = rng.dirichlet(alpha * remaining / remaining.mean(), workers)
-    demand = np.array([len(part) for part in np.array_split(labels, workers)])
-    counts = np.zeros((workers, len(by_label)), np.int64)
+    proportions = rng.dirichlet(alpha * remaining / remaining.mean(), num_workers)
+    demand = np.array([len(part) for part in np.array_split(labels, num_workers)])
+    counts = np.zeros((num_workers, len(by_label)), np.int64)
     while remaining.any():  # each iteration exhausts a label or fills all parts
         weights = np.where(remaining > 0, proportions, 0.0)
         weights[weights.sum(axis=1) == 0] = remaining  # all of this worker's labels are exhausted
@@ -48,18 +48,18 @@ def split_dirichlet(labels: Labels, workers: int, seed: int, alpha: float) -> li
     return _distribute(by_label, counts)
 
 
-def split_shards(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
+def split_shards(labels: Labels, num_workers: int, seed: int, per_worker: float) -> list[Indices]:
     """Sort samples by label, split them into equal shards and assign `per_worker` random shards to each worker.
 
     McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017.
     """
     rng = make_rng(seed, Purpose.SPLIT)
-    chunks = np.array_split(np.concatenate(_group_by_label(labels, rng)), workers * int(per_worker))
-    assignment = rng.permutation(len(chunks)).reshape(workers, int(per_worker))
+    chunks = np.array_split(np.concatenate(_group_by_label(labels, rng)), num_workers * int(per_worker))
+    assignment = rng.permutation(len(chunks)).reshape(num_workers, int(per_worker))
     return [np.sort(np.concatenate([chunks[index] for index in row])) for row in assignment]
 
 
-def split_classes(labels: Labels, workers: int, seed: int, per_worker: float) -> list[Indices]:
+def split_classes(labels: Labels, num_workers: int, seed: int, per_worker: float) -> list[Indices]:
     """Assign `per_worker` labels to each worker, and divide each label's samples evenly among its owners.
 
     Workers take turns picking from the least-assigned labels, so owner counts differ by at most one. Part sizes can
@@ -67,8 +67,8 @@ def split_classes(labels: Labels, workers: int, seed: int, per_worker: float) ->
     """
     rng = make_rng(seed, Purpose.SPLIT)
     by_label = _group_by_label(labels, rng)
-    assigned = np.zeros((workers, len(by_label)), np.int64)
-    for worker in rng.permutation(workers):
+    assigned = np.zeros((num_workers, len(by_label)), np.int64)
+    for worker in rng.permutation(num_workers):
         owners = assigned.sum(axis=0)
         assigned[worker, np.lexsort((rng.random(len(by_label)), owners))[: int(per_worker)]] = 1
     counts = np.zeros_like(assigned)
@@ -78,16 +78,16 @@ def split_classes(labels: Labels, workers: int, seed: int, per_worker: float) ->
     return _distribute(by_label, counts)
 
 
-def split_quantity(labels: Labels, workers: int, seed: int, sigma: float) -> list[Indices]:
+def split_quantity(labels: Labels, num_workers: int, seed: int, sigma: float) -> list[Indices]:
     """Split samples randomly into parts of lognormal size; `sigma` is the standard deviation of the logarithm.
 
     Every worker gets at least 10% of the mean part size, and at least one sample.
     """
     rng = make_rng(seed, Purpose.SPLIT)
-    min_size = max(1, len(labels) // (10 * workers))
-    cumulative = np.cumsum(rng.lognormal(0.0, sigma, workers))
-    ends = np.rint(cumulative / cumulative[-1] * (len(labels) - workers * min_size)).astype(np.int64)
-    ends += min_size * np.arange(1, workers + 1)
+    min_size = max(1, len(labels) // (10 * num_workers))
+    cumulative = np.cumsum(rng.lognormal(0.0, sigma, num_workers))
+    ends = np.rint(cumulative / cumulative[-1] * (len(labels) - num_workers * min_size)).astype(np.int64)
+    ends += min_size * np.arange(1, num_workers + 1)
     return [np.sort(part) for part in np.split(rng.permutation(len(labels)), ends[:-1])]
 
 
@@ -96,14 +96,14 @@ PARTITIONERS: dict[str, Callable[[Labels, int, int, float], list[Indices]]] = {
 }  # fmt: skip
 
 
-def split_samples(partition: Partition, labels: Labels, workers: int, seed: int) -> list[Indices]:
+def split_samples(partition: Partition, labels: Labels, num_workers: int, seed: int) -> list[Indices]:
     """Return the sorted sample indices of each worker, in rank order."""
     if partition == "contiguous":
-        return np.array_split(np.arange(len(labels)), workers)
+        return np.array_split(np.arange(len(labels)), num_workers)
     if isinstance(partition, str):
-        return split_iid(labels, workers, seed)
+        return split_iid(labels, num_workers, seed)
     ((kind, value),) = partition.items()
-    return PARTITIONERS[kind](labels, workers, seed, value)
+    return PARTITIONERS[kind](labels, num_workers, seed, value)
 
 
 def _group_by_label(labels: Labels, rng: np.random.Generator) -> list[Indices]:

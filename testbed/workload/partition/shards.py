@@ -27,24 +27,24 @@ def partition_dataset(workload: Workload, data: Dataset, sites: Sequence[int], s
     if workload.partition_by == "worker":
         return _split_training_set(workload, data, len(sites), seed)
     site_ids = sorted(set(sites))
-    parts: dict[int, Indices] = {}
-    for site, part in zip(site_ids, _split_training_set(workload, data, len(site_ids), seed), strict=True):
+    shards: dict[int, Indices] = {}
+    for site, shard in zip(site_ids, _split_training_set(workload, data, len(site_ids), seed), strict=True):
         ranks = [rank for rank, worker_site in enumerate(sites) if worker_site == site]
-        shuffled = make_rng(seed, Purpose.SPLIT, 1, site).permutation(part)
-        parts |= dict(zip(ranks, map(np.sort, np.array_split(shuffled, len(ranks))), strict=True))
-    if any(len(part) == 0 for part in parts.values()):
+        shuffled = make_rng(seed, Purpose.SPLIT, 1, site).permutation(shard)
+        shards |= dict(zip(ranks, map(np.sort, np.array_split(shuffled, len(ranks))), strict=True))
+    if any(len(shard) == 0 for shard in shards.values()):
         raise ValueError("a site has fewer samples than workers; use fewer workers")
-    return [parts[rank] for rank in range(len(sites))]
+    return [shards[rank] for rank in range(len(sites))]
 
 
 def _split_training_set(workload: Workload, data: Dataset, num_parts: int, seed: int) -> list[Indices]:
     indices = np.delete(np.arange(len(data.train_labels)), select_validation(workload, data, seed))
     if workload.partition == "natural":
         assert data.train_groups is not None  # ensured by `check_partition`
-        parts = split_by_group(data.train_groups[indices], num_parts, seed)
+        shards = split_by_group(data.train_groups[indices], num_parts, seed)
     else:
-        parts = split_samples(workload.partition, get_class_labels(data)[indices], num_parts, seed)
-    return [indices[part] for part in parts]
+        shards = split_samples(workload.partition, get_class_labels(data)[indices], num_parts, seed)
+    return [indices[shard] for shard in shards]
 
 
 def split_by_group(groups: npt.NDArray[np.int32], num_parts: int, seed: int) -> list[Indices]:

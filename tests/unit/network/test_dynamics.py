@@ -81,7 +81,7 @@ SITE_PAIRS = [(link.a, link.b) for link in STAR_NETWORK.links]
 
 def test_moving_slowdown_never_repeats_link() -> None:
     effects = expand_moving_slowdown(
-        SITE_PAIRS, np.random.default_rng(1), 300.0 * 2000, start=0.0, period=300.0, least=2.0, most=100.0
+        SITE_PAIRS, np.random.default_rng(1), 300.0 * 2000, start=0.0, period=300.0, low=2.0, high=100.0
     )
     assert len(effects) == 2000
     assert all(item.end == successor.start and item.a != successor.a for item, successor in pairwise(effects))
@@ -95,13 +95,13 @@ def test_moving_slowdown_never_repeats_link() -> None:
 
 def test_moving_slowdown_on_single_link_has_no_gaps() -> None:
     effects = expand_moving_slowdown(
-        SITE_PAIRS[:1], np.random.default_rng(1), 50.0, start=0.1, period=0.7, least=10.0, most=10.0
+        SITE_PAIRS[:1], np.random.default_rng(1), 50.0, start=0.1, period=0.7, low=10.0, high=10.0
     )
     assert [effect.end for effect in effects[:-1]] == [effect.start for effect in effects[1:]]
 
 
 def test_burst_frequency_and_duration() -> None:
-    effects = expand_loss_bursts(SITE_PAIRS[:1], np.random.default_rng(1), 1e6, every=50.0, last=5.0, loss=0.2)
+    effects = expand_loss_bursts(SITE_PAIRS[:1], np.random.default_rng(1), 1e6, every=50.0, duration=5.0, loss=0.2)
     lengths = np.array([effect.end - effect.start for effect in effects])
     # About 20,000 exponential durations, so the standard error is mean / sqrt(20,000).
     assert len(effects) == pytest.approx(20_000, rel=0.03)
@@ -111,7 +111,7 @@ def test_burst_frequency_and_duration() -> None:
 
 def test_diurnal_minimum_is_at_half_period() -> None:
     result = build_timeline(
-        STAR_NETWORK, expand_diurnal(SITE_PAIRS[:1], np.random.default_rng(1), 48.0, day=24.0, slow=4.0), 48.0
+        STAR_NETWORK, expand_diurnal(SITE_PAIRS[:1], np.random.default_rng(1), 48.0, day=24.0, slowdown=4.0), 48.0
     )
     rates = {change.time: change.link.forward.rate for change in result}
     assert len(rates) == len(result) == 47  # one change per hour, except for the first
@@ -202,7 +202,7 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
         ({"at": "1 s"},
          'events: expected a list of events such as [{at: 60 s, between: [paris, tokyo], slow: 20}], got a mapping.'),
         ([{"at": "1 s", "between": ["site1", "hub"]}],
-         'events[0]: event has no effect; set "slow", "bandwidth", "delay", "loss", "cut" or "flap".'),
+         'events[0]: event has no effect; set "slowdown", "bandwidth", "delay", "loss", "cut" or "flap".'),
         ([{"at": "1 s", "between": ["site1", "hbu"], "slow": 2}],
          'events[0].between[1]: "hbu" is not a site of this network; did you mean "hub"? Choices: hub, site1, site2.'),
         ([{"at": "1 s", "between": ["site1", "site2"], "slow": 2}],

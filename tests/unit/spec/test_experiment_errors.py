@@ -131,8 +131,8 @@ from tests.support.small_experiment import CATALOGUE, FILE, faults, load
         (
             "40 ms}",
             "40 ms, changes: [{at: 1 s, worker: w1}]}",
-            "6: compute.changes[0].slow: ",
-            'missing required key; use e.g. "slow: 4".',
+            "6: compute.changes[0].slowdown: ",
+            'missing required key; use e.g. "slowdown: 4".',
         ),
         (
             "40 ms}",

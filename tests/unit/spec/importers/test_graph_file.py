@@ -84,7 +84,7 @@ def test_drops_and_reports_nodes_without_coordinates(tmp_path: Path) -> None:
     edges = edge(0, 1) + edge(1, 2, FAST) + edge(0, 7) + edge(2, 7) + edge(0, 8)
     result = read(tmp_path, NODES + external + edges)
     assert get_rates(result) == {("Wien", "Graz"): (None, None), ("Graz", "Linz"): (1e9, 1e9)}
-    expected = 'Austria.gml without "GEANT" (node 7), "Eisenstadt" (node 8): no coordinates'
+    expected = 'Austria.gml: skipped nodes with no coordinates: "GEANT" (node 7), "Eisenstadt" (node 8)'
     assert result.source == expected
 
 

@@ -1,4 +1,4 @@
-"""Tests for the `bandwidth`, `batch_size` and `optimizer` key aliases."""
+"""Tests for alternative spellings of YAML keys."""
 
 import re
 from dataclasses import make_dataclass
@@ -109,3 +109,29 @@ def test_claim_selects_cell_by_alias() -> None:
     assert claim.matches({"rate": "low"}) and claim.matches({"bandwidth": "low"})
     assert not claim.matches({"rate": "high"})
     assert not Claim.model_construct(where={"bandwidth": "low", "rate": "low"}).matches({"rate": "low"})
+
+
+@pytest.mark.parametrize(("event", "key"), [("at: 1 s, site: site1", "lasts"), ("bursts: 9 s", "last")])
+def test_duration_alias(event: str, key: str) -> None:
+    for base, axis in product((key, "duration"), repeat=2):
+        text = STAR.replace("at: 1 s, site: site1, rate: 3 Mbit/s", f"{event}, loss: 1%, {base}: 2 s")
+        assert load_runs(text)[0].events[0].numbers[key] == 2
+        assert load_runs(f"{text}matrix: {{'network.events[0].{axis}': [3 s]}}")[0].events[0].numbers[key] == 3
+
+
+def test_slowdown_alias_does_not_affect_compute_slowdown() -> None:
+    text = STAR.replace("40 ms}", "40 ms, stragglers: {slow: 2, on: 1 s, off: 1 s}}")
+    (run,) = load_runs(text + "matrix: {compute.stragglers.slowdown: [5], compute.slowdown: [3]}")
+    assert run.compute.stragglers is not None
+    assert (run.experiment, run.compute.stragglers.slowdown, run.compute.slowdown) == ("x/slow=5,slowdown=3", 5, (3, 3))
+
+
+def test_qdisc_alias() -> None:
+    (run,) = load_runs(STAR + "matrix: {network.links.qdisc: [red]}")
+    assert (run.experiment, run.network.links[0].forward.qdisc) == ("x/discipline=red", "red")
+
+
+@pytest.mark.parametrize("key", ["places", "coordinates"])
+def test_coordinate_errors_use_original_spelling(key: str) -> None:
+    with pytest.raises(SpecError, match=f"x.yaml:17: network.{key}.rome: "):
+        load_runs(f"{STAR}  {key}: {{rome: [42, 12]}}")

@@ -117,7 +117,7 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
             "model: mlp",
             "model: ./mine",
             "model",
-            '"./mine" is not a model; specify a file and a function, e.g. ./mine.py:function.',
+            '"./mine" is not a model; specify a file and a function, e.g. ./custom.py:function.',
         ),
         ("data: digits", "data: ./no.py:load", "data", "no such file: "),
         ("lr: 0.1}", "lr: 0.1, betas: [0.9, 0.99]}", "betas", "does not apply to sgd; remove it or use adam."),

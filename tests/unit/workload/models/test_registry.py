@@ -100,7 +100,7 @@ def test_multiply_adds_match_paper(factory: Callable[..., nn.Module], size: int,
 
 def test_identity_shortcut_subsamples_and_zero_pads() -> None:
     block = Block(2, 5, 2, nn.BatchNorm2d, project=False)
-    nn.init.zeros_(block.way[-1].weight)  # disable the residual branch
+    nn.init.zeros_(block.residual[-1].weight)  # disable the residual branch
     x = torch.rand(3, 2, 7, 7)
     expected = torch.zeros(3, 5, 4, 4)
     expected[:, :2] = x[:, :, ::2, ::2]
