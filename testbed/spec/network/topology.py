@@ -210,7 +210,7 @@ def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
 
 
 def _find_file(name: Any, search_path: Iterable[Path], base_dir: Path) -> Path:
-    """Resolve a path against `base_dir`, or search `folders` in order for a named network."""
+    """Resolve a path against `base_dir`, or look through `search_path` in order for a named network."""
     if not isinstance(name, str):
         raise field_error(format_expected('a path or a network name such as "star"', name))
     if _has_suffix(name, YAML):

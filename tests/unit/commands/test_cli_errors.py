@@ -140,7 +140,7 @@ def test_rejects_overlong_results_path(folder: Path, command: str) -> None:
         (["new", "algorithm", "SSGD"], f'invalid algorithm name "SSGD"; {NAME_HINT}, e.g. my_idea'),
         (["new", "algorithm", "class"],
          'invalid algorithm name "class": reserved Python keyword; use e.g. "class_idea"'),
-        (["new", "algorithm", "idea"], "idea.py already exists; choose another name or another --folder"),
+        (["new", "algorithm", "idea"], "idea.py already exists; choose another name or another --directory"),
         (["algorithms", "./idee.py"], 'no such file: idee.py; check the path. Did you mean "idea.py"?'),
         (["algorithms", "./broken.py"], "broken.py:13: syntax error: invalid syntax"),
         (["algorithms", "sub/"], "sub is a directory; expected a Python file"),

@@ -102,16 +102,16 @@ def test_rejects_invalid_names(tmp_path: Path, name: str, message: str) -> None:
 @pytest.mark.parametrize("existing", ["idea.py", "test_idea.py"])
 def test_does_not_overwrite_files(tmp_path: Path, existing: str) -> None:
     (tmp_path / existing).write_text("mine")
-    with pytest.raises(TemplateError, match=f"{existing} already exists; choose another name or another --folder"):
+    with pytest.raises(TemplateError, match=f"{existing} already exists; choose another name or another --directory"):
         create_algorithm("idea", tmp_path)
     assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(existing, "mine")]
 
 
 def test_rejects_unwritable_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(TemplateError, match=r"cannot write \S+: Not a directory; choose another --folder"):
+    with pytest.raises(TemplateError, match=r"cannot write \S+: Not a directory; choose another --directory"):
         create_algorithm("idea", tmp_path, tmp_path / "file" / "below")
-    with pytest.raises(TemplateError, match=r"cannot write \S+: File exists; choose another --folder"):
+    with pytest.raises(TemplateError, match=r"cannot write \S+: File exists; choose another --directory"):
         create_algorithm("idea", tmp_path, tmp_path / "file")
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 

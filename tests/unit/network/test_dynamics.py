@@ -164,10 +164,10 @@ def test_site_outage_and_link_flapping() -> None:
     ]  # fmt: skip
 
 
-def replay_trace(folder: Path, trace: str, horizon: float) -> tuple[Change, ...]:
+def replay_trace(root: Path, trace: str, horizon: float) -> tuple[Change, ...]:
     """Return the changes that a trace causes on an 8 Mbit/s link."""
-    (folder / "lte.csv").write_text(trace)
-    events = [{"trace": str(folder / "lte.csv"), "between": ["site1", "hub"]}]
+    (root / "lte.csv").write_text(trace)
+    events = [{"trace": str(root / "lte.csv"), "between": ["site1", "hub"]}]
     return changes(parse_topology({**STAR, "events": events}, ()), 1, horizon)
 
 
@@ -200,7 +200,8 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
     ("events", "message"),
     [
         ({"at": "1 s"},
-         'events: expected a list of events such as [{at: 60 s, between: [paris, tokyo], slow: 20}], got a mapping.'),
+         'events: expected a list of events such as [{at: 60 s, between: [paris, tokyo], slowdown: 20}], '
+         'got a mapping.'),
         ([{"at": "1 s", "between": ["site1", "hub"]}],
          'events[0]: event has no effect; set "slowdown", "bandwidth", "delay", "loss", "cut" or "flap".'),
         ([{"at": "1 s", "between": ["site1", "hbu"], "slow": 2}],

@@ -154,9 +154,9 @@ def test_reads_legacy_spec_without_stragglers(tmp_path: Path) -> None:
     assert read_spec_yaml(text) == run
 
 
-def make_run(folder: Path) -> RunSpec:
+def make_run(root: Path) -> RunSpec:
     text = FILE.replace("[ssgd]", "[{fedavg: {groups: [1, 2], patience: null, warm: true}}]")
-    return expand(load(folder, text.replace("delay: 10 ms", "delay: 10 us, jitter: 1 us, queue: 64 kB")))[0]
+    return expand(load(root, text.replace("delay: 10 ms", "delay: 10 us, jitter: 1 us, queue: 64 kB")))[0]
 
 
 def test_spec_yaml_round_trip(tmp_path: Path) -> None:

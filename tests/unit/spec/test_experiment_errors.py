@@ -108,7 +108,7 @@ from tests.support.small_experiment import CATALOGUE, FILE, faults, load
             "40 ms}",
             "40 ms, stragglers: 5}",
             "6: compute.stragglers: ",
-            "expected a mapping such as {slow: 5, on: 10 s, off: 60 s}, got 5.",
+            "expected a mapping such as {slowdown: 5, on: 10 s, off: 60 s}, got 5.",
         ),
         (
             "40 ms}",
@@ -383,8 +383,8 @@ def test_fuzzed_values_raise_only_spec_error(tmp_path_factory: pytest.TempPathFa
     index = data.draw(st.integers(0, len(lines) - 1))
     key, colon, value = lines[index].partition(data.draw(st.sampled_from([": ", ", ", ":"])))
     lines[index] = key + colon + data.draw(st.sampled_from([*replacements, value + " x"]))
-    folder = tmp_path_factory.mktemp("odd")
+    root = tmp_path_factory.mktemp("odd")
     try:
-        expand(load(folder, "\n".join(lines)))
+        expand(load(root, "\n".join(lines)))
     except SpecError as error:
         assert all(message.file.endswith("small.yaml") and message.line for message in error.diagnostics)

@@ -25,9 +25,9 @@ engine: sim
 """
 
 
-def find_unbounded(algorithm: AlgorithmDescription, folder: Path) -> list[str]:
+def find_unbounded(algorithm: AlgorithmDescription, root: Path) -> list[str]:
     """Return the size-like hyperparameters for which an experiment file may ask for 100 million."""
-    unbounded, file = [], folder / "huge.yaml"
+    unbounded, file = [], root / "huge.yaml"
     for setting in algorithm.settings:
         types = set(re.findall(r"\w+", setting.type))
         if "int" not in types and ("float" not in types or setting.name in COEFFICIENTS):

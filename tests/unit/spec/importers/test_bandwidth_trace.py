@@ -17,8 +17,8 @@ PACKET_BITS = 12_000
 """Bits per Mahimahi delivery opportunity."""
 
 
-def load_trace(folder: Path, text: str) -> Steps:
-    path = folder / "trace"
+def load_trace(root: Path, text: str) -> Steps:
+    path = root / "trace"
     path.write_text(text)
     return read_trace(path)
 

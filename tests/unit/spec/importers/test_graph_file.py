@@ -21,9 +21,9 @@ def edge(a: int, b: int, extra: str = "") -> str:
     return f"  edge [\n    source {a}\n    target {b}\n{extra}  ]\n"
 
 
-def read(folder: Path, body: str, header: str = "") -> Topology:
-    (folder / "Austria.gml").write_text(f'graph [\n{header}  label "Austria"\n{body}]\n', encoding="utf-8")
-    return load_topology(folder / "Austria.gml")
+def read(root: Path, body: str, header: str = "") -> Topology:
+    (root / "Austria.gml").write_text(f'graph [\n{header}  label "Austria"\n{body}]\n', encoding="utf-8")
+    return load_topology(root / "Austria.gml")
 
 
 def compute_delay(a: str, b: str) -> float:

@@ -25,10 +25,10 @@ ap-southeast-2,ap-south-2,150
 CITIES = "a,b,rtt_ms\nNew York,São Paulo,120\nNew York,上海,230\nSão Paulo,上海,340\n"
 
 
-def load_network(folder: Path, table: str, extra: str) -> Topology:
-    (folder / "places.csv").write_text(table, encoding="utf-8")
-    (folder / "net.yaml").write_text(f"matrix: places.csv\nrate: 10 Mbit/s\n{extra}\n", encoding="utf-8")
-    return load_topology(folder / "net.yaml")
+def load_network(root: Path, table: str, extra: str) -> Topology:
+    (root / "places.csv").write_text(table, encoding="utf-8")
+    (root / "net.yaml").write_text(f"matrix: places.csv\nrate: 10 Mbit/s\n{extra}\n", encoding="utf-8")
+    return load_topology(root / "net.yaml")
 
 
 def get_site(network: Network, host: str) -> str:
@@ -122,9 +122,9 @@ def test_shortens_kernel_names_but_not_port_names(tmp_path: Path) -> None:
 def test_legacy_names_do_not_make_runs_stale(tmp_path: Path) -> None:
     tables = CITIES.replace("New York", "new-york"), CITIES
     old, new = (run_spec("ssgd", 1, network=load_network(tmp_path, table, "").network) for table in tables)
-    folder = RunFolder.for_run(tmp_path, old)
-    folder.begin(old, {})
-    assert folder.matches_spec(new)
+    root = RunFolder.for_run(tmp_path, old)
+    root.begin(old, {})
+    assert root.matches_spec(new)
 
 
 def test_sim_ports_are_unique_when_site_and_host_names_match(tmp_path: Path) -> None:

@@ -18,8 +18,8 @@ from tests.support.small_experiment import FILE, faults, load
 
 @given(st.lists(st.floats(1e-6, 1e6), min_size=2, max_size=50))
 def test_normalises_to_unit_mean(times: list[float]) -> None:
-    with TemporaryDirectory() as folder:
-        path = Path(folder) / "steps.csv"
+    with TemporaryDirectory() as root:
+        path = Path(root) / "steps.csv"
         path.write_text("# measured\nseconds\n" + "\n".join(map(repr, times)))
         factors = read_step_trace(path)
     assert np.mean(factors) == pytest.approx(1)

@@ -302,10 +302,10 @@ def test_pairs_use_direct_links() -> None:
     assert all(len(paths[a.name][b.name]) == 2 for a, b in combinations(network.sites, 2))
 
 
-def load_delays(folder: Path, table: str) -> dict[tuple[str, str], float]:
+def load_delays(root: Path, table: str) -> dict[tuple[str, str], float]:
     """Return the one-way delay in milliseconds by (source, target)."""
-    (folder / "mine.csv").write_text(table)
-    network = parse_network("{matrix: mine.csv, rate: 1 Gbit/s}", folder).network
+    (root / "mine.csv").write_text(table)
+    network = parse_network("{matrix: mine.csv, rate: 1 Gbit/s}", root).network
     channels = [((link.a, link.b), link.forward) for link in network.links]
     channels += [((link.b, link.a), link.backward) for link in network.links]
     return {ends: pytest.approx(1e3 * channel.delay) for ends, channel in channels}

@@ -15,16 +15,16 @@ PLAIN = "time_s,mbit_per_s\n0,12\n1.5,3.25\n"
 CELLS = [("time_s", "mbit_per_s"), ("0", "12"), ("1.5", "3.25")]
 
 
-def load_table(folder: Path, content: str | bytes) -> Table:
-    path = folder / "mine.csv"
+def load_table(root: Path, content: str | bytes) -> Table:
+    path = root / "mine.csv"
     path.write_bytes(content.encode() if isinstance(content, str) else content)
     return read_table(path)
 
 
-def get_error(folder: Path, content: str | bytes) -> str:
+def get_error(root: Path, content: str | bytes) -> str:
     with pytest.raises(SpecError) as excinfo:
-        assert load_table(folder, content).body is None
-    return str(excinfo.value).replace(f"{folder}/", "")
+        assert load_table(root, content).body is None
+    return str(excinfo.value).replace(f"{root}/", "")
 
 
 @pytest.mark.parametrize(
@@ -117,10 +117,10 @@ def test_spreadsheet_error_is_not_comment(tmp_path: Path, error: str, template: 
     assert result == f'mine.csv:4: spreadsheet error "{error}"; fix the formula or remove the row.'
 
 
-def make_archive(folder: Path, entry: str) -> bytes:
-    with zipfile.ZipFile(folder / "any.zip", "w") as zip_file:
+def make_archive(root: Path, entry: str) -> bytes:
+    with zipfile.ZipFile(root / "any.zip", "w") as zip_file:
         zip_file.writestr(entry, "x")
-    return (folder / "any.zip").read_bytes()
+    return (root / "any.zip").read_bytes()
 
 
 def test_identifies_non_text_formats(tmp_path: Path) -> None:

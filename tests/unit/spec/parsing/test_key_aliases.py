@@ -42,8 +42,8 @@ def respell(text: str) -> str:
     return text.replace("rate:", "bandwidth:").replace("batch:", "batch_size:").replace("optimiser:", "optimizer:")
 
 
-def load_runs(text: str, folder: Path = Path()) -> list[RunSpec]:
-    return parse_sweep(parse_yaml(text, "x.yaml"), folder / "x.yaml", CATALOGUE).runs
+def load_runs(text: str, root: Path = Path()) -> list[RunSpec]:
+    return parse_sweep(parse_yaml(text, "x.yaml"), root / "x.yaml", CATALOGUE).runs
 
 
 def test_aliases_give_identical_run_spec() -> None:

@@ -24,9 +24,9 @@ from testbed.workload.objective import Objective
 from tests.support.small_experiment import FILE
 
 
-def load_workload(folder: Path, drops: str) -> Workload:
-    (folder / "x.yaml").write_text(FILE.replace("lr: 0.1", f"lr: 0.1, lr_drops: {drops}"))
-    return expand(load_experiment(folder / "x.yaml", build_catalogue()))[0].workload
+def load_workload(root: Path, drops: str) -> Workload:
+    (root / "x.yaml").write_text(FILE.replace("lr: 0.1", f"lr: 0.1, lr_drops: {drops}"))
+    return expand(load_experiment(root / "x.yaml", build_catalogue()))[0].workload
 
 
 def test_drops_apply_at_milestones(tmp_path: Path) -> None:

@@ -97,9 +97,9 @@ def write_run(results: Path, partition: Partition) -> None:
     """Write the results of a finished two-worker run."""
     MadeUp("fedavg", 1, [(10.0, 0.5)]).write(results)
     run = replace(run_spec("fedavg", 1), workload=Workload("digits", "mlp", 32, 0.1, partition=partition))
-    folder = RunFolder.for_run(results, run)
-    (folder.path / "spec.yaml").write_text(write_spec_yaml(run))
-    write_rows(folder.table("classes"), "classes", count_classes(run))
+    root = RunFolder.for_run(results, run)
+    (root.path / "spec.yaml").write_text(write_spec_yaml(run))
+    write_rows(root.table("classes"), "classes", count_classes(run))
 
 
 def test_figure_shows_classes_per_worker(tmp_path: Path) -> None:

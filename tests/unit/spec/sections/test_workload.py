@@ -17,8 +17,8 @@ from tests.support.small_experiment import FILE, left_by
 TARGET = "target: 80%"
 
 
-def load_run(folder: Path, text: str) -> RunSpec:
-    path = folder / "small.yaml"
+def load_run(root: Path, text: str) -> RunSpec:
+    path = root / "small.yaml"
     path.write_text(text)
     run = expand(load_experiment(path, build_catalogue()))[0]
     assert read_spec_yaml(write_spec_yaml(run)) == run

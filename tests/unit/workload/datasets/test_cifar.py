@@ -84,15 +84,15 @@ def test_reads_binary_format(tmp_path: Path) -> None:
 
 
 def test_python_format_matches_binary(tmp_path: Path) -> None:
-    folder = tmp_path / "cifar-100-python"
-    folder.mkdir()
+    root = tmp_path / "cifar-100-python"
+    root.mkdir()
     for name, labels in (("train", [3, 99, 0]), ("test", [42])):
         content = {
             "data": np.stack([make_image(label) for label in labels]),
             "fine_labels": labels,
             "coarse_labels": [1],
         }
-        (folder / name).write_bytes(encode_pickle(content))
+        (root / name).write_bytes(encode_pickle(content))
     CIFAR100.install(3, tmp_path)
     from_python = load_cifar100()
     CIFAR100.install(
@@ -129,7 +129,7 @@ def test_rejects_malicious_pickle(tmp_path: Path) -> None:
             {f"{name}.bin": b"12" for name in BATCH_NAMES},
             "data_batch_1.bin is corrupt (expected a positive multiple of 3073 bytes, got 2)",
         ),
-        ({f"{folder}/test_batch": b"" for folder in "ab"}, "contains more than one test_batch"),
+        ({f"{root}/test_batch": b"" for root in "ab"}, "contains more than one test_batch"),
     ],
 )
 def test_rejects_invalid_archive(tmp_path: Path, files: dict[str, bytes], message: str) -> None:
