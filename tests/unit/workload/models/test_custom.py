@@ -11,7 +11,6 @@ import torch  # so that models are built in this process
 from torch import nn
 
 from testbed.spec.user_code import UserCodeError, import_file
-from testbed.workload.datasets.base import DatasetInfo
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.layout import check_model, count_parameters, get_layout
 from testbed.workload.models.registry import build_model
@@ -101,7 +100,7 @@ def test_source_change_invalidates_layout(model_file: Path) -> None:
         ("nothing", ":nothing: returns None; expected a torch.nn.Module"),
         (
             "fails",
-            f":26: building the model failed with AttributeError: '{DatasetInfo.__name__}' object has no attribute 'width'",
+            ":26: building the model failed with AttributeError: 'DatasetInfo' object has no attribute 'width'",
         ),
         (
             "Forward",
