@@ -81,16 +81,16 @@ class Case:
         The busiest link must transmit all its bytes, and the longest path is traversed twice in succession.
         """
         paths = [path for phase in self.route_messages() for path in phase]
-        busiest = max(Counter(link for path in paths for link in path).values())
+        max_flows = max(Counter(link for path in paths for link in path).values())
         # A token bucket releases its burst (a frame plus 10 microseconds) and one GSO packet ahead of time.
-        burst_time = self._serialise(11 * MSS) + 10e-6
-        longest = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._serialise(self.size) - burst_time)
-        return max(longest, self._serialise(busiest * self.size) - burst_time)
+        burst_time = self._compute_tx_time(11 * MSS) + 10e-6
+        path_time = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._compute_tx_time(self.size) - burst_time)
+        return max(path_time, self._compute_tx_time(max_flows * self.size) - burst_time)
 
     def compute_ideal_time(self) -> float:
         """Return an upper bound in seconds for an ideal TCP, which doubles its window until the path is full.
 
-        Each phase pays for slow start, propagation, store-and-forward and the busiest link, without any overlap.
+        Each phase sums the times for slow start, propagation, store-and-forward and the busiest link, without overlap.
         """
         total = 0.0
         for paths in self.route_messages():
@@ -98,13 +98,15 @@ class Case:
             round_trip = hops * self.round_trip
             window = min(self.size, self.rate / 8 * round_trip)
             doublings = math.ceil(math.log2(max(1.0, window / INITIAL_WINDOW)))
-            handshakes = 0 if self.pattern == "server" else 1  # two in all; connections to the server are open
-            busiest = max(Counter(link for path in paths for link in path).values())
+            handshakes = 0 if self.pattern == "server" else 1  # server connections are pre-established
+            max_flows = max(Counter(link for path in paths for link in path).values())
             forwarded = (hops - 1) * min(self.size, INITIAL_WINDOW)
-            total += (handshakes + doublings + 0.5) * round_trip + self._serialise(busiest * self.size + forwarded)
+            total += (handshakes + doublings + 0.5) * round_trip + self._compute_tx_time(
+                max_flows * self.size + forwarded
+            )
         return total
 
-    def _serialise(self, payload: float) -> float:
+    def _compute_tx_time(self, payload: float) -> float:
         return 8 * payload * FRAME_SIZE / MSS / self.rate
 
 

@@ -59,8 +59,8 @@ def find_slowest_pair(network: Network) -> tuple[str, str] | None:
     return min(pairs, key=lambda pair: (rate[pair], compute_rtt(network, *pair)), default=None)
 
 
-def _count_messages(model_bytes: int, senders: int) -> int:
-    return max(1, min(MAX_MESSAGES, MAX_BYTES // (model_bytes * senders)))
+def _count_messages(model_bytes: int, num_senders: int) -> int:
+    return max(1, min(MAX_MESSAGES, MAX_BYTES // (model_bytes * num_senders)))
 
 
 def _compute_timeout(network: Network, pair: tuple[str, str], size: int, rate: float) -> float:
@@ -72,9 +72,9 @@ def _place_roles(network: Network, **roles: str) -> Network:
     return replace(network, roles=tuple(Placement(role, (host,)) for role, host in roles.items()))
 
 
-def select_probe(name: str, label: str, **hyper: object) -> AlgorithmChoice:
+def select_probe(name: str, label: str, **hparams: object) -> AlgorithmChoice:
     """Return the algorithm entry of the probe `name`, a key of `PROBE_FILES`."""
-    return AlgorithmChoice(name, label, hyper, str(PROBE_DIR / PROBE_FILES[name]))
+    return AlgorithmChoice(name, label, hparams, str(PROBE_DIR / PROBE_FILES[name]))
 
 
 def _build_run(run: RunSpec, choice: AlgorithmChoice, network: Network, timeout: float) -> RunSpec:

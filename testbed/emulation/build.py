@@ -23,7 +23,7 @@ from testbed.network.plan import Plan, VethEnd
 from testbed.network.sysctl import TCP_MEMORY_FRACTION
 
 _RTA_DST, _RTA_GATEWAY, _RTA_PREFSRC = 1, 5, 7
-_TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST = 254, 4, 0, 1
+_RT_TABLE_MAIN, _RTPROT_STATIC, _RT_SCOPE_UNIVERSE, _RTN_UNICAST = 254, 4, 0, 1
 _NDA_DST, _NDA_LLADDR = 1, 2
 _NUD_PERMANENT = 0x80
 _UP_TIMEOUT = 30.0
@@ -84,10 +84,10 @@ def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> N
             net.addHost(host.name, ip=None, namespace=namespaces.get(host.name))
         _write_sysctls(net, plan)
         for veth in plan.veth_pairs:
-            net.addLink(veth.a.node, veth.b.node, cls=NlLink, wire=veth)
+            net.addLink(veth.a.node, veth.b.node, cls=NlLink, veth=veth)
         _flush(net)
         _add_neighbours_and_routes(net, plan)
-        _limit_segments(net, plan)
+        _configure_gso(net, plan)
         _flush(net)
         _wait_until_up(net)
         if net.fabric is not None:
@@ -176,9 +176,8 @@ def _add_neighbour(node: NlNode, local: VethEnd, peer: VethEnd) -> None:
 
 def _add_route(node: NlNode, prefix: str, prefix_length: int, gateway: str, source: str) -> None:
     """Queue a route with `source` as the preferred source address for locally generated packets."""
-    body = struct.pack(
-        "=8BI", socket.AF_INET, prefix_length, 0, 0, _TABLE_MAIN, _PROTOCOL_STATIC, _SCOPE_UNIVERSE, _UNICAST, 0
-    )
+    rtmsg = socket.AF_INET, prefix_length, 0, 0, _RT_TABLE_MAIN, _RTPROT_STATIC, _RT_SCOPE_UNIVERSE, _RTN_UNICAST, 0
+    body = struct.pack("=8BI", *rtmsg)
     if prefix_length:
         body += pack_attr(_RTA_DST, socket.inet_aton(prefix))
     body += pack_attr(_RTA_GATEWAY, socket.inet_aton(gateway))
@@ -187,7 +186,7 @@ def _add_route(node: NlNode, prefix: str, prefix_length: int, gateway: str, sour
     node.netlink.post(netlink.NEWROUTE, netlink.CREATE | netlink.EXCL, body, label)
 
 
-def _limit_segments(net: NlMininet, plan: Plan) -> None:
+def _configure_gso(net: NlMininet, plan: Plan) -> None:
     hosts = {host.name for host in plan.hosts}
     for veth in plan.veth_pairs:
         for end in (veth.a, veth.b):

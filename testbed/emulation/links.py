@@ -18,14 +18,14 @@ from testbed.emulation.nodes import NlNode
 from testbed.network.plan import FIRST_INDEX, PREFIX_LENGTH, VethPair
 
 _IFF_UP = 1
-_IFLA_ADDRESS, _IFLA_NAME, _IFLA_OPERSTATE, _IFLA_LINKINFO, _IFLA_NET_NS_FD = 1, 3, 16, 18, 28
+_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_OPERSTATE, _IFLA_LINKINFO, _IFLA_NET_NS_FD = 1, 3, 16, 18, 28
 _IFLA_GSO_MAX_SEGS = 40
-_INFO_KIND, _INFO_DATA, _VETH_PEER = 1, 2, 1
+_IFLA_INFO_KIND, _IFLA_INFO_DATA, _VETH_INFO_PEER = 1, 2, 1
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
-_OPER_UP = 6
+_IF_OPER_UP = 6
 LOOPBACK = 1
 """The interface index of `lo` in every namespace."""
-_free_index = count(FIRST_INDEX + 10_000_000)
+_ifindex_counter = count(FIRST_INDEX + 10_000_000)
 """Interface index allocator for links added outside a plan."""
 
 
@@ -58,22 +58,21 @@ class NlIntf(Intf):  # type: ignore[misc]
         """Change the MAC address."""
         self.mac = macstr
         body = netlink.pack_ifinfomsg(self.index) + pack_attr(_IFLA_ADDRESS, _pack_mac(macstr))
-        self._change(body, f"hardware address {macstr}")
+        self._set_link(body, f"hardware address {macstr}")
 
     def isUp(self, setUp: bool = False) -> bool:
         """Return whether the interface is operational, or bring it up if `setUp` is true."""
         if setUp:
-            self._change(netlink.pack_ifinfomsg(self.index, _IFF_UP, _IFF_UP), "up")
+            self._set_link(netlink.pack_ifinfomsg(self.index, _IFF_UP, _IFF_UP), "up")
             return True
         return read_oper_states(self.node).get(self.index, False)
 
     def limit_segments(self, segments: int) -> None:
         """Set the maximum number of segments per GSO packet."""
-        self._change(
-            netlink.pack_ifinfomsg(self.index) + pack_u32(_IFLA_GSO_MAX_SEGS, segments), f"{segments} segments"
-        )
+        body = netlink.pack_ifinfomsg(self.index) + pack_u32(_IFLA_GSO_MAX_SEGS, segments)
+        self._set_link(body, f"gso_max_segs {segments}")
 
-    def _change(self, body: bytes, label: str) -> None:
+    def _set_link(self, body: bytes, label: str) -> None:
         self.node.netlink.post(netlink.NEWLINK, 0, body, f"{self.node.name} {self.name}: {label}")
 
     def updateIP(self) -> str | None:
@@ -108,19 +107,19 @@ class NlIntf(Intf):  # type: ignore[misc]
 class NlLink(Link):  # type: ignore[misc]
     """A veth pair, created directly in its two namespaces by a single netlink request."""
 
-    def __init__(self, node1: Any, node2: Any, wire: VethPair | None = None, **params: Any) -> None:
-        """Create the link as specified by `wire`, or with generated names and indices and no addresses."""
+    def __init__(self, node1: Any, node2: Any, veth: VethPair | None = None, **params: Any) -> None:
+        """Create the link as specified by `veth`, or with generated names and indices and no addresses."""
         params["intf"] = NlIntf
         ends: list[dict[str, Any]] = [dict(params.pop(f"params{n}", None) or {}) for n in (1, 2)]
-        if wire is not None:
-            params |= {"intfName1": wire.a.interface, "intfName2": wire.b.interface}
-            params |= {"addr1": wire.a.mac, "addr2": wire.b.mac}
+        if veth is not None:
+            params |= {"intfName1": veth.a.interface, "intfName2": veth.b.interface}
+            params |= {"addr1": veth.a.mac, "addr2": veth.b.mac}
             ends = [
                 {**options, "index": end.index, "ip": f"{end.address}/{PREFIX_LENGTH}" if node.has_ip else None}
-                for options, node, end in zip(ends, (node1, node2), (wire.a, wire.b), strict=True)
+                for options, node, end in zip(ends, (node1, node2), (veth.a, veth.b), strict=True)
             ]
         for end in ends:
-            end.setdefault("index", next(_free_index))
+            end.setdefault("index", next(_ifindex_counter))
         self._indices = [end["index"] for end in ends]
         super().__init__(node1, node2, params1=ends[0], params2=ends[1], **params)
 
@@ -129,15 +128,9 @@ class NlLink(Link):  # type: ignore[misc]
     ) -> None:
         """Create the veth pair synchronously. Called by the base class constructor."""
         index1, index2 = self._indices
-        peer = (
-            netlink.pack_ifinfomsg(index2) + pack_string(_IFLA_NAME, name2) + pack_attr(_IFLA_ADDRESS, _pack_mac(mac2))
-        )
-        peer += pack_u32(_IFLA_NET_NS_FD, node2.namespace)
-        link_info = pack_string(_INFO_KIND, "veth") + pack_attr(_INFO_DATA, pack_attr(_VETH_PEER, peer))
-        body = (
-            netlink.pack_ifinfomsg(index1) + pack_string(_IFLA_NAME, name1) + pack_attr(_IFLA_ADDRESS, _pack_mac(mac1))
-        )
-        body += pack_attr(_IFLA_LINKINFO, link_info)
+        peer = _pack_interface(index2, name2, mac2) + pack_u32(_IFLA_NET_NS_FD, node2.namespace)
+        link_info = pack_string(_IFLA_INFO_KIND, "veth") + pack_attr(_IFLA_INFO_DATA, pack_attr(_VETH_INFO_PEER, peer))
+        body = _pack_interface(index1, name1, mac1) + pack_attr(_IFLA_LINKINFO, link_info)
         label = f"link {node1.name} {name1} to {node2.name} {name2}"
         node1.netlink.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, body, label)
         node1.netlink.flush()
@@ -158,8 +151,12 @@ def read_oper_states(node: NlNode) -> dict[int, bool]:
     for body in node.netlink.dump(netlink.GETLINK, netlink.pack_ifinfomsg(0), f"{node.name}: interfaces"):
         (index,) = struct.unpack_from("=i", body, 4)
         state = parse_attrs(body[16:]).get(_IFLA_OPERSTATE, b"\0")[0]
-        states[index] = index == LOOPBACK or state == _OPER_UP
+        states[index] = index == LOOPBACK or state == _IF_OPER_UP
     return states
+
+
+def _pack_interface(index: int, name: str, mac: str) -> bytes:
+    return netlink.pack_ifinfomsg(index) + pack_string(_IFLA_IFNAME, name) + pack_attr(_IFLA_ADDRESS, _pack_mac(mac))
 
 
 def _pack_mac(address: str) -> bytes:

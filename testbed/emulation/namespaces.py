@@ -78,9 +78,9 @@ def isolate_process() -> None:
     mount("", "/", flags=_MS_REC | _MS_PRIVATE)
 
 
-def change_root(folder: str) -> None:
-    """Make the mount point `folder` the root of the current mount namespace."""
-    os.chdir(folder)
+def change_root(new_root: str) -> None:
+    """Make the mount point `new_root` the root of the current mount namespace."""
+    os.chdir(new_root)
     mount(".", "/", flags=_MS_MOVE)
     os.chroot(".")
     os.chdir("/")

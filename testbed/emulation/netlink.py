@@ -23,11 +23,11 @@ NEWTCLASS, GETTCLASS = 40, 42
 REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
 REPLACE, EXCL, CREATE = 0x100, 0x200, 0x400
 
-_NOOP, _ERROR, _DONE = 1, 2, 3
-_HEADER = struct.Struct("=IHHII")
-_ATTRIBUTE = struct.Struct("=HH")
-_NESTED = 0x8000
-_SOL_NETLINK, _CAP_ACK, _EXT_ACK = 270, 10, 11
+_NLMSG_NOOP, _NLMSG_ERROR, _NLMSG_DONE = 1, 2, 3
+_NLMSGHDR = struct.Struct("=IHHII")
+_RTATTR = struct.Struct("=HH")
+_NLA_F_NESTED = 0x8000
+_SOL_NETLINK, _NETLINK_CAP_ACK, _NETLINK_EXT_ACK = 270, 10, 11
 _MAX_BATCH_SIZE = 32_768
 """Maximum batch size in bytes, well below the socket's send buffer."""
 _RECEIVE_BUFFER = 1 << 16
@@ -36,29 +36,29 @@ _TIMEOUT = 10.0
 """Socket timeout in seconds. The kernel replies immediately, so a timeout indicates an error."""
 
 
-def pack_attr(kind: int, payload: bytes) -> bytes:
+def pack_attr(attr_type: int, payload: bytes) -> bytes:
     """Encode an attribute (struct rtattr), padded to four bytes."""
-    return _ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
+    return _RTATTR.pack(4 + len(payload), attr_type) + payload + bytes(-len(payload) % 4)
 
 
-def pack_u32(kind: int, value: int) -> bytes:
+def pack_u32(attr_type: int, value: int) -> bytes:
     """Encode a 32-bit unsigned integer attribute."""
-    return pack_attr(kind, struct.pack("=I", value & 0xFFFFFFFF))
+    return pack_attr(attr_type, struct.pack("=I", value & 0xFFFFFFFF))
 
 
-def pack_string(kind: int, value: str) -> bytes:
+def pack_string(attr_type: int, value: str) -> bytes:
     """Encode a null-terminated string attribute."""
-    return pack_attr(kind, value.encode() + b"\0")
+    return pack_attr(attr_type, value.encode() + b"\0")
 
 
 def parse_attrs(data: bytes) -> dict[int, bytes]:
     """Parse attributes into payloads by type. If a type repeats, the last one wins."""
     result: dict[int, bytes] = {}
     while len(data) >= 4:
-        length, kind = _ATTRIBUTE.unpack_from(data)
+        length, attr_type = _RTATTR.unpack_from(data)
         if length < 4:
             break
-        result[kind & ~_NESTED] = data[4:length]
+        result[attr_type & ~_NLA_F_NESTED] = data[4:length]
         data = data[(length + 3) & ~3 :]
     return result
 
@@ -80,8 +80,8 @@ class Netlink:
         with use_netns(namespace):
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
         self._socket.settimeout(_TIMEOUT)
-        self._socket.setsockopt(_SOL_NETLINK, _CAP_ACK, 1)
-        self._socket.setsockopt(_SOL_NETLINK, _EXT_ACK, 1)
+        self._socket.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
+        self._socket.setsockopt(_SOL_NETLINK, _NETLINK_EXT_ACK, 1)
         self._sequence = 0
         self._queue: list[tuple[int, int, bytes, str]] = []
 
@@ -89,9 +89,9 @@ class Netlink:
         """Close the socket."""
         self._socket.close()
 
-    def post(self, kind: int, flags: int, body: bytes, label: str) -> None:
+    def post(self, msg_type: int, flags: int, body: bytes, label: str) -> None:
         """Queue a request. `label` identifies it in errors raised by `flush`."""
-        self._queue.append((kind, flags, body, label))
+        self._queue.append((msg_type, flags, body, label))
 
     def flush(self) -> None:
         """Send the queued requests and wait for the kernel to process them.
@@ -100,65 +100,65 @@ class Netlink:
             OSError: For the first failed request. Subsequent requests are still attempted.
         """
         queue, self._queue = self._queue, []
-        failure: OSError | None = None
+        first_error: OSError | None = None
         while queue:
             size, count = 0, 0
             while count < len(queue) and (count == 0 or size + len(queue[count][2]) < _MAX_BATCH_SIZE):
-                size += _HEADER.size + len(queue[count][2])
+                size += _NLMSGHDR.size + len(queue[count][2])
                 count += 1
-            error = self._exchange(queue[:count])
-            failure = failure or error
+            error = self._send_batch(queue[:count])
+            first_error = first_error or error
             queue = queue[count:]
-        if failure:
-            raise failure
+        if first_error:
+            raise first_error
 
-    def _exchange(self, batch: list[tuple[int, int, bytes, str]]) -> OSError | None:
+    def _send_batch(self, batch: list[tuple[int, int, bytes, str]]) -> OSError | None:
         labels: dict[int, str] = {}
         packet = b""
-        for position, (kind, flags, body, label) in enumerate(batch, start=1):
+        for position, (msg_type, flags, body, label) in enumerate(batch, start=1):
             is_last = position == len(batch)
-            packet += self._pack_message(kind, flags | REQUEST | (ACK if is_last else 0), body)
+            packet += self._pack_message(msg_type, flags | REQUEST | (ACK if is_last else 0), body)
             labels[self._sequence] = label
         last_sequence = self._sequence
         self._socket.send(packet)
-        failure: OSError | None = None
+        first_error: OSError | None = None
         while True:
-            for kind, sequence, flags, body in self._receive():
-                if kind != _ERROR or sequence not in labels:
+            for msg_type, sequence, flags, body in self._receive():
+                if msg_type != _NLMSG_ERROR or sequence not in labels:
                     continue
-                failure = failure or _parse_error(body, flags, labels[sequence])
+                first_error = first_error or _parse_error(body, flags, labels[sequence])
                 if sequence == last_sequence:
-                    return failure
+                    return first_error
 
-    def dump(self, kind: int, body: bytes, label: str) -> list[bytes]:
+    def dump(self, msg_type: int, body: bytes, label: str) -> list[bytes]:
         """Send a dump request and return the bodies of all messages in the reply."""
         self.flush()
-        self._socket.send(self._pack_message(kind, REQUEST | DUMP, body))
+        self._socket.send(self._pack_message(msg_type, REQUEST | DUMP, body))
         request = self._sequence
         bodies: list[bytes] = []
         while True:
             # Drain the reply, so that it cannot be mistaken for the reply to the next request.
-            for reply_type, sequence, flags, content in self._receive():
+            for reply_type, sequence, flags, payload in self._receive():
                 if sequence != request:
                     continue
-                if reply_type == _DONE:
+                if reply_type == _NLMSG_DONE:
                     return bodies
-                if reply_type == _ERROR:
-                    if error := _parse_error(content, flags, label):
+                if reply_type == _NLMSG_ERROR:
+                    if error := _parse_error(payload, flags, label):
                         raise error
-                elif reply_type != _NOOP:
-                    bodies.append(content)
+                elif reply_type != _NLMSG_NOOP:
+                    bodies.append(payload)
 
-    def _pack_message(self, kind: int, flags: int, body: bytes) -> bytes:
+    def _pack_message(self, msg_type: int, flags: int, body: bytes) -> bytes:
         self._sequence += 1
         padding = bytes(-len(body) % 4)
-        return _HEADER.pack(_HEADER.size + len(body), kind, flags, self._sequence, 0) + body + padding
+        return _NLMSGHDR.pack(_NLMSGHDR.size + len(body), msg_type, flags, self._sequence, 0) + body + padding
 
     def _receive(self) -> Iterator[tuple[int, int, int, bytes]]:
         data = self._socket.recv(_RECEIVE_BUFFER)
-        while len(data) >= _HEADER.size:
-            length, kind, flags, sequence, _ = _HEADER.unpack_from(data)
-            yield kind, sequence, flags, data[_HEADER.size : length]
+        while len(data) >= _NLMSGHDR.size:
+            length, msg_type, flags, sequence, _ = _NLMSGHDR.unpack_from(data)
+            yield msg_type, sequence, flags, data[_NLMSGHDR.size : length]
             data = data[(length + 3) & ~3 :]
 
 
@@ -168,6 +168,6 @@ def _parse_error(body: bytes, flags: int, label: str) -> OSError | None:
     if code == 0:
         return None
     # Layout: error code, request header, attributes.
-    message = parse_attrs(body[4 + _HEADER.size :]).get(1, b"") if flags & 0x200 else b""
+    message = parse_attrs(body[4 + _NLMSGHDR.size :]).get(1, b"") if flags & 0x200 else b""
     detail = f" ({message.rstrip(bytes(1)).decode(errors='replace')})" if message else ""
     return OSError(-code, f"{label}: {os.strerror(-code)}{detail}")

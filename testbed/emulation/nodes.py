@@ -36,9 +36,8 @@ class NlNode(Node):  # type: ignore[misc]
         existing = self.params.get("namespace")
         self.namespace = namespaces.create() if existing is None else existing
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(
-            netlink.NEWLINK, 0, netlink.pack_ifinfomsg(_LOOPBACK, _IFF_UP, _IFF_UP), f"{self.name}: lo up"
-        )
+        body = netlink.pack_ifinfomsg(_LOOPBACK, _IFF_UP, _IFF_UP)
+        self.netlink.post(netlink.NEWLINK, 0, body, f"{self.name}: lo up")
 
     def mountPrivateDirs(self) -> None:
         """Reject private directories, which would require a mount namespace."""
@@ -67,13 +66,9 @@ class NlNode(Node):  # type: ignore[misc]
         modes = termios.tcgetattr(self.slave)
         modes[3] &= ~termios.ECHO
         termios.tcsetattr(self.slave, termios.TCSANOW, modes)
-        self.shell = self._popen(
-            ["bash", "--norc", "--noediting", "+m", "-is", f"mininet:{self.name}"],
-            stdin=self.slave,
-            stdout=self.slave,
-            stderr=self.slave,
-            env={**os.environ, "PS1": _PROMPT, "HISTFILE": ""},
-        )
+        command = ["bash", "--norc", "--noediting", "+m", "-is", f"mininet:{self.name}"]
+        env = {**os.environ, "PS1": _PROMPT, "HISTFILE": ""}
+        self.shell = self._popen(command, stdin=self.slave, stdout=self.slave, stderr=self.slave, env=env)
         self.stdin = self.stdout = os.fdopen(self.master, "r")
         self.pollOut = select.poll()
         self.pollOut.register(self.stdout)
@@ -153,7 +148,7 @@ class NlNode(Node):  # type: ignore[misc]
 
 
 class NlHost(NlNode):
-    """A host."""
+    """An end host."""
 
 
 class NlRouter(NlNode):

@@ -93,8 +93,8 @@ def _receive_reply(sock: socket.socket) -> tuple[int, int]:
     if len(packet) < offset + _HEADER.size:
         return -1, 0
     probe_id = _HEADER.unpack_from(packet, offset)[-1]
-    for level, kind, data in ancillary:
-        if level == socket.SOL_SOCKET and kind == _SO_TIMESTAMPNS:
+    for level, cmsg_type, data in ancillary:
+        if level == socket.SOL_SOCKET and cmsg_type == _SO_TIMESTAMPNS:
             seconds, nanoseconds = struct.unpack("=qq", data[:16])
             return probe_id, seconds * 1_000_000_000 + nanoseconds
     raise OSError("the kernel delivered an ICMP echo reply without a receive timestamp")

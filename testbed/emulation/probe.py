@@ -83,12 +83,12 @@ def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_sampl
     probes = [Probe(expectation, index) for index, expectation in enumerate(_interleave_paths(plan))]
     lossy = any(port.channel.loss > 0 for port in plan.ports)
     rates = [port.channel.rate for port in plan.ports if port.channel.rate is not None]
-    pause = FRAME_SIZE * 8 / min(rates) if rates else 0.0
+    drain_time = FRAME_SIZE * 8 / min(rates) if rates else 0.0
     with Pinger(net, tuple(host.name for host in plan.hosts)) as pinger:
         for index in range(samples):
             pending = [probe for probe in probes if probe.expectation.jitter > 0 or index < min_samples]
             for _ in range(20 if lossy else 2):
-                pending = _ping_all(pinger, pending, pause)
+                pending = _ping_all(pinger, pending, drain_time)
     return tuple(_summarise_rtt(probe) for probe in probes)
 
 
@@ -98,13 +98,13 @@ def _interleave_paths(plan: Plan) -> list[Expectation]:
     return sorted(plan.expectations, key=lambda e: ((rank[e.target] - rank[e.source]) % len(rank), rank[e.source]))
 
 
-def _ping_all(pinger: Pinger, probes: list[Probe], pause: float) -> list[Probe]:
+def _ping_all(pinger: Pinger, probes: list[Probe], drain_time: float) -> list[Probe]:
     """Ping each path once, in small batches, and return the unanswered probes."""
     lost = []
     for start in range(0, len(probes), _MAX_PINGS):
         lost += pinger.exchange(probes[start : start + _MAX_PINGS])
         # Let the links drain before the next batch.
-        time.sleep(pause)
+        time.sleep(drain_time)
     return lost
 
 
@@ -131,9 +131,9 @@ def measure_goodput(
     expected = {(e.source, e.target): e for e in plan.expectations}[source, target]
     rate = expected.rate or 1e9
     bdp = rate * expected.round_trip / 8
-    ideal = None if expected.rate is None else expected.rate * MSS / FRAME_SIZE
+    ideal_goodput = None if expected.rate is None else expected.rate * MSS / FRAME_SIZE
     if bdp > _MAX_IN_FLIGHT:
-        return Goodput(source, target, expected.bottleneck, ideal, None, 0)
+        return Goodput(source, target, expected.bottleneck, ideal_goodput, None, 0)
     bottleneck = {port.name: port.channel for port in plan.ports}.get(expected.bottleneck or "", Channel())
     queue = bottleneck.queue or _CHUNK_SIZE
     window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK_SIZE)) * MSS / FRAME_SIZE)
@@ -141,9 +141,9 @@ def measure_goodput(
     size = warmup + round(min(_MEASURED_BYTES, rate / 8 * max_seconds)) if size is None else size
     timeout = 30 + 20 * expected.round_trip + 5 * size * 8 / rate
     if expected.loss or expected.jitter or bottleneck.discipline != "fifo":  # a single flow cannot saturate the path
-        ideal = None
+        ideal_goodput = None
     endpoint = net.get(target).IP(), _PORT
-    with _allow_window(net.get(target).namespace, plan, window):
+    with _raise_rmem_limit(net.get(target).namespace, plan, window):
         sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
     with sender, receiver:
         # While the window opens, traffic above the link rate accumulates in the queue.
@@ -152,10 +152,10 @@ def measure_goodput(
         try:
             measured = _transfer(sender, receiver, warmup, size, time.monotonic() + timeout)
         except TimeoutError:
-            if ideal is not None:
+            if ideal_goodput is not None:
                 raise
             measured = None
-    return Goodput(source, target, expected.bottleneck, ideal, measured, size)
+    return Goodput(source, target, expected.bottleneck, ideal_goodput, measured, size)
 
 
 def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[Expectation, ...]:
@@ -179,7 +179,7 @@ def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0)
 
 
 @contextmanager
-def _allow_window(namespace: int, plan: Plan, window: int) -> Iterator[None]:
+def _raise_rmem_limit(namespace: int, plan: Plan, window: int) -> Iterator[None]:
     """Raise a host's `tcp_rmem` during a handshake if it is below `window` bytes.
 
     The handshake derives the window scale from this limit (RFC 7323), and no socket option can raise it afterwards.

@@ -26,11 +26,11 @@ NETEM, HTB, CLASS, QUEUE, CHILD_FIFO = 0x10000, 0x20000, 0x20001, 0x30000, 0x400
 """Handles, encoded as `major << 16 | minor`."""
 _NETEM_BAND, _QUEUE_BAND = 0x10001, 0x30001
 
-_KIND, _OPTIONS, _STATS2 = 1, 2, 7
-_STATS_BASIC, _STATS_QUEUE, _STATS_PACKETS64 = 1, 3, 8
-_NETEM_DISTRIBUTION, _NETEM_RATE, _NETEM_RATE64, _NETEM_LATENCY64, _NETEM_JITTER64 = 2, 6, 8, 10, 11
-_HTB_PARAMETERS, _HTB_INIT, _HTB_RATE64, _HTB_CEIL64 = 1, 2, 6, 7
-_ETHERNET = 1
+_TCA_KIND, _TCA_OPTIONS, _TCA_STATS2 = 1, 2, 7
+_TCA_STATS_BASIC, _TCA_STATS_QUEUE, _TCA_STATS_PKT64 = 1, 3, 8
+_TCA_NETEM_DELAY_DIST, _TCA_NETEM_RATE, _TCA_NETEM_RATE64, _TCA_NETEM_LATENCY64, _TCA_NETEM_JITTER64 = 2, 6, 8, 10, 11
+_TCA_HTB_PARMS, _TCA_HTB_INIT, _TCA_HTB_RATE64, _TCA_HTB_CEIL64 = 1, 2, 6, 7
+_TC_LINKLAYER_ETHERNET = 1
 _TICK_NS = 64
 """Length of a packet scheduler tick in nanoseconds."""
 _NETEM_LIMIT = 1_000_000
@@ -74,13 +74,13 @@ def build_hierarchy(port: Port, channel: Channel) -> list[TcObject]:
     result = [_build_netem(port, channel)] if port.delayed else []
     if channel.rate is None:
         return result
-    init = pack_attr(_HTB_INIT, struct.pack("=5I", 3, 10, CLASS & 0xFFFF, 0, 0))  # sets the default class
-    result.append(_build_object(port, HTB, _NETEM_BAND if port.delayed else ROOT, "htb", {}, init))
+    init = pack_attr(_TCA_HTB_INIT, struct.pack("=5I", 3, 10, CLASS & 0xFFFF, 0, 0))  # sets the default class
+    result.append(_make_object(port, HTB, _NETEM_BAND if port.delayed else ROOT, "htb", {}, init))
     discipline, fifo = DISCIPLINES[channel.discipline], DISCIPLINES["fifo"]
     stages = [(QUEUE, CLASS, discipline)] + ([] if discipline.is_leaf else [(CHILD_FIFO, _QUEUE_BAND, fifo)])
     result.append(_build_class(port, get_htb_settings(channel.rate)))
     for handle, parent, queue in stages:
-        result.append(_build_object(port, handle, parent, queue.kind, queue.settings(channel), queue.encode(channel)))
+        result.append(_make_object(port, handle, parent, queue.kind, queue.settings(channel), queue.encode(channel)))
     return result
 
 
@@ -89,10 +89,8 @@ def build_unlimited_class(port: Port) -> TcObject:
     return _build_class(port, get_htb_settings(8.0 * _UNLIMITED_RATE))
 
 
-def _build_object(
-    port: Port, handle: int, parent: int, kind: str, settings: dict[str, int], options: bytes
-) -> TcObject:
-    body = pack_tcmsg(port.index, handle, parent) + pack_string(_KIND, kind) + pack_attr(_OPTIONS, options)
+def _make_object(port: Port, handle: int, parent: int, kind: str, settings: dict[str, int], options: bytes) -> TcObject:
+    body = pack_tcmsg(port.index, handle, parent) + pack_string(_TCA_KIND, kind) + pack_attr(_TCA_OPTIONS, options)
     return TcObject(handle, kind, settings, NEWTCLASS if handle == CLASS else NEWQDISC, body)
 
 
@@ -100,25 +98,25 @@ def _build_netem(port: Port, channel: Channel) -> TcObject:
     """Build the netem qdisc that applies delay, jitter and loss."""
     settings = get_netem_settings(port, channel)
     options = struct.pack("=6I", 0, settings["limit"], settings["loss"], 0, 0, 0)
-    options += pack_attr(_NETEM_LATENCY64, struct.pack("=q", settings["delay"]))
-    options += pack_attr(_NETEM_JITTER64, struct.pack("=q", settings["jitter"]))
-    options += pack_attr(_NETEM_RATE, struct.pack("=IiIi", 0, 0, 0, 0))
+    options += pack_attr(_TCA_NETEM_LATENCY64, struct.pack("=q", settings["delay"]))
+    options += pack_attr(_TCA_NETEM_JITTER64, struct.pack("=q", settings["jitter"]))
+    options += pack_attr(_TCA_NETEM_RATE, struct.pack("=IiIi", 0, 0, 0, 0))
     if settings["rate"]:
-        options += pack_attr(_NETEM_RATE64, struct.pack("=Q", settings["rate"]))
+        options += pack_attr(_TCA_NETEM_RATE64, struct.pack("=Q", settings["rate"]))
     if settings["jitter"]:
-        options += pack_attr(_NETEM_DISTRIBUTION, _build_normal_table())
-    return _build_object(port, NETEM, ROOT, "netem", settings, options)
+        options += pack_attr(_TCA_NETEM_DELAY_DIST, _build_normal_table())
+    return _make_object(port, NETEM, ROOT, "netem", settings, options)
 
 
 def _build_class(port: Port, settings: dict[str, int]) -> TcObject:
     """Build the HTB class that limits the rate."""
-    rate = struct.pack("=BBHhHI", 0, _ETHERNET, 0, 0, 0, min(settings["rate"], 0xFFFFFFFF))
+    rate = struct.pack("=BBHhHI", 0, _TC_LINKLAYER_ETHERNET, 0, 0, 0, min(settings["rate"], 0xFFFFFFFF))
     burst = settings["burst"]
-    options = pack_attr(_HTB_PARAMETERS, rate + rate + struct.pack("=5I", burst, burst, settings["quantum"], 0, 0))
+    options = pack_attr(_TCA_HTB_PARMS, rate + rate + struct.pack("=5I", burst, burst, settings["quantum"], 0, 0))
     if settings["rate"] > 0xFFFFFFFF:
-        options += pack_attr(_HTB_RATE64, struct.pack("=Q", settings["rate"]))
-        options += pack_attr(_HTB_CEIL64, struct.pack("=Q", settings["rate"]))
-    return _build_object(port, CLASS, HTB, "htb", settings, options)
+        options += pack_attr(_TCA_HTB_RATE64, struct.pack("=Q", settings["rate"]))
+        options += pack_attr(_TCA_HTB_CEIL64, struct.pack("=Q", settings["rate"]))
+    return _make_object(port, CLASS, HTB, "htb", settings, options)
 
 
 def get_netem_settings(port: Port, channel: Channel) -> dict[str, int]:
@@ -150,40 +148,40 @@ def parse_message(body: bytes) -> tuple[int, int, str, dict[str, int], Counters]
     """Parse a qdisc or class message into (interface index, handle, kind, settings, counters)."""
     _, index, handle, _, _ = struct.unpack_from("=BxxxiIII", body)
     fields = parse_attrs(body[20:])
-    kind = fields[_KIND].rstrip(b"\0").decode()
-    options = fields.get(_OPTIONS, b"")
+    kind = fields[_TCA_KIND].rstrip(b"\0").decode()
+    options = fields.get(_TCA_OPTIONS, b"")
     parsers = {"netem": _parse_netem, "htb": _parse_htb} | {queue.kind: queue.decode for queue in DISCIPLINES.values()}
     settings = parsers[kind](options) if kind in parsers and options else {}
-    return index, handle, kind, settings, _parse_counters(fields.get(_STATS2, b""))
+    return index, handle, kind, settings, _parse_counters(fields.get(_TCA_STATS2, b""))
 
 
 def _parse_netem(options: bytes) -> dict[str, int]:
     _, limit, loss = struct.unpack_from("=3I", options)
     extra = parse_attrs(options[24:])
-    (delay,) = struct.unpack("=q", extra[_NETEM_LATENCY64])
-    (jitter,) = struct.unpack("=q", extra[_NETEM_JITTER64])
-    (rate,) = struct.unpack("=Q", extra[_NETEM_RATE64]) if _NETEM_RATE64 in extra else (0,)
+    (delay,) = struct.unpack("=q", extra[_TCA_NETEM_LATENCY64])
+    (jitter,) = struct.unpack("=q", extra[_TCA_NETEM_JITTER64])
+    (rate,) = struct.unpack("=Q", extra[_TCA_NETEM_RATE64]) if _TCA_NETEM_RATE64 in extra else (0,)
     return {"delay": delay, "jitter": jitter, "loss": loss, "limit": limit, "rate": rate}
 
 
 def _parse_htb(options: bytes) -> dict[str, int]:
     fields = parse_attrs(options)
-    if _HTB_PARAMETERS not in fields:
+    if _TCA_HTB_PARMS not in fields:
         return {}
-    parameters = fields[_HTB_PARAMETERS]
+    parameters = fields[_TCA_HTB_PARMS]
     (rate,) = struct.unpack_from("=I", parameters, 8)
     burst, _, quantum = struct.unpack_from("=3I", parameters, 24)
-    if _HTB_RATE64 in fields:
-        (rate,) = struct.unpack("=Q", fields[_HTB_RATE64])
+    if _TCA_HTB_RATE64 in fields:
+        (rate,) = struct.unpack("=Q", fields[_TCA_HTB_RATE64])
     return {"rate": rate, "burst": burst, "quantum": quantum}
 
 
 def _parse_counters(stats: bytes) -> Counters:
     fields = parse_attrs(stats)
-    size, packets = struct.unpack_from("=QI", fields.get(_STATS_BASIC, bytes(16)))
-    if _STATS_PACKETS64 in fields:
-        (packets,) = struct.unpack("=Q", fields[_STATS_PACKETS64])
-    _, backlog, drops, _, _ = struct.unpack_from("=5I", fields.get(_STATS_QUEUE, bytes(20)))
+    size, packets = struct.unpack_from("=QI", fields.get(_TCA_STATS_BASIC, bytes(16)))
+    if _TCA_STATS_PKT64 in fields:
+        (packets,) = struct.unpack("=Q", fields[_TCA_STATS_PKT64])
+    _, backlog, drops, _, _ = struct.unpack_from("=5I", fields.get(_TCA_STATS_QUEUE, bytes(20)))
     return Counters(size, packets, drops, backlog)
 
 

@@ -19,8 +19,8 @@ _AVPKT = 1000
 _MAX_DROP_PROBABILITY = 0.02
 """RED drop probability when the average queue size reaches the maximum threshold."""
 
-_RED_PARAMETERS, _RED_STAB, _RED_MAX_P = 1, 2, 3
-_TARGET, _LIMIT, _INTERVAL, _ECN, _FLOWS, _QUANTUM, _, _BATCH, _MEMORY = range(1, 10)
+_TCA_RED_PARMS, _TCA_RED_STAB, _TCA_RED_MAX_P = 1, 2, 3
+_TCA_FQ_CODEL_LIMIT, _TCA_FQ_CODEL_ECN, _TCA_FQ_CODEL_DROP_BATCH_SIZE, _TCA_FQ_CODEL_MEMORY_LIMIT = 2, 4, 8, 9
 _MAX_LIMIT = 1 << 31
 """Largest queue limit that the kernel accepts, in bytes. This is twice the maximum TCP window."""
 
@@ -60,40 +60,40 @@ def _encode_red(channel: Channel) -> bytes:
     See Floyd and Jacobson, "Random Early Detection Gateways for Congestion Avoidance", 1993.
     """
     settings = _get_red_settings(channel)
-    low, high = settings["min"], settings["max"]
+    qth_min, qth_max = settings["min"], settings["max"]
     # The kernel keeps the average in 32 bits, shifted by the weight.
-    weight = min(_compute_wlog(low, math.ceil((2 * low + high) / (3 * _AVPKT))), 31 - high.bit_length())
+    wlog = min(_compute_wlog(qth_min, math.ceil((2 * qth_min + qth_max) / (3 * _AVPKT))), 31 - qth_max.bit_length())
     assert channel.rate is not None
-    scale, decay = _build_decay_table(weight, 8 * _AVPKT / channel.rate)
-    parameters = struct.pack("=3I4B", settings["limit"], low, high, weight, 0, scale, 0)
+    scale, decay = _build_decay_table(wlog, 8 * _AVPKT / channel.rate)
+    parameters = struct.pack("=3I4B", settings["limit"], qth_min, qth_max, wlog, 0, scale, 0)
     max_p = struct.pack("=I", round(_MAX_DROP_PROBABILITY * 2**32))
-    return pack_attr(_RED_PARAMETERS, parameters) + pack_attr(_RED_STAB, decay) + pack_attr(_RED_MAX_P, max_p)
+    return pack_attr(_TCA_RED_PARMS, parameters) + pack_attr(_TCA_RED_STAB, decay) + pack_attr(_TCA_RED_MAX_P, max_p)
 
 
-def _compute_wlog(low: int, burst: int) -> int:
-    """Return -log2 of the EWMA weight for which a burst of `burst` packets keeps the average below `low` bytes."""
+def _compute_wlog(qth_min: int, burst: int) -> int:
+    """Return -log2 of the EWMA weight for which a burst of `burst` packets keeps the average below `qth_min` bytes."""
     for power in range(1, 31):
         weight = 2.0**-power
-        if burst + 1 - low / _AVPKT <= (1 - (1 - weight) ** burst) / weight:
+        if burst + 1 - qth_min / _AVPKT <= (1 - (1 - weight) ** burst) / weight:
             return power
     return 31
 
 
 @cache
-def _build_decay_table(weight: int, packet_time: float) -> tuple[int, bytes]:
+def _build_decay_table(wlog: int, packet_time: float) -> tuple[int, bytes]:
     """Return the scale and lookup table for the decay of the average queue size during idle periods.
 
     The table maps `idle microseconds >> scale` to a number of halvings. `packet_time` is the transmission time of one
     packet in seconds.
     """
-    per_us = -math.log2(1 - 2.0**-weight) / (packet_time * 1e6)
+    per_us = -math.log2(1 - 2.0**-wlog) / (packet_time * 1e6)
     scale = max(0, math.ceil(math.log2(max(1.0, 31 / per_us / 255))))
     return scale, bytes(min(31, int((slot << scale) * per_us)) for slot in range(256))
 
 
 def _decode_red(options: bytes) -> dict[str, int]:
-    limit, low, high = struct.unpack_from("=3I", parse_attrs(options)[_RED_PARAMETERS])
-    return {"limit": limit, "min": low, "max": high}
+    limit, qth_min, qth_max = struct.unpack_from("=3I", parse_attrs(options)[_TCA_RED_PARMS])
+    return {"limit": limit, "min": qth_min, "max": qth_max}
 
 
 def _encode_fq_codel(channel: Channel) -> bytes:
@@ -107,9 +107,9 @@ def _encode_fq_codel(channel: Channel) -> bytes:
     Unlike the guest kernel, stock kernels account for packet memory rather than length. A 60 kB limit then holds 39 kB
     of individual packets, or nearly 60 kB of GSO packets.
     """
-    return (
-        pack_u32(_LIMIT, 1_000_000) + pack_u32(_ECN, 0) + pack_u32(_BATCH, 1) + pack_u32(_MEMORY, _get_limit(channel))
-    )
+    options = pack_u32(_TCA_FQ_CODEL_LIMIT, 1_000_000) + pack_u32(_TCA_FQ_CODEL_ECN, 0)
+    options += pack_u32(_TCA_FQ_CODEL_DROP_BATCH_SIZE, 1)
+    return options + pack_u32(_TCA_FQ_CODEL_MEMORY_LIMIT, _get_limit(channel))
 
 
 DISCIPLINES = {
@@ -120,7 +120,7 @@ DISCIPLINES = {
     "red": Discipline("red", _get_red_settings, _encode_red, _decode_red, is_leaf=False),
     "fq_codel": Discipline(
         "fq_codel", lambda channel: {"limit": _get_limit(channel)}, _encode_fq_codel,
-        lambda options: {"limit": struct.unpack("=I", parse_attrs(options)[_MEMORY])[0]},
+        lambda options: {"limit": struct.unpack("=I", parse_attrs(options)[_TCA_FQ_CODEL_MEMORY_LIMIT])[0]},
     ),
 }  # fmt: skip
 """Queueing disciplines by configuration name."""

@@ -12,7 +12,7 @@ from testbed.emulation.qdisc import Counters, TcObject
 from testbed.network.model import Channel, Link
 from testbed.network.plan import Plan, Port
 
-_NEW = netlink.CREATE | netlink.EXCL
+_CREATE_FLAGS = netlink.CREATE | netlink.EXCL
 
 
 class ShapingError(RuntimeError):
@@ -47,7 +47,7 @@ def shape(net: Any, plan: Plan) -> None:
     """
     for port in plan.ports:
         for obj in qdisc.build_hierarchy(port, port.channel):
-            _post(net.get(port.node), port, obj, _NEW)
+            _post(net.get(port.node), port, obj, _CREATE_FLAGS)
     for node in _list_nodes(net, plan):
         node.netlink.flush()
     verify(net, plan)
@@ -83,7 +83,7 @@ def change_port(net: Any, port: Port, channel: Channel) -> None:
     for obj in objects:
         kind, settings = current.get((port.index, obj.handle), ("", {}))
         if kind != obj.kind:
-            _post(node, port, obj, _NEW)
+            _post(node, port, obj, _CREATE_FLAGS)
         elif settings != obj.settings or rate_changed:
             _post(node, port, obj, 0)
             # Child qdiscs may have rate-dependent parameters that cannot be read back.

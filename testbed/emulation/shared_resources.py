@@ -83,10 +83,8 @@ class ResourceMonitor:
         counters = self.counters()
         labels = LIMITS | PRUNING if counters["tcp_memory_pressure"] else LIMITS
         exceeded = ", ".join(f"{label}: {counters[name]}" for name, label in labels.items() if counters[name])
-        return (
-            exceeded
-            and f"the emulator ran out of a resource that all hosts share ({exceeded}), so timings are unreliable"
-        )
+        message = f"the emulator ran out of a resource that all hosts share ({exceeded}), so timings are unreliable"
+        return message if exceeded else ""
 
     def record(self) -> dict[str, Any]:
         """Return the `resources` entry of `fidelity.json`."""

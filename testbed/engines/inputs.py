@@ -34,14 +34,12 @@ def _hash_image(name: str) -> str:
     try:
         if name.startswith("/"):
             with open_archive(Path(name)) as image:
-                description = image.config
+                config = image.config
         else:
             from testbed.images.docker_export import get_image_config, open_docker_image
 
             with open_docker_image(name) as docker_image:
-                description = get_image_config(name, docker_image)
+                config = get_image_config(name, docker_image)
     except (ImageError, ImportError):
         return ""  # stored results stay usable without the image; a run that needs it reports the error
-    return hashlib.sha256(
-        json.dumps([description.diff_ids, sorted(description.environment.items())]).encode()
-    ).hexdigest()
+    return hashlib.sha256(json.dumps([config.diff_ids, sorted(config.environment.items())]).encode()).hexdigest()

@@ -31,8 +31,8 @@ def require_workload(runs: Sequence[RunSpec]) -> None:
     from testbed.compute import device
     from testbed.workload.datasets.registry import get_dataset_info
 
-    for data, kind in dict.fromkeys((run.workload.data, run.torch.device) for run in runs):
-        if missing := get_dataset_info(data).missing() or device.check_torch_device(kind):
+    for dataset, device_name in dict.fromkeys((run.workload.data, run.torch.device) for run in runs):
+        if missing := get_dataset_info(dataset).missing() or device.check_torch_device(device_name):
             raise UserError(missing)
 
 
@@ -75,9 +75,8 @@ def _require_host_kernel(runs: list[RunSpec]) -> None:
         raise UserError("the live engine supports only the CPU; omit torch: {device: ...}")
     networks = {(run.network, run.tcp, run.changes): run for run in runs}.values()
     images = {run.container.image for run in runs if run.container is not None and not run.algorithm.programs}
-    checks = check_requirements(
-        [plan_live_network(run) for run in networks], sorted({run.tcp.congestion for run in runs}), sorted(images)
-    )
+    plans = [plan_live_network(run) for run in networks]
+    checks = check_requirements(plans, sorted({run.tcp.congestion for run in runs}), sorted(images))
     if message := format_engine_error("live", checks):
         raise UserError(message)
 

@@ -31,8 +31,8 @@ ProgressCallback = Callable[[Progress], None]
 class RunHandle(ABC):
     """The interface through which the scheduler controls a run."""
 
-    def __init__(self, run: RunSpec, folder: RunFolder) -> None:
-        self.run, self.folder = run, folder
+    def __init__(self, run: RunSpec, run_dir: RunFolder) -> None:
+        self.run, self.folder = run, run_dir
         self.finished = False
         self.fd = -1
         """Descriptor that becomes readable when the run needs polling, or -1."""
@@ -98,7 +98,7 @@ def schedule_runs(
     Returns:
         The number of failed runs.
     """
-    queue, pauses = deque(work), SuspensionDetector()
+    queue, suspension = deque(work), SuspensionDetector()
     running: list[Handle] = []
     try:
         while queue or running:
@@ -107,9 +107,9 @@ def schedule_runs(
                 log.debug("starting %s on the %s engine", handle.folder.path, handle.run.engine)
                 with _supervise(handle, running, on_progress):
                     handle.start()
-            readable, pause = wait(running), pauses.poll()
+            readable, suspended_time = wait(running), suspension.poll()
             for handle in list(running):
-                handle.start_time += pause
+                handle.start_time += suspended_time
                 with _supervise(handle, running, on_progress):
                     handle.poll(handle.fd in readable)
                     if not handle.finished and handle.elapsed > timeout:
@@ -117,13 +117,13 @@ def schedule_runs(
     except ComputeServiceError as error:
         reason = f"the compute service died: {error}"
         _abort(running, on_progress, reason)
-        for run, folder in queue:
-            folder.fail(f"not started: {reason}")
+        for run, run_dir in queue:
+            run_dir.fail(f"not started: {reason}")
             on_progress(Progress(run.title, run.seed, "failed", detail=reason))
     except BaseException as error:
         _abort(running, on_progress, f"interrupted: {type(error).__name__} {error}")
         raise
-    return sum(not folder.done for _, folder in work)
+    return sum(not run_dir.done for _, run_dir in work)
 
 
 @contextmanager

@@ -23,6 +23,7 @@ DOCKER_MANIFEST, OCI_INDEX = "manifest.json", "index.json"
 GUEST_OS, GUEST_ARCH = "linux", "amd64"
 """Platform of the guests."""
 SAVE_COMMAND = "docker save NAME -o image.tar"
+_SAVE_HINT = f"create one with: {SAVE_COMMAND}"
 
 
 @dataclass(frozen=True)
@@ -110,26 +111,24 @@ def open_archive(path: Path) -> Iterator[ImageArchive]:
     try:
         files = ArchiveReader(path)
     except FileNotFoundError:
-        raise ImageError(f"image {path} not found; create one with: {SAVE_COMMAND}") from None
+        raise ImageError(f"image {path} not found; {_SAVE_HINT}") from None
     except OSError as error:
         raise ImageError(f"cannot read image {path}: {error.strerror}") from None
     except tarfile.TarError:
         compressed = path.suffix in (".gz", ".tgz", ".zst", ".xz", ".bz2")
-        hint = "decompress it first" if compressed else f"create one with: {SAVE_COMMAND}"
+        hint = "decompress it first" if compressed else _SAVE_HINT
         raise ImageError(f"{path} is not an image archive; {hint}") from None
     try:
         try:
             image = _read_docker(files) if files.exists(DOCKER_MANIFEST) else _read_oci(files)
-        except KeyError as key_error:
-            raise ImageError(
-                f"invalid image {path}: missing {key_error.args[0]}; create one with: {SAVE_COMMAND}"
-            ) from None
+        except KeyError as error:
+            raise ImageError(f"invalid image {path}: missing {error.args[0]}; {_SAVE_HINT}") from None
         except (tarfile.TarError, EOFError, RecursionError) as error:
             raise ImageError(f"{path} is truncated or corrupt ({error}); recreate it with: {SAVE_COMMAND}") from None
         except OSError as error:
             raise ImageError(f"cannot read image {path}: {error.strerror or error}") from None
         except (TypeError, ValueError, AttributeError) as error:
-            raise ImageError(f"invalid image {path}: {error}; create one with: {SAVE_COMMAND}") from None
+            raise ImageError(f"invalid image {path}: {error}; {_SAVE_HINT}") from None
         yield image
     finally:
         files.close()
@@ -169,9 +168,8 @@ def _find_manifests(files: ArchiveReader, index: Any) -> Iterator[Any]:
     """Yield the manifest descriptors for the guest platform, recursing into nested indexes."""
     for entry in index["manifests"]:
         platform = entry.get("platform") or {"os": GUEST_OS, "architecture": GUEST_ARCH}
-        if (platform["os"], platform["architecture"]) != (GUEST_OS, GUEST_ARCH) or not files.exists(
-            _locate_blob(entry)
-        ):
+        supported = (platform["os"], platform["architecture"]) == (GUEST_OS, GUEST_ARCH)
+        if not supported or not files.exists(_locate_blob(entry)):
             continue  # a multi-platform index may reference blobs that were not saved
         content = files.read_json(_locate_blob(entry))
         if "manifests" in content:

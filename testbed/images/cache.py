@@ -32,9 +32,9 @@ GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 
 def get_images_dir() -> Path:
     """Create and return the cache directory. It has mode 0700, because images contain world-writable directories."""
-    folder = get_cache_dir() / "images"
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return folder
+    path = get_cache_dir() / "images"
+    path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return path
 
 
 def get_rootfs_path(layers: Sequence[str]) -> Path:

@@ -54,18 +54,18 @@ class _LayerExtractor:
         """Paths added by this layer, to which its whiteouts do not apply."""
 
     def add(self, member: tarfile.TarInfo, archive: tarfile.TarFile) -> None:
-        folder, name = self._resolve(member.name)
+        parent, name = self._resolve(member.name)
         if not name:  # the root itself
             return
-        os.makedirs(folder, exist_ok=True)
-        path = f"{folder}/{name}"
+        os.makedirs(parent, exist_ok=True)
+        path = f"{parent}/{name}"
         if name == OPAQUE_WHITEOUT:
-            for entry in os.listdir(folder):
-                self._apply_whiteout(f"{folder}/{entry}")
+            for entry in os.listdir(parent):
+                self._apply_whiteout(f"{parent}/{entry}")
         elif name.startswith(WHITEOUT_PREFIX):
             target = name.removeprefix(WHITEOUT_PREFIX)
             if target not in ("", ".", "..") and not target.startswith(WHITEOUT_PREFIX):  # .wh..wh.* is tool metadata
-                self._apply_whiteout(f"{folder}/{target}")
+                self._apply_whiteout(f"{parent}/{target}")
         elif member.isdir() or member.isreg() or member.issym() or member.islnk():
             self._mark_added(path)
             self._write(member, archive, path)

@@ -42,8 +42,8 @@ def resolve_in_root(root: str, path: str) -> str:
 
 def which(root: str, program: str, path: str) -> str | None:
     """Return the in-image path of an executable, or None. Names without a slash are searched for in `path`."""
-    folders = [""] if "/" in program else path.split(":")
-    for file in (os.path.join(folder, program) for folder in folders):
+    search_dirs = [""] if "/" in program else path.split(":")
+    for file in (os.path.join(directory, program) for directory in search_dirs):
         resolved = resolve_in_root(root, file)
         if os.path.isfile(resolved) and os.access(resolved, os.X_OK):
             return file

@@ -10,18 +10,12 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
+from testbed.emulation.sdn import openflow
 from testbed.emulation.sdn.flows import Flow, FlowTable, build_host_flows, build_site_flows
-from testbed.emulation.sdn.openflow import (
-    CONFIG_DISPATCHER,
-    MAIN_DISPATCHER,
-    Application,
-    ofp_event,
-    ofproto_v1_3,
-    set_ev_cls,
-)
+from testbed.emulation.sdn.openflow import CONFIG_DISPATCHER, MAIN_DISPATCHER, ofp_event, ofproto_v1_3, set_ev_cls
 from testbed.network.plan import Plan
 
-_IPV4, _DISCOVERY = 0x0800, 0x88B5
+_ETH_P_IP, _ETH_P_DISCOVERY = 0x0800, 0x88B5
 """EtherTypes. IEEE 802 reserves the second for experiments, so hosts and switches do not interpret it."""
 _FRAME = struct.Struct("!6s6sHQ36x")
 """Discovery frame: destination, source, EtherType, sender's datapath ID, and padding to the minimum length."""
@@ -29,7 +23,7 @@ _HIGHEST_PRIORITY = 100
 """Priority of the discovery flow. All other flows use their prefix length."""
 
 
-class ShortestPaths(Application):  # type: ignore[misc]
+class ShortestPaths(openflow.Application):  # type: ignore[misc]
     """Shortest-path forwarding application. Datapath ID n (1-based) corresponds to the n-th router of the plan.
 
     Adjacency is learnt from discovery frames, and link delays are taken from the plan.
@@ -49,7 +43,7 @@ class ShortestPaths(Application):  # type: ignore[misc]
         """Port numbers, by interface."""
         self._adjacency: dict[tuple[str, str], int] = {}
         """Output port by (site, neighbouring site), regardless of port state."""
-        self._down: set[tuple[str, int]] = set()
+        self._down_ports: set[tuple[str, int]] = set()
         """Ports that are down: site and port number."""
         self._installed: dict[int, FlowTable] = {}
         self._pending_barriers: set[tuple[int, int]] = set()
@@ -64,7 +58,7 @@ class ShortestPaths(Application):  # type: ignore[misc]
             self._update_port(switch.id, port)
         if not event.msg.flags & ofproto_v1_3.OFPMPF_REPLY_MORE:
             self.switches[switch.id], self._installed[switch.id] = switch, {}
-            flow = _build_flow(switch, _HIGHEST_PRIORITY, {"eth_type": _DISCOVERY}, [_build_punt(switch)])
+            flow = _build_flow(switch, _HIGHEST_PRIORITY, {"eth_type": _ETH_P_DISCOVERY}, [_build_punt(switch)])
             self._send(switch, [flow])
 
     @set_ev_cls(ofp_event.EventOFPBarrierReply, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
@@ -86,7 +80,7 @@ class ShortestPaths(Application):  # type: ignore[misc]
     def _on_packet_in(self, event: Any) -> None:
         """Learn a link from the ingress port of a discovery frame."""
         *_, ethertype, sender = _FRAME.unpack_from(event.msg.data)
-        if ethertype == _DISCOVERY:
+        if ethertype == _ETH_P_DISCOVERY:
             receiver, neighbour = self._routers[event.msg.datapath.id], self._routers[sender]
             self._adjacency[receiver.site, neighbour.site] = event.msg.match["in_port"]
             self._update_flows()
@@ -97,16 +91,16 @@ class ShortestPaths(Application):  # type: ignore[misc]
         self._update_port(event.msg.datapath.id, event.msg.desc)
         self._update_flows()
 
-    def _update_port(self, switch: int, port: Any) -> None:
+    def _update_port(self, dpid: int, port: Any) -> None:
         self.ports[port.name.decode()] = port.port_no
         down = port.state & ofproto_v1_3.OFPPS_LINK_DOWN or port.config & ofproto_v1_3.OFPPC_PORT_DOWN
-        (self._down.add if down else self._down.discard)((self._routers[switch].site, port.port_no))
+        (self._down_ports.add if down else self._down_ports.discard)((self._routers[dpid].site, port.port_no))
 
     def _update_flows(self) -> None:
         """Bring every switch's flows up to date, once all links have been discovered."""
         if not self._discovery_started or len(self._adjacency) < 2 * len(self._network.links):
             return
-        up = {pair: port for pair, port in self._adjacency.items() if (pair[0], port) not in self._down}
+        up = {pair: port for pair, port in self._adjacency.items() if (pair[0], port) not in self._down_ports}
         hosts, sites = build_host_flows(self._plan, self.ports), build_site_flows(self._plan, self._network, up)
         for dpid, switch in self.switches.items():
             name = self._routers[dpid].name
@@ -128,11 +122,11 @@ class ShortestPaths(Application):  # type: ignore[misc]
 
 def _build_discovery(switch: Any) -> Any:
     """Return the message that makes a switch send a discovery frame out of every port."""
-    protocol, parser = switch.ofproto, switch.ofproto_parser
-    frame = _FRAME.pack(b"\xff" * 6, b"\x02" + bytes(5), _DISCOVERY, switch.id)
+    ofproto, parser = switch.ofproto, switch.ofproto_parser
+    frame = _FRAME.pack(b"\xff" * 6, b"\x02" + bytes(5), _ETH_P_DISCOVERY, switch.id)
     return parser.OFPPacketOut(
-        switch, buffer_id=protocol.OFP_NO_BUFFER, in_port=protocol.OFPP_CONTROLLER,
-        actions=[parser.OFPActionOutput(protocol.OFPP_ALL)], data=frame,
+        switch, buffer_id=ofproto.OFP_NO_BUFFER, in_port=ofproto.OFPP_CONTROLLER,
+        actions=[parser.OFPActionOutput(ofproto.OFPP_ALL)], data=frame,
     )  # fmt: skip
 
 
@@ -152,20 +146,20 @@ def _build_add(switch: Any, target: tuple[str, int], flow: Flow) -> Any:
 
 def _build_delete(switch: Any, target: tuple[str, int]) -> Any:
     """Return the message that deletes the flow to `target`, so that its packets are dropped."""
-    protocol, parser = switch.ofproto, switch.ofproto_parser
+    ofproto, parser = switch.ofproto, switch.ofproto_parser
     return parser.OFPFlowMod(
-        switch, priority=target[1], match=parser.OFPMatch(**_build_match(target)), command=protocol.OFPFC_DELETE_STRICT,
-        out_port=protocol.OFPP_ANY, out_group=protocol.OFPG_ANY,
+        switch, priority=target[1], match=parser.OFPMatch(**_build_match(target)), command=ofproto.OFPFC_DELETE_STRICT,
+        out_port=ofproto.OFPP_ANY, out_group=ofproto.OFPG_ANY,
     )  # fmt: skip
 
 
 def _build_flow(switch: Any, priority: int, match: dict[str, Any], actions: list[Any]) -> Any:
-    protocol, parser = switch.ofproto, switch.ofproto_parser
-    instructions = [parser.OFPInstructionActions(protocol.OFPIT_APPLY_ACTIONS, actions)]
+    ofproto, parser = switch.ofproto, switch.ofproto_parser
+    instructions = [parser.OFPInstructionActions(ofproto.OFPIT_APPLY_ACTIONS, actions)]
     return parser.OFPFlowMod(switch, priority=priority, match=parser.OFPMatch(**match), instructions=instructions)
 
 
 def _build_match(target: tuple[str, int]) -> dict[str, Any]:
     address, prefix_length = target
     mask = (0xFFFFFFFF << (32 - prefix_length) & 0xFFFFFFFF).to_bytes(4, "big")
-    return {"eth_type": _IPV4, "ipv4_dst": (address, ".".join(map(str, mask)))}
+    return {"eth_type": _ETH_P_IP, "ipv4_dst": (address, ".".join(map(str, mask)))}

@@ -50,8 +50,8 @@ class Fabric:
         self.netlink = Netlink(self.namespace)
         self.netlink.post(netlink.NEWLINK, 0, netlink.pack_ifinfomsg(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
         self.netlink.flush()
-        self._switches = OpenVSwitch(self.namespace)
-        log = (self._switches.folder / "controller.log").open("wb")
+        self._ovs = OpenVSwitch(self.namespace)
+        log = (self._ovs.folder / "controller.log").open("wb")
         with log, namespaces.use_netns(self.namespace):
             self._controller = subprocess.Popen(
                 [sys.executable, *(["-S"] if sys.flags.no_site else []), "-m", "testbed.emulation.sdn.launcher"],
@@ -62,8 +62,8 @@ class Fabric:
 
     def start(self) -> None:
         """Create bridges for the existing interfaces and wait until all flows are installed."""
-        self._switches.start()
-        self._switches.add_bridges(self._plan)
+        self._ovs.start()
+        self._ovs.add_bridges(self._plan)
         self._expect("ready")
 
     def set_port_state(self, port: Port, up: bool) -> None:
@@ -72,19 +72,19 @@ class Fabric:
         self.netlink.post(netlink.NEWLINK, 0, netlink.pack_ifinfomsg(port.index, _IFF_UP * up, _IFF_UP), label)
         self.netlink.flush()
 
-    def schedule_sampling(self, records: Path, start: float, times: Sequence[float]) -> None:
+    def schedule_sampling(self, records_dir: Path, start: float, times: Sequence[float]) -> None:
         """Schedule port counter samples at `times`, in seconds after `start` on the monotonic clock."""
-        self._send({"records": str(records), "start": start, "times": list(times)})
+        self._send({"records": str(records_dir), "start": start, "times": list(times)})
 
     def finish(self) -> None:
         """Wait until the last counters have been recorded."""
-        self._expect("counted")
+        self._expect("done")
 
     def stop(self) -> None:
         """Stop the controller and the switches."""
         self._controller.kill()
         self._controller.wait()
-        self._switches.stop()
+        self._ovs.stop()
         self.netlink.close()
         os.close(self.namespace)
 
@@ -95,7 +95,7 @@ class Fabric:
             self._controller.stdin.write(json.dumps(message).encode() + b"\n")
             self._controller.stdin.flush()
         except BrokenPipeError:
-            raise RuntimeError(f"the OpenFlow controller has exited\n{self._switches.read_logs()}") from None
+            raise RuntimeError(f"the OpenFlow controller has exited\n{self._ovs.read_logs()}") from None
 
     def _expect(self, state: str) -> None:
         """Wait until the controller reports `state`.
@@ -108,6 +108,5 @@ class Fabric:
         reply = pipe.readline().decode().strip() if select.select([pipe], [], [], _READY_TIMEOUT)[0] else None
         if reply != state:
             got = f"nothing within {_READY_TIMEOUT:.0f} s" if reply is None else repr(reply) if reply else "EOF"
-            raise RuntimeError(
-                f"expected {state!r} from the OpenFlow controller, got {got}\n{self._switches.read_logs()}"
-            )
+            logs = self._ovs.read_logs()
+            raise RuntimeError(f"expected {state!r} from the OpenFlow controller, got {got}\n{logs}")

@@ -1,7 +1,7 @@
 """Entry point of the OpenFlow controller process: `python -m testbed.emulation.sdn.launcher`.
 
 The process reads the plan as one JSON line from stdin and prints `ready` once all flows are installed. An optional
-second line, {"records": DIRECTORY, "start": SECONDS, "times": [SECONDS, ...]}, requests port counter samples; `counted`
+second line, {"records": DIRECTORY, "start": SECONDS, "times": [SECONDS, ...]}, requests port counter samples; `done`
 is printed after the last one. The process exits on EOF.
 """
 
@@ -49,7 +49,7 @@ class ControllerService:
         self._journal, self._start = Journal(Path(request["records"]), "controller"), request["start"]
         self._counters.record_counters(self._journal, self._start, request["times"])
         self._journal.close()
-        print("counted", flush=True)
+        print("done", flush=True)
 
 
 def main() -> None:

@@ -22,9 +22,9 @@ and exclude the qdiscs. Rows without the suffix are exact.
 class PortCounters(Application):  # type: ignore[misc]
     """Application that polls the port counters of the switches managed by `ShortestPaths`."""
 
-    def __init__(self, plan: Plan, paths: ShortestPaths) -> None:
+    def __init__(self, plan: Plan, routing: ShortestPaths) -> None:
         super().__init__()
-        self._plan, self._paths = plan, paths
+        self._plan, self._routing = plan, routing
         self._replies = hub.Queue()
 
     def record_counters(self, journal: Journal, start: float, times: Sequence[float]) -> None:
@@ -35,30 +35,24 @@ class PortCounters(Application):  # type: ignore[misc]
             for port, counts in self._read().items():
                 baseline = baselines.setdefault(port, counts)
                 size, packets, drops = (new - old for new, old in zip(counts, baseline, strict=True))
-                journal.write(
-                    "links", time=offset, port=port + OPENFLOW_SUFFIX, bytes=size, packets=packets, drops=drops
-                )
+                name = port + OPENFLOW_SUFFIX
+                journal.write("links", time=offset, port=name, bytes=size, packets=packets, drops=drops)
 
     def _read(self) -> dict[str, Counts]:
         """Return the current counters of all switches, by port name."""
-        switches = self._paths.switches
+        switches = self._routing.switches
         for switch in switches.values():
             switch.send_msg(switch.ofproto_parser.OFPPortStatsRequest(switch, 0, switch.ofproto.OFPP_ANY))
         counts: dict[tuple[int, int], Counts] = {}
         pending = len(switches)
         while pending:
             reply = self._replies.get()
-            counts |= {
-                (reply.datapath.id, port.port_no): (port.tx_bytes, port.tx_packets, port.tx_dropped)
-                for port in reply.body
-            }
+            for stat in reply.body:
+                counts[reply.datapath.id, stat.port_no] = stat.tx_bytes, stat.tx_packets, stat.tx_dropped
             pending -= not reply.flags & ofproto_v1_3.OFPMPF_REPLY_MORE
         dpids = {router.name: dpid for dpid, router in enumerate(self._plan.routers, 1)}
-        return {
-            port.name: counts[dpids[port.node], self._paths.ports[port.interface]]
-            for port in self._plan.ports
-            if port.node in dpids
-        }
+        ports = [port for port in self._plan.ports if port.node in dpids]
+        return {port.name: counts[dpids[port.node], self._routing.ports[port.interface]] for port in ports}
 
     @set_ev_cls(ofp_event.EventOFPPortStatsReply, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
     def _on_port_stats(self, event: Any) -> None:

@@ -48,12 +48,12 @@ def reconcile(
     states = [*network.links, *(change.link for change in run.changes)]
     rerouted = network.forwarding == "sdn" and bool(run.changes)
     comparable = not rerouted and not any(link.forward.loss or link.backward.loss for link in states)
-    last = {row["port"]: row for row in sorted(links, key=lambda row: float(row["time"]))}
-    gap = MAX_READ_SKEW if ENGINES[run.engine].real_time else 0.0
+    last_rows = {row["port"]: row for row in sorted(links, key=lambda row: float(row["time"]))}
+    skew = MAX_READ_SKEW if ENGINES[run.engine].real_time else 0.0
     ports = []
     for port, size in expected.items():
-        wire, channel = last[port]["bytes"], channels[port]
-        slack = last[port]["queue"] + (channel.rate or 0.0) * (channel.delay + gap) / 8 + ABS_TOL + REL_TOL * size
-        matches = size - slack - dropped[port] <= wire and (bool(run.traffic) or wire <= size + slack)
-        ports.append({"port": port, "tcp": size, "wire": wire, "agree": matches if comparable else None})
+        wire_bytes, channel = last_rows[port]["bytes"], channels[port]
+        slack = last_rows[port]["queue"] + (channel.rate or 0.0) * (channel.delay + skew) / 8 + ABS_TOL + REL_TOL * size
+        matches = size - slack - dropped[port] <= wire_bytes and (bool(run.traffic) or wire_bytes <= size + slack)
+        ports.append({"port": port, "tcp": size, "wire": wire_bytes, "agree": matches if comparable else None})
     return {"messages": sum(row["bytes"] for row in messages), "tcp": sent, "sent_again": retransmitted, "ports": ports}

@@ -38,7 +38,7 @@ class ComputeProvider(ABC):
         """Return a compute backend factory, to be called in each participant's process."""
 
 
-def build_run_context(config: dict[str, Any], records: Path, provider: ComputeProvider) -> RunContext:
+def build_run_context(config: dict[str, Any], records_dir: Path, provider: ComputeProvider) -> RunContext:
     """Build the shared context of a run from its launch config."""
     run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
     participants = place_nodes(run, find_algorithm(run.algorithm))
@@ -46,9 +46,8 @@ def build_run_context(config: dict[str, Any], records: Path, provider: ComputePr
     slots = provider.map_slots(SlotLayout(len(participants), tensors[-1].stop, run.workload.has_state))
     hosts = {host.name: host.address for host in plan.hosts}
     addresses = {node.name: (hosts[node.host], BASE_PORT + node.index) for node in participants}
-    return RunContext(
-        run, participants, addresses, slots, provider.make_backend_factory(slots, tensors), provider.loop, records
-    )
+    make_backend = provider.make_backend_factory(slots, tensors)
+    return RunContext(run, participants, addresses, slots, make_backend, provider.loop, records_dir)
 
 
 def warm_up(run: RunSpec) -> None:

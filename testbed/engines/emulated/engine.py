@@ -58,9 +58,9 @@ class EmulatingEngine(ABC):
         jobs = self._count_jobs(runs)
         with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs) as service:
 
-            def create(run: RunSpec, folder: RunFolder, running: Sequence[SupervisedRun]) -> SupervisedRun:
+            def create(run: RunSpec, run_dir: RunFolder, running: Sequence[SupervisedRun]) -> SupervisedRun:
                 process = self._create_process(f"{run.title}-{run.seed}", [handle.process for handle in running])
-                return SupervisedRun(process, run, folder, service, self._limits.idle, self._keep_going)
+                return SupervisedRun(process, run, run_dir, service, self._limits.idle, self._keep_going)
 
             return schedule_runs(work, create, self._on_progress, jobs, self._limits.total, partial(_wait, service))
 

@@ -36,15 +36,15 @@ class Child:
 
 def fork(name: str, main: Callable[[Pipes], None]) -> Child:
     """Fork a process that runs `main`, which never returns."""
-    down_read, down_write = os.pipe()
-    up_read, up_write = os.pipe()
+    command_read, command_write = os.pipe()
+    report_read, report_write = os.pipe()
     pid = os.fork()
     if pid == 0:
-        main(Pipes(up_write, down_read))
-    os.close(down_read)
-    os.close(up_write)  # the child holds the only write end, so its death causes EOF
+        main(Pipes(report_write, command_read))
+    os.close(command_read)
+    os.close(report_write)  # the child holds the only write end, so its death causes EOF
 
-    return Child(name, down_write, up_read, make_waiter(pid))
+    return Child(name, command_write, report_read, make_waiter(pid))
 
 
 def make_waiter(pid: int) -> Callable[[], str]:

@@ -26,7 +26,7 @@ class Platform(ComputeProvider):
 
     @abstractmethod
     def get_timestamps(self) -> dict[str, int]:
-        """Return the host clock (`host_ns`) and the total time spent paused (`held_ns`), for profiling."""
+        """Return the host clock (`host_ns`) and the total time spent paused (`paused_ns`), for profiling."""
 
     @abstractmethod
     def build_network(self, plan: Plan) -> Any:

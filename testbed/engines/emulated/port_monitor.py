@@ -62,14 +62,14 @@ class PortRecorder:
     def read(self, timestamp: float) -> list[float | None]:
         """Record all port counters at `timestamp`, and return each port's utilisation since the last reading."""
         sent, utilisations = 0, []
-        for port, count in read_port_counters(self._net, self._plan).items():
+        for port, counters in read_port_counters(self._net, self._plan).items():
             baseline = self._baseline[port]
-            size = count.bytes - baseline.bytes
+            size = counters.bytes - baseline.bytes
             sent += size if port in self._wan else 0
             utilisations.append(self._meters[port].sample(timestamp, size))
             self._journal.write(
-                "links", time=timestamp, port=port, bytes=size, packets=count.packets - baseline.packets,
-                drops=count.drops - baseline.drops, queue=count.backlog, utilisation=utilisations[-1],
+                "links", time=timestamp, port=port, bytes=size, packets=counters.packets - baseline.packets,
+                drops=counters.drops - baseline.drops, queue=counters.backlog, utilisation=utilisations[-1],
             )  # fmt: skip
         self.sent_bytes = sent
         return utilisations

@@ -15,13 +15,13 @@ from testbed.engines.emulated.participants import RunError
 
 
 @contextmanager
-def guard_resources(net: Any, record: Path | None, *, in_guest: bool, keep_going: bool) -> Iterator[Callable[[], None]]:
+def guard_resources(net: Any, path: Path | None, *, in_guest: bool, keep_going: bool) -> Iterator[Callable[[], None]]:
     """Monitor shared resources while the body runs.
 
     Args:
         net: The emulated network.
-        record: An existing `fidelity.json` to extend, even if the body fails; None to record nothing.
-        in_guest: Whether the run has a kernel to itself. Otherwise unrelated processes can raise the counters, so the
+        path: An existing `fidelity.json` to extend, even if the body fails; None to record nothing.
+        in_guest: Whether the run has a dedicated kernel. Otherwise unrelated processes can raise the counters, so the
             run is only marked as degraded.
         keep_going: Mark a run in a guest as degraded instead of failing it.
 
@@ -29,7 +29,7 @@ def guard_resources(net: Any, record: Path | None, *, in_guest: bool, keep_going
         A function that takes a sample, to be called regularly.
 
     Raises:
-        RunFailed: If a resource was exhausted, unless the run is only marked and the body succeeded.
+        RunError: If a resource is exhausted in strict mode (a guest without `keep_going`) or during a failed run.
     """
     strict, failure = in_guest and not keep_going, None
     with closing(ResourceMonitor(net)) as monitor:
@@ -45,11 +45,11 @@ def guard_resources(net: Any, record: Path | None, *, in_guest: bool, keep_going
             failure = error
         monitor.sample(final=True)
     exhaustion = monitor.describe_exhaustion()
-    if record is not None:
-        fidelity = json.loads(record.read_text())
+    if path is not None:
+        fidelity = json.loads(path.read_text())
         fidelity["resources"] = monitor.record()
         fidelity["degraded"] += [exhaustion] if exhaustion else []
-        record.write_text(json.dumps(fidelity, indent=1) + "\n")
+        path.write_text(json.dumps(fidelity, indent=1) + "\n")
     if exhaustion and (strict or failure):
         hint = _suggest_memory() if in_guest else "use a smaller experiment, or --engine virtual"
         raise RunError(f"{exhaustion}; {hint}\n{failure or ''}".rstrip()) from failure

@@ -35,8 +35,8 @@ class RunProcess(ABC):
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self._workdir = WorkDir()
-        self.folder = self._workdir.path
+        self._tempdir = WorkDir()
+        self.folder = self._tempdir.path
         self.console = self.folder / "console"
         self._offset = 0
         self._process: subprocess.Popen[bytes] | None = None
@@ -50,7 +50,7 @@ class RunProcess(ABC):
         """Start the process. `config` holds the run spec, the network plan and the results directory."""
 
     def _write_config(self, config: dict[str, Any]) -> str:
-        path = self.folder / "order.json"
+        path = self.folder / "launch.json"
         path.write_text(json.dumps(config))
         return str(path)
 
@@ -75,10 +75,10 @@ class RunProcess(ABC):
         """Parse the complete status lines printed since the last call."""
         with self.console.open("rb") as file:
             file.seek(self._offset)
-            *complete, partial = file.read().split(b"\n")
+            *lines, partial = file.read().split(b"\n")
             self._offset = file.tell() - len(partial)
         prefix = STATUS_PREFIX.encode()
-        return [json.loads(line.removeprefix(prefix)) for line in complete if line.startswith(prefix)]
+        return [json.loads(line.removeprefix(prefix)) for line in lines if line.startswith(prefix)]
 
     def tail(self, count: int = 20) -> str:
         """Return the last console lines, excluding heartbeats."""
@@ -100,5 +100,5 @@ class RunProcess(ABC):
         """Kill the process, remove its working directory, and return the exit code."""
         self.kill()
         code = self._process.wait(10) if self._process is not None else None
-        self._workdir.remove()
+        self._tempdir.remove()
         return code

@@ -77,7 +77,9 @@ class RunSchedule:
         horizon = self._run.horizon
         changes = ((event.time, partial(self._change_link, event.link)) for event in self._run.changes)
         snapshots = zip(horizon.instants(), repeat(self._capture))
-        checks = zip(horizon.instants() if self._run.ends_at_target else (), repeat(partial(self._check, participants)))
+        checks = zip(
+            horizon.instants() if self._run.ends_at_target else (), repeat(partial(self._check_target, participants))
+        )
         samples = zip(get_sample_times(horizon), repeat(self._sample))
         min_count = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
         count = max(HEARTBEATS_PER_RUN, min_count)
@@ -88,17 +90,17 @@ class RunSchedule:
         self._monitor.capture_replicas(due)
         self._last_capture_time = due
 
-    def _check(self, participants: Participants, due: float) -> None:
+    def _check_target(self, participants: Participants, due: float) -> None:
         """If the target is reached, schedule a stop late enough for every participant to be notified."""
         end = max(due, self.now() - STOP_DELAY / 2) + STOP_DELAY  # in real time, the snapshot may have been slow
-        if self._can_end(end) and self._monitor.is_target_reached():
-            self._end_at(end, participants)
+        if self._can_stop_at(end) and self._monitor.is_target_reached():
+            self._schedule_stop(end, participants)
 
-    def _can_end(self, end: float) -> bool:
+    def _can_stop_at(self, end: float) -> bool:
         """Return whether `end` precedes the horizon and no early stop is scheduled yet."""
         return end < self._end == self._run.horizon.time
 
-    def _end_at(self, end: float, participants: Participants) -> None:
+    def _schedule_stop(self, end: float, participants: Participants) -> None:
         self._end = end
         participants.broadcast(repr(end))
 
@@ -108,14 +110,14 @@ class RunSchedule:
         During the grace period, return as soon as all participants have finished.
         """
         while self.now() < (deadline := min(due, self._end + grace)):
-            ended = all(child.ended for child in participants.children)
-            if ended and deadline > self._end:
+            all_finished = all(child.ended for child in participants.children)
+            if all_finished and deadline > self._end:
                 return
             reports = participants.read_reports(self._start + deadline)
             if any(report["state"] == LIMIT_REACHED for report in reports):
                 end = self.now() + (STOP_DELAY if self._real_time else STOP_GRACE_PERIOD)
-                if self._can_end(end):
-                    self._end_at(end, participants)
+                if self._can_stop_at(end):
+                    self._schedule_stop(end, participants)
 
     def _send_heartbeat(self, due: float) -> None:
         report_status("progress", time=due, sent_bytes=self.sent_bytes)

@@ -9,6 +9,7 @@ import json
 import os
 import time
 import traceback
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -39,8 +40,8 @@ SYN_RETRY_ALLOWANCE = 3.0
 """Seconds per handshake for two retransmissions, after 1 s and 2 s."""
 
 
-def execute_run(config: dict[str, Any], results: Path, platform: Platform) -> None:
-    """Execute a run on `platform` and write its records to the directory `results`."""
+def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> None:
+    """Execute a run on `platform` and write its records to `run_dir`."""
 
     def report_stage(state: str, **fields: object) -> None:
         report_status(state, **platform.get_timestamps(), **fields)
@@ -52,23 +53,21 @@ def execute_run(config: dict[str, Any], results: Path, platform: Platform) -> No
     shape(net, plan)
     report_stage("built")
     platform.begin_phase()
-    fidelity, errors = measure(
-        net, plan, run.fidelity, run.seed, lambda: report_status("probing"), platform.probe_settings
-    )
-    _write_fidelity(results, fidelity)
+    on_probe = partial(report_status, "probing")
+    fidelity, errors = measure(net, plan, run.fidelity, run.seed, on_probe, platform.probe_settings)
+    _write_fidelity(run_dir, fidelity)
     report_stage("probed")
     if errors and not config["keep_going"]:
-        raise RunError(
-            f"the network is out of tolerance ({len(errors)} deviations): {errors[0]}\n{format_mismatches(errors)}"
-        )
-    record, in_guest = results / "fidelity.json", not ENGINES[run.engine].real_time
-    with guard_resources(net, record, in_guest=in_guest, keep_going=config["keep_going"]) as sample:
+        table = format_mismatches(errors)
+        raise RunError(f"the network is out of tolerance ({len(errors)} deviations): {errors[0]}\n{table}")
+    fidelity_path, in_guest = run_dir / "fidelity.json", not ENGINES[run.engine].real_time
+    with guard_resources(net, fidelity_path, in_guest=in_guest, keep_going=config["keep_going"]) as sample:
 
         def tick(lag: float) -> None:
             platform.tick(lag)
             sample()
 
-        context = build_run_context(config, results / "records", platform)
+        context = build_run_context(config, run_dir / "records", platform)
         participants = Participants()
         warm_up(run)
         for placement in context.participants:
@@ -84,16 +83,16 @@ def execute_run(config: dict[str, Any], results: Path, platform: Platform) -> No
         start = np.ceil(time.monotonic() + 1.0)
         participants.broadcast(repr(float(start)))
         report_stage("training")
-        journal = Journal(results / "records", "network")
+        journal = Journal(run_dir / "records", "network")
         monitor = RunObserver(run, context.slots, platform.open_job_channel(context.slots))
         schedule = RunSchedule(run, plan, net, monitor, float(start), journal, tick)
         if net.fabric is not None:
-            net.fabric.schedule_sampling(results / "records", float(start), get_sample_times(run.horizon))
+            net.fabric.schedule_sampling(run_dir / "records", float(start), get_sample_times(run.horizon))
         schedule.execute(participants)
         if net.fabric is not None:
             net.fabric.finish()
         if extra := platform.assess_fidelity(context.slots):
-            _write_fidelity(results, {**fidelity, **extra, "degraded": [*fidelity["degraded"], *extra["degraded"]]})
+            _write_fidelity(run_dir, {**fidelity, **extra, "degraded": [*fidelity["degraded"], *extra["degraded"]]})
     report_stage("done", time=schedule.now(), sent_bytes=schedule.sent_bytes)
 
 
@@ -103,8 +102,8 @@ def _compute_connect_timeout(run: RunSpec, plan: Plan, num_nodes: int) -> float:
     return STAGE_TIMEOUT + num_nodes * (run.tcp.streams + 1) * (rtt + SYN_RETRY_ALLOWANCE)
 
 
-def _write_fidelity(results: Path, fidelity: dict[str, Any]) -> None:
-    (results / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
+def _write_fidelity(run_dir: Path, fidelity: dict[str, Any]) -> None:
+    (run_dir / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
 
 
 def _fork_traffic(run: RunSpec, net: Any) -> Child:

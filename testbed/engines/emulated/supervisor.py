@@ -40,12 +40,12 @@ class SupervisedRun(RunHandle):
         self,
         process: RunProcess,
         run: RunSpec,
-        folder: RunFolder,
+        run_dir: RunFolder,
         service: ComputeService,
         idle_timeout: float,
         keep_going: bool,
     ) -> None:
-        super().__init__(run, folder)
+        super().__init__(run, run_dir)
         self.process, self._service = process, service
         self.inbox: list[dict[str, Any]] = []
         """Unprocessed messages from the compute service."""
@@ -64,17 +64,17 @@ class SupervisedRun(RunHandle):
         return place_nodes(self.run, find_algorithm(self.run.algorithm))
 
     def start(self) -> None:
-        run, folder = self.run, self.folder
-        folder.begin(run, {**collect_environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
+        run, run_dir = self.run, self.folder
+        run_dir.begin(run, {**collect_environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
         layout = get_layout(run.workload.model, run.workload.data)
         slots = SlotLayout(len(self._placements), layout[-1].stop, run.workload.has_state)
-        memory, plan = self.process.folder / "slots", self.process.plan_network(run)
-        handles = self._service.add_guest(self.process.name, run, memory, slots, self.process.spool)
+        shm_path, plan = self.process.folder / "slots", self.process.plan_network(run)
+        handles = self._service.add_guest(self.process.name, run, shm_path, slots, self.process.spool)
         try:
-            self._live_status = LiveStatus(memory, slots, run.network.workers, [port.name for port in plan.ports])
+            self._live_status = LiveStatus(shm_path, slots, run.network.workers, [port.name for port in plan.ports])
             config = {
                 "run": to_plain(run), "plan": to_plain(plan),
-                "tensors": to_plain(layout), "results": str(folder.path.resolve()), "keep_going": self._keep_going,
+                "tensors": to_plain(layout), "results": str(run_dir.path.resolve()), "keep_going": self._keep_going,
             }  # fmt: skip
             self.process.start(run, config, handles, slots)
         finally:
@@ -122,7 +122,7 @@ class SupervisedRun(RunHandle):
             return
         if "host_ns" in line:
             host_time = line["host_ns"] / 1e9 - self.start_time
-            self._timestamps.append({"state": state, "host": host_time, "held": line["held_ns"] / 1e9})
+            self._timestamps.append({"state": state, "host": host_time, "held": line["paused_ns"] / 1e9})
         self._done_reported = self._done_reported or state == "done"
         self._time = line.get("time", self._time)
         self._sent_bytes = line.get("sent_bytes", self._sent_bytes)
@@ -188,10 +188,9 @@ class SupervisedRun(RunHandle):
             os.close(fd)
 
     def _show_progress(self, detail: str = "") -> None:
-        self.updates.append(
-            Progress(
-                self.run.title, self.run.seed, self._state, self._time, self._evaluations.score,
-                self._sent_bytes, self.elapsed, detail,
-                dead=sorted(self.run.failed_hosts(self._time)), scored=self._evaluations.score_time, **self._activity,
-            )
+        run, evaluations = self.run, self._evaluations
+        progress = Progress(
+            run.title, run.seed, self._state, self._time, evaluations.score, self._sent_bytes, self.elapsed, detail,
+            dead=sorted(run.failed_hosts(self._time)), scored=evaluations.score_time, **self._activity,
         )  # fmt: skip
+        self.updates.append(progress)

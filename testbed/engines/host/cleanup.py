@@ -17,16 +17,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from testbed.engines.host import workdirs
 from testbed.engines.host.checks import add_sudo
 from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
-from testbed.engines.host.workdirs import (
-    LOCK_FILE,
-    WORKDIR_PREFIX,
-    find_mounts,
-    find_orphaned_workdirs,
-    is_locked,
-    remove_workdir,
-)
+from testbed.engines.host.workdirs import LOCK_FILE, WORKDIR_PREFIX, find_mounts, is_locked, remove_workdir
 from testbed.images.cache import find_partial_images
 
 SESSION_MODULES = (
@@ -61,12 +55,12 @@ def find_orphans() -> Iterator[Orphan]:
         if module := _identify_orphan(proc):
             pid = proc.name
             yield Orphan(f"process {pid} ({module})", partial(_kill, proc), f"kill -KILL {pid}")
-    for folder in find_orphaned_workdirs():
-        rm = add_sudo(f"rm -r {shlex.quote(str(folder))}")
-        umounts = [add_sudo(f"umount {shlex.quote(mount)}") for mount in find_mounts(folder)]
-        yield Orphan(f"directory {folder}", partial(remove_workdir, folder), " && ".join([*umounts, rm]))
-    for folder in find_partial_images():
-        yield Orphan(f"directory {folder}", partial(shutil.rmtree, folder), f"rm -r {shlex.quote(str(folder))}")
+    for path in workdirs.find_orphaned_workdirs():
+        rm = add_sudo(f"rm -r {shlex.quote(str(path))}")
+        umounts = [add_sudo(f"umount {shlex.quote(mount)}") for mount in find_mounts(path)]
+        yield Orphan(f"directory {path}", partial(remove_workdir, path), " && ".join([*umounts, rm]))
+    for path in find_partial_images():
+        yield Orphan(f"directory {path}", partial(shutil.rmtree, path), f"rm -r {shlex.quote(str(path))}")
 
 
 @contextmanager
@@ -105,12 +99,10 @@ def _identify_orphan(proc: Path) -> str:
         argv = (proc / "cmdline").read_bytes().decode(errors="replace").split("\0")
         if COMPUTE_MODULE in argv:
             # Require the lock file, because a running command deletes the directories of its finished runs.
-            mapped = [
-                folder for folder in _find_mapped(proc) if not is_locked(folder) and (folder / LOCK_FILE).exists()
-            ]
+            mapped = [path for path in _find_mapped(proc) if not is_locked(path) and (path / LOCK_FILE).exists()]
             return COMPUTE_MODULE if mapped else ""
         module = next((arg for arg in argv if arg in SESSION_MODULES), "")
-        configs = [Path(arg) for arg in argv if WORKDIR_PREFIX in arg and arg.endswith("/order.json")]
+        configs = [Path(arg) for arg in argv if WORKDIR_PREFIX in arg and arg.endswith(".json")]
         orphaned = any(not is_locked(_resolve(proc, config.parent)) for config in configs)
         return module if orphaned and (proc / "root").exists() else ""  # `root` vanishes when the process exits
     except OSError:
@@ -124,9 +116,9 @@ def _find_mapped(proc: Path) -> list[Path]:
     return [_resolve(proc, Path(file).parent) for file in files]
 
 
-def _resolve(proc: Path, folder: Path) -> Path:
+def _resolve(proc: Path, path: Path) -> Path:
     """Resolve a path in the root file system of a process, which may be in a container."""
-    return proc / "root" / folder.relative_to("/")
+    return proc / "root" / path.relative_to("/")
 
 
 def _kill(proc: Path) -> None:

@@ -25,13 +25,14 @@ def get_free_memory() -> int | None:
     except OSError:
         return None
     free = 1024 * int(fields["MemAvailable"].split()[0])
-    for limit, used in _LIMITS.items():
+    for limit_file, usage_file in _LIMITS.items():
         try:
-            maximum, usage = ((_CGROUP / name).read_text().strip() for name in (limit, used))
+            limit, usage = ((_CGROUP / name).read_text().strip() for name in (limit_file, usage_file))
         except OSError:
             continue
-        if maximum != "max":
-            free = min(free, max(0, int(maximum) - int(usage) + _read_cached((_CGROUP / used).parent / "memory.stat")))
+        if limit != "max":
+            cached = _read_cached((_CGROUP / usage_file).parent / "memory.stat")
+            free = min(free, max(0, int(limit) - int(usage) + cached))
     return free
 
 

@@ -45,15 +45,15 @@ class GuestPathError(UserError):
 
 def list_temp_roots() -> list[Path]:
     """Return the candidate parents of working directories, in order of preference."""
-    folders = (os.environ.get("TMPDIR"), "/dev/shm", tempfile.gettempdir(), os.path.expanduser("~/.cache"))
-    return [Path(folder).absolute() for folder in dict.fromkeys(folders) if folder]
+    roots = (os.environ.get("TMPDIR"), "/dev/shm", tempfile.gettempdir(), os.path.expanduser("~/.cache"))
+    return [Path(root).absolute() for root in dict.fromkeys(roots) if root]
 
 
 def find_temp_root() -> Path:
     """Return the first writable temporary directory that allows executable mappings, which guest memory requires."""
-    for folder in list_temp_roots():
-        if os.access(folder, os.W_OK) and not os.statvfs(folder).f_flag & os.ST_NOEXEC:
-            return folder
+    for root in list_temp_roots():
+        if os.access(root, os.W_OK) and not os.statvfs(root).f_flag & os.ST_NOEXEC:
+            return root
     raise GuestPathError("every temporary directory is mounted noexec", "set TMPDIR to one that is not")
 
 
@@ -68,59 +68,59 @@ class WorkDir:
     """A temporary directory that stays locked by this process until it is removed."""
 
     def __init__(self) -> None:
-        folder = Path(tempfile.mkdtemp(prefix=f".{WORKDIR_PREFIX}", dir=find_temp_root()))
-        self._owner = lock_file(folder / LOCK_FILE)
-        self.path = folder.rename(folder.with_name(folder.name[1:]))
+        workdir = Path(tempfile.mkdtemp(prefix=f".{WORKDIR_PREFIX}", dir=find_temp_root()))
+        self._owner = lock_file(workdir / LOCK_FILE)
+        self.path = workdir.rename(workdir.with_name(workdir.name[1:]))
 
     def remove(self) -> None:
         """Delete the directory and release its lock."""
-        with suppress(OSError):  # the next command removes any remains
+        with suppress(OSError):  # the next command retries the cleanup
             remove_workdir(self.path)
         self._owner.close()
 
 
-def remove_workdir(folder: Path) -> None:
+def remove_workdir(workdir: Path) -> None:
     """Delete a working directory.
 
     Raises:
         OSError: If it contains a mount point or cannot be deleted.
     """
     for attempt in range(MAX_ATTEMPTS):
-        if not folder.exists():
+        if not workdir.exists():
             return
-        if mounts := find_mounts(folder):
+        if mounts := find_mounts(workdir):
             raise OSError(errno.EBUSY, f"{mounts[0]} is mounted in it")
         try:
-            _delete(folder)
+            _delete(workdir)
         except OSError:  # an exiting process may still be adding files
             if attempt == MAX_ATTEMPTS - 1:
                 raise
             time.sleep(RETRY_DELAY)
 
 
-def _delete(folder: Path) -> None:
+def _delete(workdir: Path) -> None:
     """Delete a directory, lock file last, so that an interrupted deletion leaves a recognisable orphan."""
-    for entry in folder.iterdir():
+    for entry in workdir.iterdir():
         if entry.is_dir() and not entry.is_symlink():
             shutil.rmtree(entry)
         elif entry.name != LOCK_FILE:
             entry.unlink()
-    (folder / LOCK_FILE).unlink(missing_ok=True)
-    folder.rmdir()
+    (workdir / LOCK_FILE).unlink(missing_ok=True)
+    workdir.rmdir()
 
 
-def find_mounts(folder: Path) -> list[str]:
+def find_mounts(workdir: Path) -> list[str]:
     """Return the mount points below a directory, deepest first."""
     escaped = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
     paths = [re.sub(r"\\(\d{3})", lambda octal: chr(int(octal[1], 8)), path) for path in escaped]
-    return sorted((path for path in paths if path.startswith(f"{folder.resolve()}/")), reverse=True)
+    return sorted((path for path in paths if path.startswith(f"{workdir.resolve()}/")), reverse=True)
 
 
-def is_locked(folder: Path) -> bool:
+def is_locked(workdir: Path) -> bool:
     """Return whether the owner of a working directory is alive. Those of other users always count as locked."""
     try:
-        with (folder / LOCK_FILE).open("rb") as owner:
-            fcntl.flock(owner, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        with (workdir / LOCK_FILE).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except FileNotFoundError:
         return False
     except OSError:

@@ -61,13 +61,13 @@ def _select_features(plans: Sequence[Plan] | None, congestion: Sequence[str]) ->
         mandatory |= dict.fromkeys(("netem", "htb", "bfifo"), False)
         return mandatory | {name: True for name in KERNEL_FEATURES if name not in mandatory}
     ports = [port for plan in plans for port in plan.ports]
-    queues = {port.channel.discipline for port in ports if port.channel.rate is not None}
+    qdiscs = {port.channel.discipline for port in ports if port.channel.rate is not None}
     used = {
         "netem": any(port.delayed for port in ports),
-        "htb": bool(queues),
-        "bfifo": "fifo" in queues,
-        "red": "red" in queues,
-        "fq_codel": "fq_codel" in queues,
+        "htb": bool(qdiscs),
+        "bfifo": "fifo" in qdiscs,
+        "red": "red" in qdiscs,
+        "fq_codel": "fq_codel" in qdiscs,
         "openvswitch": any(plan.switched is not None for plan in plans),
     }
     return mandatory | {name: False for name, enabled in used.items() if enabled}
@@ -92,11 +92,9 @@ def _check_kernel(features: dict[str, bool]) -> Iterator[Check]:
 
 
 def _suggest_privileges(kernel: KernelInfo) -> str:
+    command = f"{add_sudo(format_invocation())} run FILE --engine live"
     if kernel.in_container:
         return "start the container as root with " + " ".join(f"--cap-add {name}" for name in CAPABILITIES)
     if os.geteuid() != 0 and USERNS_SYSCTL.exists() and USERNS_SYSCTL.read_text().strip() == "1":  # as on Ubuntu 24.04
-        return (
-            add_sudo(f"sysctl kernel.{USERNS_SYSCTL.name}=0")
-            + f", or {add_sudo(format_invocation())} run FILE --engine live"
-        )
-    return f"{add_sudo(format_invocation())} run FILE --engine live, outside any sandbox"
+        return add_sudo(f"sysctl kernel.{USERNS_SYSCTL.name}=0") + f", or {command}"
+    return f"{command}, outside any sandbox"

@@ -44,11 +44,11 @@ def find_orphaned_containers() -> Iterator[Orphan]:
     client = docker.from_env(timeout=TIMEOUT)
     try:
         for container in client.containers.list(all=True, filters={"label": LABEL}, ignore_removed=True):
-            folder = Path(container.labels[LABEL])
+            workdir = Path(container.labels[LABEL])
             # If this process is in a container, a missing directory may still exist on the host.
-            if not is_locked(folder) and (folder.exists() or not is_container()):
+            if not is_locked(workdir) and (workdir.exists() or not is_container()):
                 name = container.id[:12]
-                description = f"container {name} of {folder}"
+                description = f"container {name} of {workdir}"
                 yield Orphan(description, partial(_remove, container), f"docker rm --force {name}")
     except (docker.errors.DockerException, OSError) as error:
         raise DockerUnavailableError(str(error)) from None

@@ -15,19 +15,19 @@ from pathlib import Path
 from typing import NoReturn
 
 
-def main(name: str, folder: Path, records: Path) -> int:
+def main(name: str, workdir: Path, records_dir: Path) -> int:
     """Wait for the worker or the session to exit, and return the worker's exit code.
 
-    `folder` and `records` are the container paths of the session's working directory and of the run's records.
+    `workdir` and `records_dir` are the container paths of the session's working directory and of the run's records.
     """
     # O_NONBLOCK makes the open fail immediately if the session has already exited.
-    report_fd = os.open(folder / f"{name}.up", os.O_WRONLY | os.O_NONBLOCK)
-    command_fd = os.open(folder / f"{name}.down", os.O_RDONLY | os.O_NONBLOCK)
+    report_fd = os.open(workdir / f"{name}.up", os.O_WRONLY | os.O_NONBLOCK)
+    command_fd = os.open(workdir / f"{name}.down", os.O_RDONLY | os.O_NONBLOCK)
     pid = os.fork()
     if pid == 0:
         for pipe in (report_fd, command_fd):
             os.set_blocking(pipe, True)
-        _run_worker(name, folder, records, report_fd, command_fd)
+        _run_worker(name, workdir, records_dir, report_fd, command_fd)
     pidfd = os.pidfd_open(pid)
     poll = select.poll()
     poll.register(command_fd, 0)  # POLLHUP only
@@ -42,15 +42,15 @@ def main(name: str, folder: Path, records: Path) -> int:
     return abs(code)
 
 
-def _run_worker(name: str, folder: Path, records: Path, report_fd: int, command_fd: int) -> NoReturn:
+def _run_worker(name: str, workdir: Path, records_dir: Path, report_fd: int, command_fd: int) -> NoReturn:
     """Run the worker and exit."""
     try:
         from testbed.engines.emulated.context import build_run_context
         from testbed.engines.live.platform import HostPlatform
         from testbed.node.participant import Pipes, run_participant
 
-        config = json.loads((folder / "order.json").read_text())
-        context = build_run_context(config, records, HostPlatform(folder, config))
+        config = json.loads((workdir / "launch.json").read_text())
+        context = build_run_context(config, records_dir, HostPlatform(workdir, config))
         placement = next(placement for placement in context.participants if placement.name == name)
         os.write(report_fd, json.dumps({"node": name, "state": "warm"}).encode() + b"\n")
         os.read(command_fd, 4096)  # returns once the network is built

@@ -55,11 +55,11 @@ ALLOWED_CONGESTION = Path("/proc/sys/net/ipv4/tcp_allowed_congestion_control")
 
 
 class Containers:
-    """The worker containers of a run. `folder` is the working directory and `results` the run directory."""
+    """The worker containers of a run."""
 
-    def __init__(self, run: RunSpec, folder: Path, results: Path) -> None:
+    def __init__(self, run: RunSpec, workdir: Path, run_dir: Path) -> None:
         assert run.container is not None
-        self._run, self._folder, self._results = run, folder, results
+        self._run, self._workdir, self._run_dir = run, workdir, run_dir
         self._image = run.container.image
         self._docker = docker.from_env(timeout=TIMEOUT)
         self._containers: dict[str, Any] = {}
@@ -112,7 +112,7 @@ class Containers:
             raise RunError(f"workers cannot run in {name}: {error}") from None
         if code:
             raise RunError(f"workers cannot run in {name}: {output.strip()}")
-        path = self._results / "env.json"
+        path = self._run_dir / "env.json"
         info = {"name": name, "id": image.id, **json.loads(output.splitlines()[-1])}
         path.write_text(json.dumps({**json.loads(path.read_text()), "image": info}, indent=1) + "\n")
 
@@ -121,9 +121,8 @@ class Containers:
 
         The output is streamed, because not all logging drivers support reading logs afterwards.
         """
-        container = self._docker.containers.create(
-            image, ["-c", VERSION_SCRIPT], entrypoint=["python"], network_mode="none", labels={LABEL: str(self._folder)}
-        )  # fmt: skip
+        options = {"entrypoint": ["python"], "network_mode": "none", "labels": {LABEL: str(self._workdir)}}
+        container = self._docker.containers.create(image, ["-c", VERSION_SCRIPT], **options)
         try:
             stream = container.attach(stream=True)
             container.start()
@@ -133,7 +132,7 @@ class Containers:
             container.remove(force=True)
 
     def _create_pipes(self, name: str) -> Child:
-        up, down = (self._folder / f"{name}.{suffix}" for suffix in ("up", "down"))
+        up, down = (self._workdir / f"{name}.{suffix}" for suffix in ("up", "down"))
         for pipe in (up, down):
             os.mkfifo(pipe, 0o600)
         report_fd = os.open(up, os.O_RDONLY | os.O_NONBLOCK)
@@ -147,7 +146,7 @@ class Containers:
         try:
             container = self._docker.containers.run(
                 self._image, ["-m", "testbed.engines.live.container_main", name, WORKDIR, RECORDS],
-                entrypoint=["python"], detach=True, auto_remove=True, labels={LABEL: str(self._folder)},
+                entrypoint=["python"], detach=True, auto_remove=True, labels={LABEL: str(self._workdir)},
                 network_mode="none", user=f"{os.getuid()}:{os.getgid()}", read_only=True, cap_drop=["ALL"],
                 cap_add=self._get_capabilities(), security_opt=["no-new-privileges"], mounts=self._build_mounts(),
                 environment=ENVIRONMENT, **_get_memory_options(spec),
@@ -163,17 +162,14 @@ class Containers:
         return [] if self._run.tcp.congestion in ALLOWED_CONGESTION.read_text().split() else ["NET_ADMIN"]
 
     def _build_mounts(self) -> Sequence[Any]:
-        readonly = {f"{PROJECT}/{folder.relative_to(IMPORT_ROOT)}": folder for folder in (PACKAGE, ALGORITHMS)}
+        readonly = {f"{PROJECT}/{path.relative_to(IMPORT_ROOT)}": path for path in (PACKAGE, ALGORITHMS)}
         readonly |= {f"{CACHE}/{get_cache_dir().name}": get_cache_dir()}
         readonly |= {str(file): file for file in find_user_files(self._run).values()}
-        writable = {WORKDIR: self._folder, RECORDS: self._results / "records"}
-        return [
-            docker.types.Mount("/tmp", None, type="tmpfs"),  # listed here so that it does not hide mounts below /tmp
-            *(
-                docker.types.Mount(target, str(source), type="bind", read_only=target in readonly)
-                for target, source in {**readonly, **writable}.items()
-            ),
-        ]
+        writable = {WORKDIR: self._workdir, RECORDS: self._run_dir / "records"}
+        mounts = [docker.types.Mount("/tmp", None, type="tmpfs")]  # listed here so that it hides no mounts below /tmp
+        for target, source in (readonly | writable).items():
+            mounts.append(docker.types.Mount(target, str(source), type="bind", read_only=target in readonly))
+        return mounts
 
 
 def _get_memory_options(spec: Container) -> dict[str, int]:

@@ -31,9 +31,8 @@ def lock_host() -> Iterator[None]:
         try:
             lock.bind(LOCK_ADDRESS)
         except OSError:
-            raise DirectoryLockedError(
-                "another command is running in real time on this machine; wait for it to finish"
-            ) from None
+            message = "another command is running in real time on this machine; wait for it to finish"
+            raise DirectoryLockedError(message) from None
         yield
 
 

@@ -52,8 +52,8 @@ def _read_distributions() -> frozenset[str]:
 
 def suggest_module_fix(module: str, kernel: KernelInfo) -> str:
     """Return the fix for a module that the kernel could not load automatically."""
-    load = add_sudo(f"modprobe {module}")
-    folder = kernel.modules / kernel.release
+    modprobe = add_sudo(f"modprobe {module}")
+    module_dir = kernel.modules / kernel.release
     if not kernel.supports_modules:
         return UNSUPPORTED_HINT
     if kernel.locked:
@@ -61,12 +61,12 @@ def suggest_module_fix(module: str, kernel: KernelInfo) -> str:
         return f"{add_sudo(persist)}, then restart the machine: module loading is disabled until the next boot"
     if kernel.in_container:
         return f"on the host, outside this container: sudo modprobe {module}"
-    if any(folder.rglob(f"{module}.ko*")):
-        return load
-    if not folder.is_dir() and kernel.modules.is_dir() and any(kernel.modules.iterdir()):
+    if any(module_dir.rglob(f"{module}.ko*")):
+        return modprobe
+    if not module_dir.is_dir() and kernel.modules.is_dir() and any(kernel.modules.iterdir()):
         return f"restart the machine: the modules of its kernel {kernel.release} were replaced by an update"
-    if folder.is_dir() and "ubuntu" in kernel.distributions:
-        return f"{add_sudo(f'apt-get install linux-modules-extra-{kernel.release}')} && {load}"
-    if folder.is_dir() and kernel.distributions & RED_HAT:
-        return f"{add_sudo(f'dnf install kernel-modules-extra-{kernel.release}')} && {load}"
+    if module_dir.is_dir() and "ubuntu" in kernel.distributions:
+        return f"{add_sudo(f'apt-get install linux-modules-extra-{kernel.release}')} && {modprobe}"
+    if module_dir.is_dir() and kernel.distributions & RED_HAT:
+        return f"{add_sudo(f'dnf install kernel-modules-extra-{kernel.release}')} && {modprobe}"
     return UNSUPPORTED_HINT

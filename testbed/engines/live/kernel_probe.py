@@ -24,13 +24,13 @@ from testbed.network.model import Channel
 from testbed.paths import IMPORT_ROOT
 
 TIMEOUT = 20.0
-"""Seconds allowed for all probes. They take one or two if modules have to be loaded."""
+"""Timeout for all probes, in seconds. Loading modules takes 1 to 2 s."""
 _LOOPBACK = 1
-_ROOT, _HANDLE = 0xFFFFFFFF, 0x10000
-_KIND, _OPTIONS = 1, 2
-_LINK_INFO, _LINK_KIND = 18, 1
-_GENERIC, _CONTROL, _GET_FAMILY, _FAMILY_NAME = 16, 16, 3, 2
-_FORWARDING = "/proc/sys/net/ipv4/ip_forward"
+_TC_H_ROOT, _HANDLE = 0xFFFFFFFF, 0x10000
+_TCA_KIND, _TCA_OPTIONS = 1, 2
+_IFLA_LINKINFO, _IFLA_INFO_KIND = 18, 1
+_NETLINK_GENERIC, _GENL_ID_CTRL, _CTRL_CMD_GETFAMILY, _CTRL_ATTR_FAMILY_NAME = 16, 16, 3, 2
+_IP_FORWARD = "/proc/sys/net/ipv4/ip_forward"
 
 
 class ProbeError(Exception):
@@ -56,8 +56,8 @@ def probe_features(names: Sequence[str]) -> dict[str, str]:
 
 
 def _probe_qdisc(kind: str, options: bytes, sock: Netlink) -> None:
-    body = pack_string(_KIND, kind) + pack_attr(_OPTIONS, options)
-    target = pack_tcmsg(_LOOPBACK, _HANDLE, _ROOT)
+    body = pack_string(_TCA_KIND, kind) + pack_attr(_TCA_OPTIONS, options)
+    target = pack_tcmsg(_LOOPBACK, _HANDLE, _TC_H_ROOT)
     sock.post(netlink.NEWQDISC, netlink.CREATE | netlink.EXCL, target + body, kind)
     sock.flush()
     sock.post(netlink.DELQDISC, 0, target, kind)
@@ -65,7 +65,7 @@ def _probe_qdisc(kind: str, options: bytes, sock: Netlink) -> None:
 
 
 def _probe_veth(sock: Netlink) -> None:
-    info = pack_attr(_LINK_INFO, pack_string(_LINK_KIND, "veth"))
+    info = pack_attr(_IFLA_LINKINFO, pack_string(_IFLA_INFO_KIND, "veth"))
     sock.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, netlink.pack_ifinfomsg(0) + info, "veth")
     sock.flush()
 
@@ -76,18 +76,18 @@ def _probe_congestion(name: str, _: Netlink) -> None:
 
 
 def _probe_sysctl(_: Netlink) -> None:
-    with open(_FORWARDING, "w") as file:
+    with open(_IP_FORWARD, "w") as file:
         file.write("1")
 
 
 def _probe_openvswitch(_: Netlink) -> None:
     """Look up the Open vSwitch datapath netlink family, which also loads its module."""
-    body = struct.pack("=BBH", _GET_FAMILY, 1, 0) + pack_string(_FAMILY_NAME, "ovs_datapath")
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _GENERIC) as sock:
+    body = struct.pack("=BBH", _CTRL_CMD_GETFAMILY, 1, 0) + pack_string(_CTRL_ATTR_FAMILY_NAME, "ovs_datapath")
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_GENERIC) as sock:
         sock.settimeout(TIMEOUT / 2)
-        sock.send(struct.pack("=IHHII", 16 + len(body), _CONTROL, netlink.REQUEST, 1, 0) + body)
+        sock.send(struct.pack("=IHHII", 16 + len(body), _GENL_ID_CTRL, netlink.REQUEST, 1, 0) + body)
         kind, code = struct.unpack_from("=4xH10xi", sock.recv(1 << 16))
-    if kind != _CONTROL:
+    if kind != _GENL_ID_CTRL:
         raise OSError(-code, os.strerror(-code))
 
 

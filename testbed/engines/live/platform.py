@@ -40,17 +40,15 @@ reduced wake-up latency from up to 4 ms to 0.3 ms.
 
 
 class HostPlatform(Platform):
-    """The host kernel platform. `folder` is the working directory, which holds the shared memory and the spool."""
+    """The host kernel platform. `workdir` holds the shared memory and the spool."""
 
     loop = RealTimeLoop
     probe_settings = ProbeSettings(echoes=9, max_seconds=1.0, attempts=3)
 
-    def __init__(self, folder: Path, config: dict[str, Any], notify_fd: int = -1) -> None:
-        """Initialise the platform. Only the session passes `notify_fd`, which signals new snapshots to the
-        evaluator.
-        """
-        self._folder, self._notify_fd = folder, notify_fd
-        self._run, self._results = from_plain(RunSpec, config["run"]), Path(config["results"])
+    def __init__(self, workdir: Path, config: dict[str, Any], notify_fd: int = -1) -> None:
+        """Initialise the platform. Only the session passes `notify_fd`, which wakes the evaluator."""
+        self._workdir, self._notify_fd = workdir, notify_fd
+        self._run, self._run_dir = from_plain(RunSpec, config["run"]), Path(config["results"])
         self._timing = TimingMonitor()
         self._containers: Containers | None = None
 
@@ -65,7 +63,7 @@ class HostPlatform(Platform):
         return objective
 
     def get_timestamps(self) -> dict[str, int]:
-        return {"held_ns": 0, "host_ns": time.monotonic_ns()}
+        return {"paused_ns": 0, "host_ns": time.monotonic_ns()}
 
     def build_network(self, plan: Plan) -> Any:
         if self._run.container is None:
@@ -73,26 +71,24 @@ class HostPlatform(Platform):
         from testbed.engines.live.containers import Containers
 
         assert self._objective  # load it now, so that the dataset is decoded once for all containers
-        self._containers = Containers(self._run, self._folder, self._results)
+        self._containers = Containers(self._run, self._workdir, self._run_dir)
         return build(plan, self._containers.start())
 
     def map_slots(self, layout: SlotLayout) -> list[Slot]:
-        with (self._folder / "slots").open("r+b") as file:
+        with (self._workdir / "slots").open("r+b") as file:
             return layout.map(file.fileno())
 
     def open_job_channel(self, slots: list[Slot]) -> JobChannel:
-        return InlineChannel(slots, len(slots) - 1, self._objective, Spool(self._folder / "spool", "session").put)
+        return InlineChannel(slots, len(slots) - 1, self._objective, Spool(self._workdir / "spool", "session").put)
 
     def make_backend_factory(
         self, slots: list[Slot], tensors: tuple[Tensor, ...]
     ) -> Callable[[NodePlacement], ComputeBackend]:
-        objective, spool = self._objective, self._folder / "spool"
+        objective, spool = self._objective, self._workdir / "spool"
 
-        def create(placement: NodePlacement) -> ComputeBackend:
-            rank = placement.rank if placement.role == "worker" else -1
-            return RealTimeBackend(
-                slots, placement.index, rank, tensors, objective, Spool(spool, str(placement.index)).put
-            )
+        def create(node: NodePlacement) -> ComputeBackend:
+            rank = node.rank if node.role == "worker" else -1
+            return RealTimeBackend(slots, node.index, rank, tensors, objective, Spool(spool, str(node.index)).put)
 
         return create
 
@@ -114,7 +110,7 @@ class HostPlatform(Platform):
             self._containers.remove()
 
     def tick(self, lag: float) -> None:
-        os.write(self._notify_fd, b"look")
+        os.write(self._notify_fd, b"wake")
         self._timing.record_wakeup(lag)
 
     def assess_fidelity(self, slots: list[Slot]) -> dict[str, Any]:

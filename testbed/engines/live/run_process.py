@@ -39,13 +39,8 @@ class Session(RunProcess):
 
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
         command = [*build_isolated_command("testbed.engines.live.session"), self._write_config(config)]
-        env = {
-            **os.environ,
-            **DETERMINISTIC_ENV,
-            "PYTHONHASHSEED": "0",
-            "PYTHONUNBUFFERED": "1",
-            "TMPDIR": str(self.folder),
-        }
+        env = {**os.environ, **DETERMINISTIC_ENV}
+        env.update(PYTHONHASHSEED="0", PYTHONUNBUFFERED="1", TMPDIR=str(self.folder))
         self._spawn([*command, str(handles.request_fd)], env, (handles.request_fd,))
 
 

@@ -39,12 +39,12 @@ class TimingMonitor:
         workers = [slot for slot in slots[:-1:2] if slot.integers[Slot.STEPS_DUE]]
         num_steps = sum(int(slot.integers[Slot.STEPS_DUE]) for slot in workers)
         num_late = sum(int(slot.integers[Slot.STEPS_LATE]) for slot in workers)
-        modelled = sum(float(slot.floats[Slot.MODELLED]) for slot in workers)
+        modelled_time = sum(float(slot.floats[Slot.MODELLED]) for slot in workers)
         excess = sum(float(slot.floats[Slot.OVERRUN]) for slot in workers)
-        overrun = excess / modelled if modelled else None  # undefined without modelled step times
+        overrun = excess / modelled_time if modelled_time else None  # undefined without modelled step times
         mean_lag = sum(float(slot.floats[Slot.WAKE_LATENCY]) for slot in workers) / max(1, num_steps)
         max_lag = max([self._max_lag, *(float(slot.floats[Slot.MAX_WAKE_LATENCY]) for slot in workers)])
-        stolen = self._compute_steal()
+        steal = self._compute_steal()
         warnings = []
         if not num_steps:
             warnings.append("no worker completed a step: the machine is too slow or the run is too short")
@@ -55,11 +55,11 @@ class TimingMonitor:
             )
         if mean_lag > MAX_WAKEUP_LATENCY:
             warnings.append(f"mean wake-up latency was {mean_lag * 1e3:.1f} ms: this machine is too busy")
-        if stolen > MAX_STEAL:
-            warnings.append(f"{stolen:.0%} of CPU time was stolen by other virtual machines on the same host")
+        if steal > MAX_STEAL:
+            warnings.append(f"{steal:.0%} of CPU time was stolen by other virtual machines on the same host")
         stats = {
             "steps": num_steps, "steps_late": num_late, "overtime": overrun, "woken_late": mean_lag,
-            "woken_latest": max_lag, "stolen": stolen,
+            "woken_latest": max_lag, "stolen": steal,
         }  # fmt: skip
         return {"punctuality": stats, "degraded": warnings}
 
@@ -67,8 +67,8 @@ class TimingMonitor:
         """Return the fraction of CPU time stolen since the first wake-up."""
         if self._start_ticks is None:
             return 0.0
-        (stolen, total), (first_stolen, first_total) = _read_cpu_ticks(), self._start_ticks
-        return (stolen - first_stolen) / max(1, total - first_total)
+        (steal, total), (start_steal, start_total) = _read_cpu_ticks(), self._start_ticks
+        return (steal - start_steal) / max(1, total - start_total)
 
 
 def _read_cpu_ticks() -> tuple[int, int]:

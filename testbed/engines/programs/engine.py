@@ -40,19 +40,19 @@ class ProgramEngine:
         with nullcontext() if self._kernel else lock_host():
             return schedule_runs(work, self._create_handle, self._on_progress, jobs, self._timeout)
 
-    def _create_handle(self, run: RunSpec, folder: RunFolder, running: Sequence[_ProgramRun]) -> _ProgramRun:
-        records, busy_cores = ProgramRecords(run, folder), [handle.programs.guest.core for handle in running]
+    def _create_handle(self, run: RunSpec, run_dir: RunFolder, running: Sequence[_ProgramRun]) -> _ProgramRun:
+        records, busy_cores = ProgramRecords(run, run_dir), [handle.programs.guest.core for handle in running]
         programs = ProgramSupervisor(self._kernel, self._timeout, records.add, busy_cores)
-        return _ProgramRun(run, folder, programs, records, self._keep_going)
+        return _ProgramRun(run, run_dir, programs, records, self._keep_going)
 
 
 class _ProgramRun(RunHandle):
     """Handle of a run of user programs."""
 
     def __init__(
-        self, run: RunSpec, folder: RunFolder, programs: ProgramSupervisor, records: ProgramRecords, keep_going: bool
+        self, run: RunSpec, run_dir: RunFolder, programs: ProgramSupervisor, records: ProgramRecords, keep_going: bool
     ) -> None:
-        super().__init__(run, folder)
+        super().__init__(run, run_dir)
         self.programs, self._records, self._keep_going = programs, records, keep_going
 
     def start(self) -> None:
@@ -93,8 +93,8 @@ class _ProgramRun(RunHandle):
         self._update("done")
 
     def _update(self, state: State, detail: str = "") -> None:
-        run, outcome, score, scored = self.run, self.programs.outcome, self._records.score, self._records.score_time
+        run, outcome, records = self.run, self.programs.outcome, self._records
         sent = outcome.total_bytes or outcome.sent_bytes
-        progress = Progress(run.title, run.seed, state, outcome.time, score, sent, self.elapsed, detail, scored=scored)
-        self.updates.append(progress)
+        fields = run.title, run.seed, state, outcome.time, records.score, sent, self.elapsed, detail
+        self.updates.append(Progress(*fields, scored=records.score_time))
         self.finished = state in ("done", "failed")

@@ -9,9 +9,9 @@ from testbed.images.image import Image
 from testbed.images.symlinks import which
 
 
-def is_local_program(folder: str, program: str) -> bool:
+def is_local_program(cwd: str, program: str) -> bool:
     """Return whether `program` is a path inside the working directory, which every container mounts."""
-    return "/" in program and _contains(folder, os.path.abspath(os.path.join(folder, program)))
+    return "/" in program and _contains(cwd, os.path.abspath(os.path.join(cwd, program)))
 
 
 def require_program(image: Image, path: str, program: str) -> None:
@@ -20,12 +20,12 @@ def require_program(image: Image, path: str, program: str) -> None:
         raise UserError(f"image {image.name}: {program} not found; install it in the image, or give its path")
 
 
-def validate_workdir(image: Image, path: str, folder: str) -> None:
+def validate_workdir(image: Image, path: str, cwd: str) -> None:
     """Raise UserError if mounting the working directory would hide /etc or a PATH entry of the image."""
     for required in (*path.split(":"), "/etc"):
-        if _contains(folder, required):
-            raise UserError(f"mounting {folder} would hide {required} in image {image.name}; use another directory")
+        if _contains(cwd, required):
+            raise UserError(f"mounting {cwd} would hide {required} in image {image.name}; use another directory")
 
 
-def _contains(folder: str, path: str) -> bool:
-    return os.path.commonpath([folder, path]) == folder if path.startswith("/") else False
+def _contains(parent: str, path: str) -> bool:
+    return os.path.commonpath([parent, path]) == parent if path.startswith("/") else False

@@ -18,15 +18,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from testbed.emulation.namespaces import use_pid_namespace
-from testbed.engines.programs.host_setup import (
-    HOOKS,
-    PRIORITY,
-    build_host_env,
-    ensure_dir,
-    get_host_namespaces,
-    is_virtual_time,
-    make_preexec_fn,
-)
+from testbed.engines.programs import host_setup
+from testbed.engines.programs.host_setup import HOOKS, build_host_env, ensure_dir, get_host_namespaces, make_preexec_fn
 from testbed.engines.programs.launch_env import Process
 from testbed.engines.virtual.containers import IMAGE_DIR, get_namespaces, make_chroot_fn
 from testbed.images.symlinks import resolve_in_root, which
@@ -75,7 +68,7 @@ def find_preloads(command: Sequence[str]) -> list[str]:
     if len(command) < 2 or not re.fullmatch(r"python[\d.]*", os.path.basename(command[0])):
         return []
     preloads = get_launcher_modules(command)
-    scripts = [word for word in command[2:] if word.endswith(".py")] if preloads else command[1:2]
+    scripts = [arg for arg in command[2:] if arg.endswith(".py")] if preloads else command[1:2]
     try:
         tree = ast.parse(b"\n".join(_read_source(script) for script in scripts))
     except (OSError, SyntaxError, ValueError):  # an option, or an error that Python will report
@@ -116,20 +109,19 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
     write_fds = [fd for pair in pipes for _, fd in pair]
     entries = [
         {
-            "host": process.host, "namespaces": get_host_namespaces(process.host), "command": resolve_command(process)[1:],
-            "environment": _build_env(process), "output": [out, err], "close": write_fds,
-            "priority": is_virtual_time() * PRIORITY, "memory": process.memory,
+            "host": process.host, "namespaces": get_host_namespaces(process.host), "memory": process.memory,
+            "command": resolve_command(process)[1:], "environment": _build_env(process), "output": [out, err],
+            "close": write_fds, "priority": host_setup.is_virtual_time() * host_setup.PRIORITY,
         }
         for process, ((_, out), (_, err)) in zip(processes, pipes, strict=True)
     ]  # fmt: skip
-    config = ensure_dir("start") / "order.json"
+    config_path = ensure_dir("start") / "launch.json"
     command = resolve_command(processes[0])
-    config.write_text(
-        json.dumps({"modules": modules, "launcher": bool(get_launcher_modules(command)), "processes": entries})
-    )
+    is_launcher = bool(get_launcher_modules(command))
+    config_path.write_text(json.dumps({"modules": modules, "launcher": is_launcher, "processes": entries}))
     first = next((process for process in processes if process.schedule is not None), processes[0])
     result = subprocess.run(
-        [command[0], str(HOOKS / "warm_start.py"), str(config)], env=_build_env(first), pass_fds=write_fds,
+        [command[0], str(HOOKS / "warm_start.py"), str(config_path)], env=_build_env(first), pass_fds=write_fds,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
         preexec_fn=make_chroot_fn(first.host),
     )  # fmt: skip
@@ -145,21 +137,21 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
 
 
 def _build_env(process: Process) -> dict[str, str]:
-    environment = process.environment | build_host_env(process.host, process.environment["PATH"])
+    env = process.environment | build_host_env(process.host, process.environment["PATH"])
     if process.schedule is None:
-        return environment
+        return env
     now = time.monotonic()
-    slowdowns = [(now + begin, factor) for begin, factor in process.schedule.slowdowns]
-    schedule = {"steps": process.schedule.steps, "slow": slowdowns, "spans": str(ensure_dir(SPANS_DIR) / process.host)}
-    file = ensure_dir("pace") / process.host
-    file.write_text(json.dumps(schedule))
-    path = [str(HOOKS), *filter(None, [environment.get("PYTHONPATH")])]
-    return environment | {"TESTBED_PACE": str(file), "PYTHONPATH": ":".join(path)}
+    slowdowns = [(now + start, factor) for start, factor in process.schedule.slowdowns]
+    spans = str(ensure_dir(SPANS_DIR) / process.host)
+    file = ensure_dir("schedules") / process.host
+    file.write_text(json.dumps({"steps": process.schedule.steps, "slowdowns": slowdowns, "spans": spans}))
+    path = [str(HOOKS), *filter(None, [env.get("PYTHONPATH")])]
+    return env | {"TESTBED_PACE": str(file), "PYTHONPATH": ":".join(path)}
 
 
 def read_training_steps() -> Iterator[tuple[str, float, float]]:
     """Yield the host, start time and end time of each recorded training step."""
     for file in sorted(ensure_dir(SPANS_DIR).iterdir()):
         for line in file.read_text().splitlines():
-            begin, end = line.split()
-            yield file.name, float(begin), float(end)
+            start, end = line.split()
+            yield file.name, float(start), float(end)

@@ -37,10 +37,10 @@ def main(path: str) -> None:
 
     try:
         config: dict[str, Any] = json.loads(Path(path).read_text())
-        results = os.open(config["results"], os.O_PATH)  # the next mount may hide this path
+        results_fd = os.open(config["results"], os.O_PATH)  # the next mount may hide this path
         mount("tmpfs", "/run", "tmpfs")
         RESULTS.mkdir()
-        bind(f"/proc/self/fd/{results}", str(RESULTS))
+        bind(f"/proc/self/fd/{results_fd}", str(RESULTS))
         execute_programs(config, RESULTS, PROBES)
     except BaseException as error:
         report_failure(error)

@@ -16,14 +16,14 @@ from testbed.spec.run import OwnProgram, RunSpec
 
 
 def prepare_programs(
-    programs: Sequence[OwnProgram], run: RunSpec, folder: str, extra_env: Iterable[str] = (), file: str = ""
+    programs: Sequence[OwnProgram], run: RunSpec, cwd: str, extra_env: Iterable[str] = (), file: str = ""
 ) -> list[Program]:
     """Validate programs and expand each into its processes.
 
     Args:
         programs: Programs in start order.
         run: The run that provides the network and the container image.
-        folder: Working directory of the programs.
+        cwd: Working directory of the programs.
         extra_env: Additional variables, as NAME or NAME=VALUE.
         file: Source of the programs, for error messages.
 
@@ -33,14 +33,14 @@ def prepare_programs(
     image = None if run.container is None else prepare_image(run.container.image)
     env = _build_env(extra_env, image)
     if image is not None:
-        validate_workdir(image, env["PATH"], folder)
+        validate_workdir(image, env["PATH"], cwd)
     prepared: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
         argv = program.words
         try:
-            if image is None or is_local_program(folder, argv[0]):
-                _require_executable(argv[0], env["PATH"], folder)
+            if image is None or is_local_program(cwd, argv[0]):
+                _require_executable(argv[0], env["PATH"], cwd)
             else:
                 require_program(image, env["PATH"], argv[0])
             hosts = _resolve_hosts(program.on, run.network)
@@ -58,10 +58,10 @@ def prepare_programs(
 def _assign_name(process: Process, used_names: set[str]) -> Process:
     """Name a process after its host and executable, adding a number to duplicates."""
     name = base = f"{process.host} {os.path.basename(process.command[0])}"
-    number = 1
+    suffix = 1
     while name in used_names:
-        number += 1
-        name = f"{base} {number}"
+        suffix += 1
+        name = f"{base} {suffix}"
     used_names.add(name)
     return replace(process, name=name)
 
@@ -91,9 +91,9 @@ def _build_env(extra_env: Iterable[str], image: Image | None) -> Mapping[str, st
     return env
 
 
-def _require_executable(program: str, path: str, folder: str) -> None:
+def _require_executable(program: str, path: str, cwd: str) -> None:
     """Raise UserError if the program is missing or not executable."""
-    file = os.path.join(folder, program)
+    file = os.path.join(cwd, program)
     if shutil.which(file if "/" in program else program, path=path):
         return
     if os.path.isfile(file):

@@ -28,8 +28,8 @@ NUM_TAIL_LINES = 20
 class ProgramRecords:
     """The records of one run."""
 
-    def __init__(self, run: RunSpec, folder: RunFolder) -> None:
-        self._metric, self._folder = METRICS[run.horizon.metric], folder
+    def __init__(self, run: RunSpec, run_dir: RunFolder) -> None:
+        self._metric, self._run_dir = METRICS[run.horizon.metric], run_dir
         self._lines: list[str] = []
         self._metrics: list[dict[str, Any]] = []
         self._notes: list[dict[str, Any]] = []
@@ -92,13 +92,11 @@ class ProgramRecords:
 
     def finish(self, outcome: Outcome) -> None:
         """Write the output file and all tables."""
-        (self._folder.path / OUTPUT_FILE).write_text("".join(f"{line}\n" for line in self._lines))
-        exits = [
-            self._make_note(time, name, EXIT_CODE, outcome.exit_codes[name])
-            for name, time in outcome.exit_times.items()
-        ]
-        write_rows(self._folder.table("metrics"), "metrics", self._metrics)
-        write_rows(self._folder.table("notes"), "notes", [*self._notes, *exits])
+        (self._run_dir.path / OUTPUT_FILE).write_text("".join(f"{line}\n" for line in self._lines))
+        codes = outcome.exit_codes
+        exits = [self._make_note(time, name, EXIT_CODE, codes[name]) for name, time in outcome.exit_times.items()]
+        write_rows(self._run_dir.table("metrics"), "metrics", self._metrics)
+        write_rows(self._run_dir.table("notes"), "notes", [*self._notes, *exits])
         for table in TABLES:
-            jsonl_to_parquet(self._folder.path, table)
-        self._folder.remove_records()
+            jsonl_to_parquet(self._run_dir.path, table)
+        self._run_dir.remove_records()

@@ -44,8 +44,8 @@ MAX_OUTPUT = 10_000_000
 TRUNCATION_NOTICE = b"(output truncated after 10 MB; write to a file instead)"
 
 
-def execute_programs(config: dict[str, Any], results: Path, probes: ProbeSettings = DEFAULT_SETTINGS) -> None:
-    """Run the programs in a launch config, writing any records to the directory `results`."""
+def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSettings = DEFAULT_SETTINGS) -> None:
+    """Run the programs in a launch config, writing any records to `run_dir`."""
     run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
     if is_virtual_time():
         raise_network_limits()
@@ -54,17 +54,17 @@ def execute_programs(config: dict[str, Any], results: Path, probes: ProbeSetting
     if config["recorded"]:
         report_status("probing")
         fidelity, errors = measure(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
-        (results / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
+        (run_dir / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
         if errors and not config["keep_going"]:
             report_status("failed", reason=f"the network is out of tolerance: {format_mismatches(errors)}")
             return
-    os.chdir(config["folder"])
+    os.chdir(config["cwd"])
     set_up_hosts(net, plan, run.network.workers, config["image"])
     set_priority(PRIORITY + 1)
-    record = results / "fidelity.json" if config["recorded"] else None
-    with guard_resources(net, record, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
+    fidelity_path = run_dir / "fidelity.json" if config["recorded"] else None
+    with guard_resources(net, fidelity_path, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
         start = time.monotonic()
-        journal = Journal(results / "records", "network")
+        journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
         session = _Session(from_plain(list[Program], config["programs"]))
         running = session.supervise(start, _Schedule(run, ports, config["recorded"], sample), run.horizon.time)
@@ -74,7 +74,7 @@ def execute_programs(config: dict[str, Any], results: Path, probes: ProbeSetting
             span = {"start": begin - start, "end": end - start, "peer": "", "bytes": 0}
             journal.write("spans", node=host, phase="compute", **span)
         journal.close()
-    report_status("over", time=time.monotonic() - start, running=running, sent=ports.sent_bytes)
+    report_status("done", time=time.monotonic() - start, running=running, sent=ports.sent_bytes)
 
 
 def _iter_sample_times() -> Iterator[float]:
@@ -118,17 +118,17 @@ class _Session:
         """Processes that the session waits for, which excludes services."""
         self._selector = selectors.PollSelector()
 
-    def supervise(self, start: float, schedule: _Schedule, limit: float) -> list[str]:
-        """Start the programs and forward their output until all have exited or `limit` seconds have passed.
+    def supervise(self, start: float, schedule: _Schedule, timeout: float) -> list[str]:
+        """Start the programs and forward their output until all have exited or `timeout` seconds have passed.
 
         `start` is a monotonic time. Return the names of the processes that are still running.
         """
-        while (running := self._list_running()) and (now := time.monotonic() - start) < limit:
+        while (running := self._list_running()) and (now := time.monotonic() - start) < timeout:
             schedule.run_until(now)
             while self._pending and self._pending[0][0] <= now:
                 self._start(self._pending.popleft()[1])
             next_start = self._pending[0][0] if self._pending else math.inf
-            for key, _ in self._selector.select(max(0.0, min(limit, schedule.next_time, next_start) - now)):
+            for key, _ in self._selector.select(max(0.0, min(timeout, schedule.next_time, next_start) - now)):
                 for report in key.data.read():
                     report_status(report.pop("state"), time=time.monotonic() - start, **report)
                 if key.data.closed:
@@ -137,20 +137,20 @@ class _Session:
 
     def _list_running(self) -> list[str]:
         waiting = [process.name for _, program in self._pending for process in program.processes if not program.service]
-        return [process.name for process in self._foreground if process.code is None] + waiting
+        return [process.name for process in self._foreground if process.returncode is None] + waiting
 
     def _start(self, program: Program) -> None:
         processes = [_Process(*child) for child in start_processes(program.processes)]
         self._foreground += [] if program.service else processes
         for process in processes:
             for source in process.sources:
-                self._selector.register(source.descriptor, selectors.EVENT_READ, source)
+                self._selector.register(source.fd, selectors.EVENT_READ, source)
 
 
 class _Process:
     """A user process and its event sources."""
 
-    code: int | None = None
+    returncode: int | None = None
     """Exit code: None while running, negative for a signal."""
 
     def __init__(self, name: str, pid: int, stdout_fd: int, stderr_fd: int) -> None:
@@ -161,8 +161,8 @@ class _Process:
     def reap(self) -> int:
         """Reap the process and return its exit code."""
         _, status = os.waitpid(self.pid, 0)
-        self.code = os.waitstatus_to_exitcode(status)
-        return self.code
+        self.returncode = os.waitstatus_to_exitcode(status)
+        return self.returncode
 
 
 @dataclass
@@ -170,18 +170,18 @@ class _OutputStream:
     """Line-buffered reader of a process's stdout or stderr."""
 
     name: str
-    descriptor: int
-    error: bool
+    fd: int
+    is_stderr: bool
     closed: bool = False
     _buffer: bytes = b""
     _num_bytes: int = 0
 
     def __post_init__(self) -> None:
-        os.set_blocking(self.descriptor, False)
+        os.set_blocking(self.fd, False)
 
     def read(self) -> Iterator[dict[str, Any]]:
         """Read from the pipe and yield a report of any complete lines."""
-        data = os.read(self.descriptor, MAX_LINE_LENGTH)
+        data = os.read(self.fd, MAX_LINE_LENGTH)
         self.closed = not data
         offset, self._num_bytes = self._num_bytes, self._num_bytes + len(data)
         lines, newline, self._buffer = (self._buffer + data).rpartition(b"\n")
@@ -194,7 +194,7 @@ class _OutputStream:
             lines, newline = lines + newline + TRUNCATION_NOTICE, b"\n"
         if newline:
             text = lines.decode(errors="replace")
-            yield {"state": "written", "name": self.name, "error": self.error, "text": text}
+            yield {"state": "output", "name": self.name, "stderr": self.is_stderr, "text": text}
 
     def drain(self) -> Iterator[dict[str, Any]]:
         """Yield reports for all available output, without waiting for background processes to close the pipe."""
@@ -210,13 +210,13 @@ class _ExitWatcher:
     process: _Process
     streams: list[_OutputStream]
     closed: bool = False
-    descriptor: int = field(init=False)
+    fd: int = field(init=False)
 
     def __post_init__(self) -> None:
-        self.descriptor = pidfd_open(self.process.pid)
+        self.fd = pidfd_open(self.process.pid)
 
     def read(self) -> Iterator[dict[str, Any]]:
         self.closed = True
         for stream in self.streams:
             yield from stream.drain()
-        yield {"state": "ended", "name": self.process.name, "code": self.process.reap()}
+        yield {"state": "exited", "name": self.process.name, "code": self.process.reap()}

@@ -44,6 +44,9 @@ class OutputLine:
     """Whether it was written to standard error."""
 
 
+LineCallback = Callable[[OutputLine], None]
+
+
 @dataclass
 class Outcome:
     """Exit status and traffic totals of a set of programs."""
@@ -61,14 +64,14 @@ class Outcome:
     sent_bytes: int = 0
     """Bytes sent over WAN links as of the latest report."""
     error: str = ""
-    """Reason for an early end, if any."""
+    """Reason for early termination, if any."""
 
 
 class ProgramSupervisor:
     """User programs that run on an emulated network until they exit or reach the horizon."""
 
     def __init__(
-        self, kernel: Path | None, timeout: float, on_line: Callable[[OutputLine], None], busy_cores: Sequence[int] = ()
+        self, kernel: Path | None, timeout: float, on_line: LineCallback, busy_cores: Sequence[int] = ()
     ) -> None:
         """Create a guest that avoids `busy_cores`, or a session on the host kernel if `kernel` is None."""
         self.outcome = Outcome()
@@ -78,17 +81,15 @@ class ProgramSupervisor:
         self.pidfd = -1
 
     def start(
-        self, run: RunSpec, programs: Sequence[Program], folder: str, results: Path | None = None,
+        self, run: RunSpec, programs: Sequence[Program], cwd: str, run_dir: Path | None = None,
         keep_going: bool = False,
     ) -> None:  # fmt: skip
-        """Start the programs with `folder` as working directory. Records are written to `results`, if given."""
-        self._foreground = [
-            process.name for program in programs if not program.service for process in program.processes
-        ]
+        """Start the programs in `cwd`. Records are written to `run_dir`, if given."""
+        self._foreground = [proc.name for program in programs if not program.service for proc in program.processes]
         config = {
-            "run": to_plain(run), "plan": to_plain(self.guest.plan_network(run)), "folder": folder,
-            "programs": to_plain(list(programs)), "results": str(results or self.guest.folder),
-            "recorded": results is not None, "keep_going": keep_going,
+            "run": to_plain(run), "plan": to_plain(self.guest.plan_network(run)), "cwd": cwd,
+            "programs": to_plain(list(programs)), "results": str(run_dir or self.guest.folder),
+            "recorded": run_dir is not None, "keep_going": keep_going,
             "image": None if run.container is None else str(prepare_image(run.container.image).root),
         }  # fmt: skip
         if isinstance(self.guest, ProgramGuest):
@@ -126,40 +127,34 @@ class ProgramSupervisor:
 
 
 def run_programs(
-    kernel: Path,
-    run: RunSpec,
-    programs: Sequence[Program],
-    folder: str,
-    *,
-    timeout: float,
-    on_line: Callable[[OutputLine], None],
+    kernel: Path, run: RunSpec, programs: Sequence[Program], cwd: str, *, timeout: float, on_line: LineCallback
 ) -> Outcome:
     """Run programs to completion without recording results, for at most `timeout` wall-clock seconds."""
     validate_guest_paths(kernel)
     compile_project()
-    running, deadline = ProgramSupervisor(kernel, timeout, on_line), time.monotonic() + timeout
+    supervisor, deadline = ProgramSupervisor(kernel, timeout, on_line), time.monotonic() + timeout
     try:
-        running.start(run, programs, folder)
-        while not running.poll(POLL_INTERVAL):
+        supervisor.start(run, programs, cwd)
+        while not supervisor.poll(POLL_INTERVAL):
             if time.monotonic() >= deadline:
-                running.time_out()
+                supervisor.time_out()
                 break
     finally:
-        running.close()
-    return running.outcome
+        supervisor.close()
+    return supervisor.outcome
 
 
-def _handle_report(report: dict[str, Any], outcome: Outcome, on_line: Callable[[OutputLine], None]) -> None:
-    state = report.pop("state")
-    if state == "written":
-        for line in report.pop("text").split("\n"):
-            on_line(OutputLine(**report, text=line))
-    elif state == "ended":
+def _handle_report(report: dict[str, Any], outcome: Outcome, on_line: LineCallback) -> None:
+    state = report["state"]
+    if state == "output":
+        for line in report["text"].split("\n"):
+            on_line(OutputLine(report["name"], report["time"], line, report["stderr"]))
+    elif state == "exited":
         outcome.exit_codes[report["name"]] = report["code"]
         outcome.exit_times[report["name"]] = report["time"]
     elif state == "progress":
         outcome.time, outcome.sent_bytes = report["time"], report["sent"]
-    elif state == "over":
+    elif state == "done":
         outcome.total_bytes, outcome.running, outcome.time = report["sent"], report["running"], report["time"]
         outcome.error = "reached the virtual time limit" if report["running"] else ""
     elif state == "failed":

@@ -42,21 +42,17 @@ class SimEngine:
 class _SimRun(RunHandle):
     """Handle of a simulation process, which normally writes DONE or FAILED itself."""
 
-    def __init__(self, run: RunSpec, folder: RunFolder, _: Sequence[RunHandle]) -> None:
-        super().__init__(run, folder)
+    def __init__(self, run: RunSpec, run_dir: RunFolder, _: Sequence[RunHandle]) -> None:
+        super().__init__(run, run_dir)
         self._reader, self._writer = MP_CONTEXT.Pipe(duplex=False)
-        self._process = MP_CONTEXT.Process(target=execute_run, args=(run, folder, self._writer), daemon=True)
+        self._process = MP_CONTEXT.Process(target=execute_run, args=(run, run_dir, self._writer), daemon=True)
         self._progress = Progress(run.title, run.seed, "starting")
 
     def start(self) -> None:
-        run = self.run
-        provenance = {
-            **collect_environment(None, run.algorithm),
-            **describe_inputs(run),
-            UNSUPPORTED_KEY: list_unsupported(run),
-        }
+        provenance = collect_environment(None, self.run.algorithm) | describe_inputs(self.run)
+        provenance[UNSUPPORTED_KEY] = list_unsupported(self.run)
         with defer_signals(), self._writer:  # an interrupt must not leave a half-started process
-            self.folder.begin(run, provenance)
+            self.folder.begin(self.run, provenance)
             with _hide_main_module():
                 self._process.start()
         self.fd, self.start_time = self._reader.fileno(), time.monotonic()

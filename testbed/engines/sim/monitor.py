@@ -19,8 +19,8 @@ NUM_TOP_PORTS = 3
 class MonitoredBackend(InlineBackend):
     """Compute backend that counts its node's samples and compute time."""
 
-    def __init__(self, *arguments: Any) -> None:
-        super().__init__(*arguments)
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
         self.num_samples = 0
         self.busy_time = 0.0
         """Total virtual seconds of completed jobs."""

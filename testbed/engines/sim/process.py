@@ -20,15 +20,15 @@ from testbed.record.tables import TABLES, write_rows
 from testbed.spec.run import RunSpec
 
 
-def execute_run(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
+def execute_run(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> None:
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
     Thread(target=_exit_with_parent, args=(pipe,), daemon=True).start()
     try:
-        _simulate_and_write(run, folder, pipe)
-        folder.finish()
+        _simulate_and_write(run, run_dir, pipe)
+        run_dir.finish()
     except BaseException as error:  # every failure must be recorded
-        folder.fail(f"{format_task_error(error)}\n{traceback.format_exc()[-3000:]}")
+        run_dir.fail(f"{format_task_error(error)}\n{traceback.format_exc()[-3000:]}")
     finally:
         pipe.close()
 
@@ -49,7 +49,7 @@ def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
         os._exit(1)
 
 
-def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> None:
+def _simulate_and_write(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> None:
     # Imported lazily, so that the parent never loads PyTorch.
     from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_submission
     from testbed.compute.snapshot import Snapshot
@@ -92,27 +92,22 @@ def _simulate_and_write(run: RunSpec, folder: RunFolder, pipe: Connection) -> No
     def write(result: SimulationResult) -> None:
         rows = {**result.rows, **evaluations.tables, "classes": count_classes(run)}
         for table in TABLES:
-            write_rows(folder.table(table), table, rows.get(table, []))
-        folder.remove_records()
+            write_rows(run_dir.table(table), table, rows.get(table, []))
+        run_dir.remove_records()
+
+    def get_score() -> dict[str, object]:
+        return {"score": evaluations.score, "scored": evaluations.score_time}
 
     def report(now: float, result: SimulationResult) -> None:
         signal.signal(signal.SIGTERM, partial(_handle_sigterm, lambda: write(result)))
-        state = {
-            "time": now,
-            "sent_bytes": result.sent_bytes,
-            "score": evaluations.score,
-            "scored": evaluations.score_time,
-        }
+        state = {"time": now, "sent_bytes": result.sent_bytes, **get_score()}
         pipe.send({**state, **result.activity, "dead": sorted(run.failed_hosts(now))})
 
     def should_stop() -> bool:
         return run.ends_at_target and evaluations.reached
 
-    result = simulate(
-        run, lambda: make_algorithm(run.algorithm), objective, on_snapshot, report, evaluate_replicas, should_stop
-    )
+    factory = partial(make_algorithm, run.algorithm)
+    result = simulate(run, factory, objective, on_snapshot, report, evaluate_replicas, should_stop)
     evaluate_final_replicas(result.end, result.samples)
-    pipe.send(
-        {"score": evaluations.score, "scored": evaluations.score_time}
-    )  # the last report predates the final model
+    pipe.send(get_score())  # the last report predates the final model
     write(result)

@@ -97,15 +97,11 @@ class _Simulation:
     def __init__(
         self, run: RunSpec, make_algorithm: Callable[[], Algorithm[Any]], objective: Objective,
         on_snapshot: Callable[[Snapshot], None], on_progress: OnProgress, evaluate: Evaluate | None,
-        finished: Callable[[], bool],
+        should_stop: Callable[[], bool],
     ) -> None:  # fmt: skip
-        self._run, self._make_algorithm, self._objective, self._counter = (
-            run,
-            make_algorithm,
-            objective,
-            SampleCounter(),
-        )
-        self._on_snapshot, self._on_progress, self._finished = on_snapshot, on_progress, finished
+        self._run, self._make_algorithm, self._objective = run, make_algorithm, objective
+        self._counter = SampleCounter()
+        self._on_snapshot, self._on_progress, self._should_stop = on_snapshot, on_progress, should_stop
         self._schedule = self._build_schedule(evaluate)
         self._next_action = next(self._schedule)
         self._results = SimulationResult()
@@ -219,7 +215,7 @@ class _Simulation:
             due, action = self._next_action
             action(due)
             self._next_action = next(self._schedule)
-        if when < horizon and self._finished():
+        if when < horizon and self._should_stop():
             when = self._loop.time()
             self._sample(when)
             self._loop.stop()
@@ -236,24 +232,15 @@ class _Simulation:
     def _sample(self, due: float) -> None:
         paths, sent = self._scheduler.paths, self._scheduler.get_sent_bytes(due)
         for port in paths.monitored:
-            size = sent[port]
-            self._results.write(
-                "links",
-                time=due,
-                port=paths.names[port],
-                bytes=round(size),
-                packets=math.ceil(size / FRAME_SIZE),
-                drops=0,
-            )
+            size, packets = round(sent[port]), math.ceil(sent[port] / FRAME_SIZE)
+            self._results.write("links", time=due, port=paths.names[port], bytes=size, packets=packets, drops=0)
         self._results.sent_bytes = round(sum(sent[port] for port in range(2 * len(self._run.network.links))))
-        self._results.events = self._scheduler.num_completed + sum(
-            transport.num_received for transport in self._transports.values()
-        )
+        num_received = sum(transport.num_received for transport in self._transports.values())
+        self._results.events = self._scheduler.num_completed + num_received
+        workers = self._workers.items()
         self._results.activity = {
-            "samples": {name: worker.num_samples for name, worker in self._workers.items()},
-            "computing": {
-                name: round(worker.busy_time / due, 3) if due else 0.0 for name, worker in self._workers.items()
-            },
+            "samples": {name: worker.num_samples for name, worker in workers},
+            "computing": {name: round(worker.busy_time / due, 3) if due else 0.0 for name, worker in workers},
             "fullest": self._scheduler.sample_busiest_ports(due),
         }
         self._on_progress(due, self._results)

@@ -40,7 +40,7 @@ class SimTransport:
         self._deliver, self._on_peer_lost = deliver, on_peer_lost
         self._connections: dict[tuple[str, int], Connection] = {}
         """Connections by (peer, stream). Stream 0 carries control messages, and the rest carry vectors."""
-        self._lost: dict[str, str] = {}
+        self._lost_peers: dict[str, str] = {}
         self._dead = False
         self._loop = asyncio.get_running_loop()
         self.num_received = 0
@@ -80,7 +80,7 @@ class SimTransport:
 
     async def _transmit(self, peer: str, stream: int, size: int, on_arrival: Callable[[], None]) -> None:
         """Send `size` bytes on a stream and call `on_arrival` when they are delivered."""
-        small, connection = stream == 0, self._get_connection(peer, stream)
+        is_control, connection = stream == 0, self._get_connection(peer, stream)
         connection.pending_bytes += size
         try:
             await connection.send_lock.acquire()
@@ -89,19 +89,19 @@ class SimTransport:
         try:
             # The control connection is established before any data connection.
             for required in () if connection.established else (self._get_connection(peer, 0), connection):
-                if peer not in self._lost and not required.established:
+                if peer not in self._lost_peers and not required.established:
                     handshake = connection.losses.sample_handshake_delay(connection.reverse.loss)
                     await asyncio.sleep(connection.rtt + handshake)
                     if self._registry[peer]._dead:
                         raise PeerLost(peer, "connection refused")
                     required.established = True
-            if peer in self._lost:
-                raise PeerLost(peer, self._lost[peer])
+            if peer in self._lost_peers:
+                raise PeerLost(peer, self._lost_peers[peer])
         except BaseException:
             connection.send_lock.release()
             raise
         on_sent = partial(self._on_sent, connection, on_arrival)
-        connection.outgoing = MessageSender(connection, size, small, self._slow_start, on_sent)
+        connection.outgoing = MessageSender(connection, size, is_control, self._slow_start, on_sent)
 
     def _on_sent(self, connection: Connection, on_arrival: Callable[[], None], queue_delay: float) -> None:
         """Schedule the arrival of a fully transmitted message."""
@@ -121,8 +121,8 @@ class SimTransport:
         """Deliver a message with a private copy of its vector. `size` is the total size of a striped message."""
         if not self._dead:
             self.num_received += 1
-            head, vector = frame.consume()
-            self._deliver(sender, head if size is None else head._replace(size=size), vector)
+            header, vector = frame.consume()
+            self._deliver(sender, header if size is None else header._replace(size=size), vector)
 
     def abort(self) -> None:
         """Reset all connections. Each peer is notified after one propagation delay."""
@@ -139,7 +139,7 @@ class SimTransport:
 
     def on_reset(self, peer: str) -> None:
         """Handle a connection reset by `peer`."""
-        reason = self._lost[peer] = "process exited"
+        reason = self._lost_peers[peer] = "process exited"
         for stream in range(self._tcp.streams + 1):
             if connection := self._connections.get((peer, stream)):
                 self._abort(connection)

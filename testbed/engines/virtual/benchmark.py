@@ -6,6 +6,7 @@ import json
 import os
 import select
 import time
+from contextlib import closing
 from pathlib import Path
 
 from testbed.engines.virtual import bulk_transfer
@@ -36,14 +37,11 @@ def measure_throughput(kernel: Path) -> float:
     """
     sites = (Site("a", ("h1",)), Site("b", ("h2",)))
     network = Network("speed", sites, (Link("a", "b", _LINK, _LINK),), ("h1", "h2"))
-    guest = Guest("speed", kernel, core=min(os.sched_getaffinity(0)))
-    try:
+    with closing(Guest("speed", kernel, core=min(os.sched_getaffinity(0)))) as guest:
         arguments = [json.dumps(to_plain(plan_network(network, Tcp())))]
         config = {"results": str(guest.folder), "script": bulk_transfer.__file__, "arguments": arguments}
         guest.boot("script", config, seed=1)
         return _measure(guest)
-    finally:
-        guest.close()
 
 
 def _measure(guest: Guest) -> float:

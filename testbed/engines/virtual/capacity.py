@@ -53,20 +53,23 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
     largest = sorted(guests, key=estimate_memory, reverse=True)[: jobs or 1]
     if not largest or (free := get_free_memory()) is None:
         return
-    run, folder = largest[0], find_temp_root()
-    space = shutil.disk_usage(folder).free
-    available, needed = min(free, space), [estimate_memory(run) for run in largest]
-    if sum(needed) <= available:
+    run, temp_root = largest[0], find_temp_root()
+    disk_free = shutil.disk_usage(temp_root).free
+    available, required = min(free, disk_free), [estimate_memory(run) for run in largest]
+    if sum(required) <= available:
         return
     limit = f"only {available / 1e9:,.1f} GB is available"
-    if space < min(free, sum(needed)):
-        limit += f" in {folder} (TMPDIR selects another directory)"
-    if needed[0] <= available:
-        cause, hint = f"{len(needed)} parallel runs need about {sum(needed) / 1e9:,.1f} GB of memory", "lower --jobs"
+    if disk_free < min(free, sum(required)):
+        limit += f" in {temp_root} (TMPDIR selects another directory)"
+    if required[0] <= available:
+        cause, hint = (
+            f"{len(required)} parallel runs need about {sum(required) / 1e9:,.1f} GB of memory",
+            "lower --jobs",
+        )
     elif run.fidelity.memory is not None:
-        cause, hint = f"fidelity.memory is {needed[0] / 1e9:,.1f} GB", "lower or remove it"
+        cause, hint = f"fidelity.memory is {required[0] / 1e9:,.1f} GB", "lower or remove it"
     else:
-        cause = f"the guest needs about {needed[0] / 1e9:,.1f} GB of memory for {len(run.network.workers)} workers"
+        cause = f"the guest needs about {required[0] / 1e9:,.1f} GB of memory for {len(run.network.workers)} workers"
         hint = "use fewer workers"
         if not run.algorithm.programs:
             cause += f" with messages of {get_message_size(run) / 1e6:,.1f} MB"

@@ -62,34 +62,34 @@ def suggest_kernel_fix(kernel: Path) -> str:
     return _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else f"rm {kernel} && {SETUP_COMMAND}"
 
 
-def _parse_version(configuration: str) -> str:
+def _parse_version(config: str) -> str:
     """Return the version from the third line: "# Linux/um 6.1.194 Kernel Configuration"."""
-    return next((word for word in configuration.split()[:20] if word[:1].isdigit()), "works")
+    return next((token for token in config.split()[:20] if token[:1].isdigit()), "works")
 
 
 def _check_temp_dir() -> Check:
     """Check the directory that backs guest memory."""
-    label, folder = "executable temporary directory, for guest memory", None
+    label, path = "executable temporary directory, for guest memory", None
     try:
-        folder = find_temp_root()
+        path = find_temp_root()
         with suppress(KernelError):  # reported by `check_kernel`
-            validate_guest_paths(find_kernel() or folder)
+            validate_guest_paths(find_kernel() or path)
     except GuestPathError as error:
-        return Check(label, False, error.cause, error.hint if folder else _suggest_temp_dir())
+        return Check(label, False, error.cause, error.hint if path else _suggest_temp_dir())
     except FileNotFoundError:  # read-only container
         return Check(label, False, "no writable temporary directory", _suggest_temp_dir())
-    free = shutil.disk_usage(folder).free
+    free = shutil.disk_usage(path).free
     if free < MIN_FREE_SPACE:
-        return Check(label, False, f"{folder} has only {free / 1e6:.0f} MB free", _suggest_temp_dir())
-    return Check(label, True, f"{folder}, {free / 1e9:.1f} GB free")
+        return Check(label, False, f"{path} has only {free / 1e6:.0f} MB free", _suggest_temp_dir())
+    return Check(label, True, f"{path}, {free / 1e9:.1f} GB free")
 
 
 def _suggest_temp_dir() -> str:
     for name in FALLBACK_DIRS:
-        folder = Path(os.path.expanduser(name)).resolve()
-        usable = os.access(folder, os.W_OK) and not os.statvfs(folder).f_flag & os.ST_NOEXEC
-        if usable and shutil.disk_usage(folder).free >= MIN_FREE_SPACE:
-            return f"export TMPDIR={folder}"
+        path = Path(os.path.expanduser(name)).resolve()
+        usable = os.access(path, os.W_OK) and not os.statvfs(path).f_flag & os.ST_NOEXEC
+        if usable and shutil.disk_usage(path).free >= MIN_FREE_SPACE:
+            return f"export TMPDIR={path}"
     if is_container():
         return "start the container with --tmpfs /tmp:exec"
     return add_sudo("mount -o remount,exec /tmp")

@@ -40,14 +40,14 @@ def start_workers(net: Any, config: dict[str, Any]) -> dict[str, Child]:
     run, image = from_plain(RunSpec, config["run"]), config["image"]
     hosts = run.network.workers
     start_containers(net, hosts, image["root"], {}, _get_mounts(run))
-    down, up = ({host: os.pipe() for host in hosts} for _ in range(2))
-    pipes = {host: (up[host][1], down[host][0]) for host in hosts}
+    commands, reports = ({host: os.pipe() for host in hosts} for _ in range(2))
+    pipes = {host: (reports[host][1], commands[host][0]) for host in hosts}
     workers = {host: {"pipes": pipes[host], "namespaces": get_namespaces(host)} for host in hosts}
     child_fds = [console := os.dup(1), *(fd for pair in pipes.values() for fd in pair)]
-    file = SHARED_DIR / "order.json"
-    file.write_text(json.dumps({**config, "workers": workers, "console": console}))
+    config_path = SHARED_DIR / "launch.json"
+    config_path.write_text(json.dumps({**config, "workers": workers, "console": console}))
     result = subprocess.run(
-        ["python", "-c", BOOTSTRAP_SCRIPT, str(file)], env=_build_env(image["environment"]), pass_fds=child_fds,
+        ["python", "-c", BOOTSTRAP_SCRIPT, str(config_path)], env=_build_env(image["environment"]), pass_fds=child_fds,
         stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, preexec_fn=make_chroot_fn(hosts[0]),
     )  # fmt: skip
     if result.returncode:
@@ -57,14 +57,14 @@ def start_workers(net: Any, config: dict[str, Any]) -> dict[str, Child]:
         os.close(fd)
     pids, versions = json.loads(result.stdout.splitlines()[-1])
     _record_image({"name": image["name"], "id": Path(image["root"]).name, **versions})
-    return {host: Child(host, down[host][1], up[host][0], make_waiter(pids[host])) for host in hosts}
+    return {host: Child(host, commands[host][1], reports[host][0], make_waiter(pids[host])) for host in hosts}
 
 
 def _get_mounts(run: RunSpec) -> dict[str, str]:
     """Return the bind mounts of a worker, as a mapping from container path to guest path."""
     custom = {os.path.dirname(run.algorithm.file)} if run.algorithm.file else set()
-    project = {f"{PROJECT}/{folder.relative_to(IMPORT_ROOT)}": str(folder) for folder in (PACKAGE, ALGORITHMS)}
-    return {**project, **{folder: folder for folder in (str(RESULTS), *custom)}}
+    project = {f"{PROJECT}/{path.relative_to(IMPORT_ROOT)}": str(path) for path in (PACKAGE, ALGORITHMS)}
+    return {**project, **{path: path for path in (str(RESULTS), *custom)}}
 
 
 def _build_env(image: Mapping[str, str]) -> dict[str, str]:

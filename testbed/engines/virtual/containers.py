@@ -48,8 +48,8 @@ def start_containers(
         mounts: Bind mounts, from container path to guest path.
     """
     proc_dir = SHARED_DIR / "proc"
-    for folder in (IMAGE_DIR, proc_dir, NAMESPACE_DIR):
-        folder.mkdir(parents=True)
+    for directory in (IMAGE_DIR, proc_dir, NAMESPACE_DIR):
+        directory.mkdir(parents=True)
     bind(image, str(IMAGE_DIR))  # the original path may contain mount option separators
     bind("/proc", str(proc_dir))
     for host in hosts:
@@ -115,15 +115,15 @@ def _set_up(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str
     isolate_process()
     socket.sethostname(host)
     enter(netns)
-    root, upper, work = (CONTAINER_DIR / "hosts" / host / name for name in ("root", "changes", "work"))
-    for folder in (root, upper, work):
-        folder.mkdir(parents=True)
+    root, upper, work = (CONTAINER_DIR / "hosts" / host / name for name in ("root", "upper", "work"))
+    for directory in (root, upper, work):
+        directory.mkdir(parents=True)
     mount("overlay", str(root), "overlay", f"lowerdir={IMAGE_DIR},upperdir={upper},workdir={work}")
     sources = {target: os.open(source, os.O_PATH) for target, source in mounts.items()}
     change_root(str(root))
-    for kind, target in SYSTEM_MOUNTS:
+    for fstype, target in SYSTEM_MOUNTS:
         os.makedirs(target, exist_ok=True)
-        mount(kind, target, kind)
+        mount(fstype, target, fstype)
     for path, mode in REQUIRED_DIRS:
         os.makedirs(path, exist_ok=True)
         os.chmod(path, mode)

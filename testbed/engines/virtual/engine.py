@@ -21,10 +21,8 @@ from testbed.workload.layout import get_model_bytes
 
 def choose_num_jobs(runs: Sequence[RunSpec]) -> int:
     """Return the default number of parallel guests, assuming that each is as large as the largest."""
-    models = max(
-        get_model_bytes(run.workload.model, run.workload.data) * (len(run.network.workers) + 1) for run in runs
-    )
-    return min(get_max_guests(get_memory_budget(), models), get_max_jobs(runs), len(runs))
+    sizes = [get_model_bytes(run.workload.model, run.workload.data) * (len(run.network.workers) + 1) for run in runs]
+    return min(get_max_guests(get_memory_budget(), max(sizes)), get_max_jobs(runs), len(runs))
 
 
 def count_compute_processes(torch: Torch) -> int:

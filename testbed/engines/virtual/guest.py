@@ -50,14 +50,14 @@ def build_python_path() -> str:
     """Return a PYTHONPATH that provides the project and its dependencies without processing .pth files."""
     packages = [path for path in map(Path, sys.path) if path.name in ("site-packages", "dist-packages")]
     # There are several if the virtual environment includes system site packages.
-    folders = dict.fromkeys(path.resolve() for path in (*packages, Path(np.__file__).parents[1]))
-    return ":".join(map(str, (IMPORT_ROOT, *folders)))
+    site_dirs = dict.fromkeys(path.resolve() for path in (*packages, Path(np.__file__).parents[1]))
+    return ":".join(map(str, (IMPORT_ROOT, *site_dirs)))
 
 
 def compile_project() -> None:
     """Precompile the project's bytecode, so that the first run is identical to later ones."""
-    for folder in (PACKAGE, ALGORITHMS):
-        compileall.compile_dir(folder, quiet=2)
+    for package_dir in (PACKAGE, ALGORITHMS):
+        compileall.compile_dir(package_dir, quiet=2)
 
 
 def _describe_image(run: RunSpec) -> dict[str, Any] | None:
@@ -109,23 +109,20 @@ class Guest(RunProcess):
             handles: Connection to the compute service, if the task needs it.
             slots: Shared memory layout from which to derive the memory size, instead of using `memory`.
         """
-        shared = (
-            [f"doorbell={handles.request_fd},{handles.response_fd}", f"iomem=mmapper,{handles.memory}"]
-            if handles
-            else []
-        )
-        command = [*self._build_command(slots), "con0=null,fd:1", *shared, *self._build_init_args(task, config)]
-        self._spawn(command, self._build_env(seed), (handles.request_fd, handles.response_fd) if handles else ())
+        fds = (handles.request_fd, handles.response_fd) if handles else ()
+        devices = [f"doorbell={','.join(map(str, fds))}", f"iomem=mmapper,{handles.memory}"] if handles else []
+        command = [*self._build_command(slots), "con0=null,fd:1", *devices, *self._build_init_args(task, config)]
+        self._spawn(command, self._build_env(seed), fds)
 
     def interact(self, task: str, config: dict[str, Any], seed: int) -> int:
         """Boot the guest on this terminal, wait until it powers off, and return its exit code."""
         command = [*self._build_command(), "con0=fd:0,fd:1", *self._build_init_args(task, config)]
-        saved = termios.tcgetattr(0) if sys.stdin.isatty() else None
+        tty_attrs = termios.tcgetattr(0) if sys.stdin.isatty() else None
         try:
             return subprocess.run(command, env=self._build_env(seed), stderr=subprocess.DEVNULL, check=False).returncode
         finally:
-            if saved is not None:  # the guest's console leaves the terminal raw
-                termios.tcsetattr(0, termios.TCSADRAIN, saved)
+            if tty_attrs is not None:  # the guest's console leaves the terminal raw
+                termios.tcsetattr(0, termios.TCSADRAIN, tty_attrs)
 
     def _build_command(self, slots: SlotLayout | None = None) -> list[str]:
         """Return the kernel command line, without the console and init options.

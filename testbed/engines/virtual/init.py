@@ -25,22 +25,22 @@ MAX_OPEN_FILES = 65_536
 FAILURE_FILE = "guest-failed"
 
 
-def _mount(kind: str, target: str, options: str = "") -> None:
+def _mount(fstype: str, target: str, options: str = "") -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     os.makedirs(target, exist_ok=True)
-    if libc.mount(kind.encode(), target.encode(), kind.encode(), 0, options.encode() or None):
+    if libc.mount(fstype.encode(), target.encode(), fstype.encode(), 0, options.encode() or None):
         errno = ctypes.get_errno()
         if errno != 16:  # EBUSY: the kernel has mounted it already
-            raise OSError(errno, f"cannot mount {kind} on {target}: {os.strerror(errno)}")
+            raise OSError(errno, f"cannot mount {fstype} on {target}: {os.strerror(errno)}")
 
 
-def set_up_guest(results: str) -> None:
+def set_up_guest(results_dir: str) -> None:
     """Mount file systems, raise limits and, in virtual time, disable timer slack and wait for the minimum uptime."""
-    for kind, target in (("proc", "/proc"), ("sysfs", "/sys"), ("devtmpfs", "/dev"), ("tmpfs", "/run")):
-        _mount(kind, target)
+    for fstype, target in (("proc", "/proc"), ("sysfs", "/sys"), ("devtmpfs", "/dev"), ("tmpfs", "/run")):
+        _mount(fstype, target)
     _mount("devpts", "/dev/pts")
     _mount("tmpfs", "/dev/shm")
-    _mount("hostfs", str(RESULTS), results)
+    _mount("hostfs", str(RESULTS), results_dir)
     resource.setrlimit(resource.RLIMIT_NOFILE, (MAX_OPEN_FILES, MAX_OPEN_FILES))
     if "time-travel=" not in Path("/proc/cmdline").read_text():
         return  # in real time, processes must share the CPU and the wait would take wall-clock time
@@ -104,4 +104,4 @@ def main(task: str, path: str) -> NoReturn:
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:3])  # the kernel appends arguments of its own
+    main(*sys.argv[1:3])  # the kernel appends extra arguments

@@ -1,8 +1,8 @@
 """Guest-side worker containers that are assembled from the installed environment and need no image.
 
-A worker is process 1 of its own PID namespace, and has its own mount, network, UTS and IPC namespaces. Its root file
+A worker is PID 1 of its own PID namespace, and has its own mount, network, UTS and IPC namespaces. Its root file
 system is a tmpfs with read-only bind mounts of the system libraries, Python and this project. They keep their paths, so
-workers are forked from the guest's Python and import nothing again.
+workers are forked from the guest's Python and need no further imports.
 """
 
 from __future__ import annotations
@@ -18,16 +18,9 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from testbed.compute.client import DOORBELL_DEVICE
+from testbed.emulation import namespaces
 from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import (
-    bind,
-    bind_read_only,
-    change_root,
-    enter,
-    isolate_process,
-    mount,
-    use_pid_namespace,
-)
+from testbed.emulation.namespaces import bind, bind_read_only, mount, use_pid_namespace
 from testbed.engines.emulated.participants import Child, fork
 from testbed.node.participant import Pipes, RunContext, run_participant
 from testbed.node.placement import NodePlacement
@@ -40,7 +33,7 @@ PRIVATE_DIRS = ("/", "/tmp")
 """Directories that stay writable and private even if the user's algorithm is in one of them."""
 DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", DOORBELL_DEVICE)
 WORKER_TABLES = ("spans", "messages", "notes", "connections")
-"""The tables that a worker writes. Its parts of them are the only host files that it can modify."""
+"""Tables written by workers. A worker's shards of these are the only host files that it can modify."""
 
 
 class InstalledContainers:
@@ -88,26 +81,26 @@ class InstalledContainers:
 
     def _enter(self, placement: NodePlacement, pipes: Pipes) -> None:
         """Move this process into new namespaces and its own root file system."""
-        enter(get_namespace_fd(self._net[placement.host]))
-        isolate_process()
+        namespaces.enter(get_namespace_fd(self._net[placement.host]))
+        namespaces.isolate_process()
         socket.sethostname(placement.host)
         records = [self._context.records / f"{placement.name}-{table}.jsonl" for table in WORKER_TABLES]
         for file in records:
             file.touch()
         _assemble_root(self._mounts, writable=[*DEVICES, *map(str, records)])
-        change_root(NEW_ROOT)
-        # The inherited descriptors lead to the namespaces and pipes of other hosts.
-        for descriptor in set(map(int, os.listdir("/proc/self/fd"))) - {0, 1, 2, pipes.to_parent, pipes.from_parent}:
+        namespaces.change_root(NEW_ROOT)
+        # Close inherited descriptors, which refer to the namespaces and pipes of other hosts.
+        for fd in set(map(int, os.listdir("/proc/self/fd"))) - {0, 1, 2, pipes.to_parent, pipes.from_parent}:
             with suppress(FileNotFoundError):
-                if os.readlink(f"/proc/self/fd/{descriptor}").startswith(("net:", "pipe:", "socket:")):
-                    os.close(descriptor)
+                if os.readlink(f"/proc/self/fd/{fd}").startswith(("net:", "pipe:", "socket:")):
+                    os.close(fd)
         container = self._context.run.container
         if container is not None and container.memory is not None:
             resource.setrlimit(resource.RLIMIT_DATA, (container.memory, container.memory))
 
 
 def select_mounts(paths: Iterable[str | Path]) -> list[str]:
-    """Return the fewest bind mounts that provide those `paths` that exist, and the targets of symbolic links."""
+    """Return a minimal set of bind mounts that covers all existing `paths` and their symlink targets."""
     existing = [Path(os.path.abspath(path)) for path in paths if os.path.exists(path)]
     candidates = {*existing, *(path.resolve() for path in existing)} - set(map(Path, PRIVATE_DIRS))
     return sorted(str(path) for path in candidates if candidates.isdisjoint(path.parents))
@@ -116,7 +109,7 @@ def select_mounts(paths: Iterable[str | Path]) -> list[str]:
 def _iter_environment_paths(algorithm_file: str) -> Iterator[str | Path]:
     """Yield the paths of system libraries, Python, its packages, the project and any custom algorithm."""
     yield from (*SYSTEM_PATHS, PACKAGE, ALGORITHMS, sys.base_prefix, sys.base_exec_prefix, sys.executable)
-    is_checkout = ALGORITHMS.parent == IMPORT_ROOT  # a checkout also contains results, so it is not mounted whole
+    is_checkout = ALGORITHMS.parent == IMPORT_ROOT  # avoid mounting the checkout root, which contains results
     yield from (path for path in sys.path if path and not (is_checkout and Path(path) == IMPORT_ROOT))
     if algorithm_file:
         directory = Path(algorithm_file).parent

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 
 from testbed.engines.virtual.guest import Guest
@@ -12,11 +13,8 @@ from testbed.spec.serialisation import to_plain
 
 
 def open_prompt(kernel: Path, run: RunSpec) -> int:
-    """Build the network of `run`, hand the terminal to Mininet until the user exits, and return an exit code."""
-    guest = Guest("prompt", kernel)
-    try:
+    """Run the Mininet CLI on the network of `run` and return an exit code."""
+    with closing(Guest("prompt", kernel)) as guest:
         config = {"plan": to_plain(plan_network(run.network, run.tcp)), "results": str(guest.folder)}
         code = guest.interact("prompt", config, run.seed)
         return code or int((guest.folder / FAILURE_FILE).exists())
-    finally:
-        guest.close()

@@ -29,7 +29,7 @@ class GuestPlatform(GuestComputeProvider, Platform):
 
     def get_timestamps(self) -> dict[str, int]:
         paused, now = read_host_clock()
-        return {"held_ns": paused, "host_ns": now}
+        return {"paused_ns": paused, "host_ns": now}
 
     def build_network(self, plan: Plan) -> Any:
         raise_network_limits()

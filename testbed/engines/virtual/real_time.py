@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import select
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 from testbed.engines.emulated.status import RESULTS
@@ -46,8 +46,7 @@ def run_live(kernel: Path, experiment: Path, results: Path, timeout: float) -> s
     """
     arguments = ["run", str(experiment.resolve()), "--engine", "live", "--keep-going", "--results", str(RESULTS)]
     config = {"results": str(results.resolve()), "script": str(PACKAGE / "__main__.py"), "arguments": arguments}
-    guest = RealTimeGuest("live", kernel)
-    try:
+    with closing(RealTimeGuest("live", kernel)) as guest:
         guest.boot("script", config, seed=1)
         guest.raise_priority()
         pidfd = guest.open_pidfd()
@@ -58,5 +57,3 @@ def run_live(kernel: Path, experiment: Path, results: Path, timeout: float) -> s
         if not exited or any(report["state"] == "failed" for report in guest.read_status()):
             raise GuestCommandError(f"{'failed' if exited else f'timed out after {timeout:g} s'}\n{guest.tail(40)}")
         return guest.console.read_text()
-    finally:
-        guest.close()

@@ -21,7 +21,7 @@ PARTICIPANT_MEMORY = 48
 MAX_MODEL_COPIES = 8
 """Upper bound on the mean number of model copies per node."""
 MIN_PROGRAM_MEMORY, PROGRAM_MEMORY_PER_HOST = 4 * GIB, 512 * MIB
-"""Bytes for the processes of user programs, whose needs are unknown."""
+"""Memory allowance in bytes for user programs, whose usage is unknown."""
 MAX_SPARE_TCP_MEMORY = 16 * GIB
 """Cap on the allowance for all-to-all traffic. Page descriptors cost 1.6% of a guest's size even if it is unused."""
 EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODELS = 256 * MIB, 28 * MIB, 3
@@ -33,17 +33,19 @@ def compute_guest_size(run: RunSpec) -> int:
     if run.fidelity.memory is not None:
         return math.ceil(run.fidelity.memory / MIB)
     nodes = _count_nodes(run)
-    both_ends = 2 * _get_peer_buffer(run)
+    pair_buffers = 2 * _get_peer_buffer(run)
     if run.algorithm.programs:
-        processes, per_pair = max(MIN_PROGRAM_MEMORY, nodes * PROGRAM_MEMORY_PER_HOST), both_ends
+        process_bytes, per_pair = max(MIN_PROGRAM_MEMORY, nodes * PROGRAM_MEMORY_PER_HOST), pair_buffers
     else:
-        processes = MIN_MEMORY // 2 * MIB + nodes * (PARTICIPANT_MEMORY * MIB + MAX_MODEL_COPIES * _get_model_size(run))
-        # One message is unsent, one is unacknowledged, and the receiver holds that one while a loss is repaired.
-        per_pair = min(both_ends, 3 * get_message_size(run))
+        process_bytes = MIN_MEMORY // 2 * MIB + nodes * (
+            PARTICIPANT_MEMORY * MIB + MAX_MODEL_COPIES * _get_model_size(run)
+        )
+        # Allow for one unsent message, one unacknowledged message, and the receiver's copy during loss recovery.
+        per_pair = min(pair_buffers, 3 * get_message_size(run))
     # A sender that never waits for a reply fills its buffer, however small its messages are.
-    streaming = (nodes + len(run.traffic)) * both_ends
+    streaming = (nodes + len(run.traffic)) * pair_buffers
     sockets = min(nodes * (nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _estimate_socket_memory(run))
-    return max(MIN_MEMORY, math.ceil((processes + sockets / TCP_MEMORY_FRACTION) / MIB))
+    return max(MIN_MEMORY, math.ceil((process_bytes + sockets / TCP_MEMORY_FRACTION) / MIB))
 
 
 def estimate_memory(run: RunSpec) -> int:
@@ -64,9 +66,9 @@ def _estimate_socket_memory(run: RunSpec) -> int:
     if run.algorithm.programs:
         return 0
     queued = get_message_size(run)
-    if queued > STOCK_RECEIVE_BUFFER:  # finding the buffer size visits all paths, which small messages do not justify
+    if queued > STOCK_RECEIVE_BUFFER:  # skip the scan of all paths for small messages
         queued = min(queued, _get_peer_buffer(run))
-    return len(run.network.workers) * queued * 5 // 4  # a quarter more for packet metadata
+    return len(run.network.workers) * queued * 5 // 4  # 25% overhead for sk_buff metadata
 
 
 def _get_peer_buffer(run: RunSpec) -> int:

@@ -51,13 +51,13 @@ def fork_scripts(run: Callable[[list[str]], None]) -> None:
                 p2cread, p2cwrite, c2pread, c2pwrite, errread, errwrite, *rest,
             )  # fmt: skip
             return
-        request = {"command": script, "folder": cwd or os.getcwd(), "environment": environ}
+        request = {"command": script, "cwd": cwd or os.getcwd(), "environment": environ}
         output = [1 if c2pwrite == -1 else c2pwrite, 2 if errwrite == -1 else errwrite]
         socket.send_fds(client, [json.dumps(request).encode()], output)
         self.pid = int(client.recv(100))
         self._child_created = True
-        for endpoint in {c2pwrite, errwrite} - {-1}:
-            os.close(endpoint)
+        for fd in {c2pwrite, errwrite} - {-1}:
+            os.close(fd)
 
     subprocess.Popen._execute_child = start  # type: ignore[attr-defined]
 
@@ -87,7 +87,7 @@ def _is_this_python(program: str) -> bool:
 def _serve(sock: socket.socket, run: Callable[[list[str]], None]) -> None:
     """Fork a process for each request until the launcher exits."""
     while True:
-        message, descriptors, *_ = socket.recv_fds(sock, MAX_REQUEST_SIZE, 2)
+        message, fds, *_ = socket.recv_fds(sock, MAX_REQUEST_SIZE, 2)
         if not message:
             os._exit(0)
         request = json.loads(message)
@@ -98,26 +98,26 @@ def _serve(sock: socket.socket, run: Callable[[list[str]], None]) -> None:
             if child:
                 os.write(write_fd, str(child).encode())
                 os._exit(0)  # reparent the child to the launcher
-            for endpoint in (read_fd, write_fd, sock.detach()):
-                os.close(endpoint)
-            _set_up_child(request, descriptors)
+            for fd in (read_fd, write_fd, sock.detach()):
+                os.close(fd)
+            _set_up_child(request, fds)
             if not request["command"][0].endswith(".py"):  # a console script, which may itself be a launcher
                 fork_scripts(run)
             run(request["command"])
             sys.exit()
         os.waitpid(intermediate, 0)
         sock.send(os.read(read_fd, 100))
-        for endpoint in (read_fd, write_fd, *descriptors):
-            os.close(endpoint)
+        for fd in (read_fd, write_fd, *fds):
+            os.close(fd)
 
 
 def _set_up_child(request: dict[str, Any], output: list[int]) -> None:
     os.setsid()
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    for target, descriptor in enumerate(output, 1):
-        os.dup2(descriptor, target)
-        os.close(descriptor)
+    for target, fd in enumerate(output, 1):
+        os.dup2(fd, target)
+        os.close(fd)
     os.environ.clear()
     os.environ.update(request["environment"])
     with contextlib.suppress(FileNotFoundError):
-        os.chdir(request["folder"])
+        os.chdir(request["cwd"])

@@ -95,10 +95,10 @@ class StepTimer:
         if path != self._file:
             with open(path) as file:
                 schedule = json.load(file)
-            self._file, self._steps, self._slowdowns = path, cycle(schedule["steps"]), schedule["slow"]
+            self._file, self._steps, self._slowdowns = path, cycle(schedule["steps"]), schedule["slowdowns"]
             self._spans_fd = os.open(schedule["spans"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
         now = _now()
-        factors = [factor for begin, factor in self._slowdowns if begin <= now]
+        factors = [factor for start, factor in self._slowdowns if start <= now]
         return float(next(self._steps)) * (factors[-1] if factors else 1.0)
 
 
@@ -138,7 +138,7 @@ def install_hooks() -> None:
 def run_shadowed_module() -> None:
     """Run the `sitecustomize` module that this one shadows, if any."""
     hook_dir = os.path.dirname(os.path.abspath(__file__))
-    search_path = [folder for folder in sys.path if os.path.abspath(folder) != hook_dir]
+    search_path = [path for path in sys.path if os.path.abspath(path) != hook_dir]
     spec = importlib.machinery.PathFinder.find_spec("sitecustomize", search_path)
     if spec is not None and spec.loader is not None:
         spec.loader.exec_module(importlib.util.module_from_spec(spec))

@@ -81,8 +81,8 @@ def set_up_child(process: dict[str, Any]) -> None:
     if process["priority"]:
         os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(process["priority"]))
     os.setsid()
-    for target, descriptor in enumerate(process["output"], 1):
-        os.dup2(descriptor, target)
+    for target, output_fd in enumerate(process["output"], 1):
+        os.dup2(output_fd, target)
     for fd in process["close"]:
         os.close(fd)
     os.environ.clear()
@@ -90,10 +90,10 @@ def set_up_child(process: dict[str, Any]) -> None:
 
 
 def enter_namespace(namespace: str) -> None:
-    descriptor = os.open(namespace, os.O_RDONLY)
-    if LIBC.setns(descriptor, 0):
+    fd = os.open(namespace, os.O_RDONLY)
+    if LIBC.setns(fd, 0):
         raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
-    os.close(descriptor)
+    os.close(fd)
 
 
 def run(command: list[str]) -> None:
@@ -109,11 +109,11 @@ def run(command: list[str]) -> None:
 def hide_launcher_frames(hook: Any) -> Any:
     """Wrap an exception hook to omit launcher frames from tracebacks."""
 
-    def report(exc_type: Any, error: Any, trace: Any) -> None:
-        inner = trace
-        while inner and inner.tb_frame.f_code.co_filename in LAUNCHER_FILES:
-            inner = inner.tb_next
-        hook(exc_type, error.with_traceback(inner or trace), inner or trace)
+    def report(exc_type: Any, error: Any, tb: Any) -> None:
+        user_tb = tb
+        while user_tb and user_tb.tb_frame.f_code.co_filename in LAUNCHER_FILES:
+            user_tb = user_tb.tb_next
+        hook(exc_type, error.with_traceback(user_tb or tb), user_tb or tb)
 
     return report
 

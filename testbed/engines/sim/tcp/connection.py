@@ -55,10 +55,8 @@ class Connection:
     def _refresh_path(self) -> tuple[float, float, float]:
         """Refresh the path and return the arguments for `CongestionWindow.set_path`."""
         source, target = self._endpoints
-        self.path, self.reverse = (
-            self.scheduler.paths.get_path(source, target),
-            self.scheduler.paths.get_path(target, source),
-        )
+        self.path = self.scheduler.paths.get_path(source, target)
+        self.reverse = self.scheduler.paths.get_path(target, source)
         self.delay = self.path.delay
         self.rtt = self.delay + self.reverse.delay
         self.losses.set_probability(self.path.loss)

@@ -24,12 +24,12 @@ class MessageSender:
     """State machine that transmits one message on a connection."""
 
     __slots__ = (
-        "_awaiting_ack", "_chunk_start", "_conn", "_flow", "_loop", "_num_checked", "_on_sent", "_remaining",
-        "_saturated", "_size", "_small", "_timer",
+        "_awaiting_ack", "_chunk_start", "_conn", "_flow", "_is_control", "_loop", "_num_checked", "_on_sent",
+        "_remaining", "_saturated", "_size", "_timer",
     )  # fmt: skip
 
-    def __init__(self, conn: Connection, size: float, small: bool, slow_start: bool, on_sent: OnSent) -> None:
-        self._conn, self._size, self._small, self._on_sent = conn, size, small, on_sent
+    def __init__(self, conn: Connection, size: float, is_control: bool, slow_start: bool, on_sent: OnSent) -> None:
+        self._conn, self._size, self._is_control, self._on_sent = conn, size, is_control, on_sent
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._flow: Flow | None = None
@@ -71,9 +71,8 @@ class MessageSender:
         window = self._conn.window
         if window.available:
             coalesce = window.saturated and not self._conn.losses.probability
-            chunk = min(
-                self._remaining, max(window.available, self._size / MAX_CHUNKS) if coalesce else window.available
-            )
+            limit = max(window.available, self._size / MAX_CHUNKS) if coalesce else window.available
+            chunk = min(self._remaining, limit)
             self._chunk_start = self._loop.time()
             window.consume(chunk)
             self._remaining -= chunk
@@ -124,8 +123,8 @@ class MessageSender:
     def _start_round(self) -> None:
         """Start a round based on the current queue occupancy."""
         conn, now = self._conn, self._loop.time()
-        queue_delay = conn.scheduler.get_queue_delay(conn.path, conn, bursts=self._small)
-        cross_traffic = 0.0 if self._small else conn.scheduler.get_queued_payload(conn.path, conn)
+        queue_delay = conn.scheduler.get_queue_delay(conn.path, conn, bursts=self._is_control)
+        cross_traffic = 0.0 if self._is_control else conn.scheduler.get_queued_payload(conn.path, conn)
         conn.start_round(now, queue_delay, self._saturated, cross_traffic)
         self._saturated = False
         self._send_more()

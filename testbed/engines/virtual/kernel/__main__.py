@@ -23,8 +23,8 @@ class LineProgress:
     def __init__(self) -> None:
         self._last_state: tuple[str, int] | None = None
 
-    def __call__(self, stage: str, done: int, expected: int) -> None:
-        state = (stage, done * 10 // expected)
+    def __call__(self, stage: str, done: int, total: int) -> None:
+        state = (stage, done * 10 // total)
         if state != self._last_state:
             self._last_state = state
             percent = f" {state[1] * 10}%" if stage == "compiling" else ""
@@ -37,17 +37,10 @@ def build_with_progress(lines: bool = False) -> Path:
         return ensure_kernel(LineProgress())
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
-    columns = (
-        TextColumn(f"{STEP:<12} {{task.fields[stage]}}"),
-        BarColumn(),
-        TextColumn("{task.completed}/{task.total} objects"),
-        TimeElapsedColumn(),
-    )
-    with Progress(*columns, transient=True) as bars:
-        task = bars.add_task(STEP, total=EXPECTED_OBJECTS, stage="")
-        return ensure_kernel(
-            lambda stage, done, expected: bars.update(task, completed=done, total=expected, stage=stage)
-        )
+    label, count = TextColumn(f"{STEP:<12} {{task.fields[stage]}}"), TextColumn("{task.completed}/{task.total} objects")
+    with Progress(label, BarColumn(), count, TimeElapsedColumn(), transient=True) as bar:
+        task = bar.add_task(STEP, total=EXPECTED_OBJECTS, stage="")
+        return ensure_kernel(lambda stage, done, total: bar.update(task, completed=done, total=total, stage=stage))
 
 
 def main(*options: str) -> int:
@@ -71,5 +64,5 @@ def main(*options: str) -> int:
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # which a shell's background jobs ignore
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs inherit SIG_IGN
     sys.exit(main(*sys.argv[1:]))

@@ -103,13 +103,13 @@ def _build(recipe: Recipe, target: Path, lock: int, progress: ProgressCallback) 
     install_dir = target.parent
     tree = install_dir.with_suffix(".build")
     log = install_dir.with_suffix(".log")
-    commands = CommandRunner(tree, log, IDLE_TIMEOUT, lock)
+    runner = CommandRunner(tree, log, IDLE_TIMEOUT, lock)
     try:
         if not (tree / CONFIG_STAMP).exists():
             shutil.rmtree(tree, ignore_errors=True)
             tree.mkdir()
-            _configure(recipe, commands, progress)
-        _compile(commands, progress)
+            _configure(recipe, runner, progress)
+        _compile(runner, progress)
         _install(recipe, tree / "linux", install_dir, time.monotonic() - start)
     except CommandTimeoutError as error:
         raise KernelError(f"the kernel build hung: {error}", f"run again to resume it (log: {log})") from None
@@ -127,36 +127,36 @@ def _build(recipe: Recipe, target: Path, lock: int, progress: ProgressCallback) 
     log.unlink(missing_ok=True)
 
 
-def _configure(recipe: Recipe, commands: CommandRunner, progress: ProgressCallback) -> None:
+def _configure(recipe: Recipe, runner: CommandRunner, progress: ProgressCallback) -> None:
     """Unpack, patch and configure the source tree."""
     progress("unpacking", 0, EXPECTED_OBJECTS)
     excluded = [f"--exclude={pattern}" for pattern in EXCLUDED_SOURCES]
-    commands.run("tar", "-xf", str(recipe.source.tarball), "--strip-components=1", *excluded)
-    commands.run("patch", "-p1", "--batch", "--forward", "-i", str(PATCH))
+    runner.run("tar", "-xf", str(recipe.source.tarball), "--strip-components=1", *excluded)
+    runner.run("patch", "-p1", "--batch", "--forward", "-i", str(PATCH))
     progress("configuring", 0, EXPECTED_OBJECTS)
-    commands.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
-    missing = find_missing_options(recipe.fragment, (commands.folder / ".config").read_text())
+    runner.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
+    missing = find_missing_options(recipe.fragment, (runner.folder / ".config").read_text())
     if missing:
         raise KernelError(
             f"{recipe.source.package} {recipe.source.version} did not accept {', '.join(missing)}",
             f"remove these options from {FRAGMENT}, or add their dependencies",
         )
-    (commands.folder / CONFIG_STAMP).touch()
+    (runner.folder / CONFIG_STAMP).touch()
 
 
-def _compile(commands: CommandRunner, progress: ProgressCallback) -> None:
+def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
     """Compile and strip the `linux` executable, reusing existing objects."""
-    done = sum(1 for _ in commands.folder.rglob("*.o.cmd"))
+    done = sum(1 for _ in runner.folder.rglob("*.o.cmd"))
     # Disabling warnings saves about 6% of the build time.
-    for line in commands.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
+    for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
         done += line.startswith(("  CC  ", "  AS  "))
         progress("compiling", min(done, EXPECTED_OBJECTS), EXPECTED_OBJECTS)
-    commands.run("strip", "linux")
+    runner.run("strip", "linux")
 
 
 def _install(recipe: Recipe, executable: Path, install_dir: Path, seconds: float) -> None:
     """Install the executable and its metadata with one atomic rename."""
-    staging = executable.parent / "finished"
+    staging = executable.parent / "staging"
     staging.mkdir(exist_ok=True)  # may remain from an interrupted build
     executable.rename(staging / "linux")
     metadata = {

@@ -59,11 +59,8 @@ class _Watchdog:
 class CommandRunner:
     """Runner for commands that share a directory, a log and an idle timeout, and inherit the descriptor `lock`."""
 
-    def __init__(self, folder: Path, log: Path, timeout: float, lock: int) -> None:
-        self.folder = folder
-        self._log = log
-        self._timeout = timeout
-        self._lock = lock
+    def __init__(self, cwd: Path, log: Path, timeout: float, lock: int) -> None:
+        self.folder, self._log, self._timeout, self._lock = cwd, log, timeout, lock
         self._tail: deque[str] = deque(maxlen=NUM_TAIL_LINES)
         log.write_text("")
 

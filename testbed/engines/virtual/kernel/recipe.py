@@ -20,19 +20,8 @@ PATCH = RECIPE_DIR / "guest.patch"
 SOURCE_DIR = Path("/usr/src")
 
 # Required tools and the packages that provide them.
-TOOLS = {
-    "make": "make",
-    "gcc": "gcc",
-    "ld": "binutils",
-    "strip": "binutils",
-    "flex": "flex",
-    "bison": "bison",
-    "bc": "bc",
-    "patch": "patch",
-    "tar": "tar",
-    "xz": "xz-utils",
-    "bzip2": "bzip2",
-}
+TOOLS = {tool: tool for tool in ("make", "gcc", "flex", "bison", "bc", "patch", "tar", "bzip2")}
+TOOLS |= {"ld": "binutils", "strip": "binutils", "xz": "xz-utils"}
 
 
 class KernelError(UserError):
@@ -83,20 +72,20 @@ def read_recipe() -> Recipe:
     return Recipe(find_source(), FRAGMENT.read_text(), PATCH.read_text(), tools)
 
 
-def find_source(folder: Path = SOURCE_DIR) -> Source:
+def find_source(src_dir: Path = SOURCE_DIR) -> Source:
     """Resolve the linux-source metapackage: 6.1 on Debian 12, 6.8.0 on Ubuntu 24.04."""
     depends = _query_dpkg("${Depends}", "linux-source")
-    names = [word for word in depends.replace(",", " ").split() if word.startswith("linux-source-")]
+    names = [name for name in depends.replace(",", " ").split() if name.startswith("linux-source-")]
     if not names:
         raise KernelError("the package linux-source is not installed", f"run `{SETUP_COMMAND}`")
     package = names[0]
     version = _query_dpkg("${Version}", package)
     # Debian installs the tarball directly in this directory; Ubuntu uses a subdirectory and may add a symlink.
-    roots = [folder, folder / package]
+    roots = [src_dir, src_dir / package]
     for tarball in (root / f"{package}.tar{suffix}" for root in roots for suffix in (".xz", ".bz2", ".gz")):
         if version and tarball.is_file():
             return Source(package, version, tarball)
-    raise KernelError(f"{package}: source archive not found in {folder}", f"run apt-get install --reinstall {package}")
+    raise KernelError(f"{package}: source archive not found in {src_dir}", f"run apt-get install --reinstall {package}")
 
 
 def _query_dpkg(field: str, package: str) -> str:

@@ -97,10 +97,10 @@ def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.P
     dead = dying.path
     for folder in (active.path, dead):
         (folder / "slots").write_bytes(bytes(4096))
-        (folder / "order.json").write_text("{}")
-    session, other_session = (start(WAIT, SESSION_MODULES[1], str(path / "order.json")) for path in (dead, active.path))
+        (folder / "launch.json").write_text("{}")
+    session, other_session = (start(WAIT, SESSION_MODULES[1], str(path / "launch.json")) for path in (dead, active.path))
     compute, other_compute = (start(MAP, COMPUTE_MODULE, str(path / "slots")) for path in (dead, active.path))
-    reader = start(WAIT, str(dead / "order.json"))  # unrelated process, such as a pager
+    reader = start(WAIT, str(dead / "launch.json"))  # unrelated process, such as a pager
     abandon(dying)
     ids = [str(dead), *(f"process {item.pid} " for item in (session, other_session, compute, other_compute, reader))]
     orphans = [item for item in find_orphans() if any(mark in item.description for mark in ids)]
