@@ -30,56 +30,56 @@ horizon: {time: 12 s, evaluate_every: 1 s, target: 60%}
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def workdir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("calibrate")
     (directory / "x.yaml").write_text(EXPERIMENT)
     return directory
 
 
 @pytest.fixture(scope="module")
-def process(kernel: Path, folder: Path) -> CompletedProcess[str]:
-    result = command(folder, "calibrate", "x.yaml", TESTBED_KERNEL=str(kernel), COLUMNS="120")
+def process(kernel: Path, workdir: Path) -> CompletedProcess[str]:
+    result = command(workdir, "calibrate", "x.yaml", TESTBED_KERNEL=str(kernel), COLUMNS="120")
     assert (result.returncode, result.stderr) == (0, "")
     return result
 
 
 @pytest.fixture(scope="module")
-def calibration(process: CompletedProcess[str], folder: Path) -> Calibration:
-    stored = read_calibration(folder / "results" / "x-sim")
+def calibration(process: CompletedProcess[str], workdir: Path) -> Calibration:
+    stored = read_calibration(workdir / "results" / "x-sim")
     assert stored is not None
     return stored
 
 
-def read_table(folder: Path, directory: str, label: str, table: str) -> pd.DataFrame:
-    run = RunFolder(folder / "results" / directory / label / "seed=3")
+def read_table(workdir: Path, directory: str, label: str, table: str) -> pd.DataFrame:
+    run = RunFolder(workdir / "results" / directory / label / "seed=3")
     assert run.done
     return pd.read_parquet(run.table(table))
 
 
-def test_runs_first_seed_on_both_engines(calibration: Calibration, folder: Path) -> None:
+def test_runs_first_seed_on_both_engines(calibration: Calibration, workdir: Path) -> None:
     assert (calibration.experiment, calibration.seed, calibration.goal) == ("x-sim", 3, "60%")
     for directory in ("x", "x-sim"):
         runs = {
-            path.parent.relative_to(folder / "results" / directory)
-            for path in (folder / "results" / directory).glob("*/*/DONE")
+            path.parent.relative_to(workdir / "results" / directory)
+            for path in (workdir / "results" / directory).glob("*/*/DONE")
         }
         assert runs == {Path("ssgd/seed=3"), Path("fedavg/seed=3")}
 
 
-def test_rows_match_recorded_times(calibration: Calibration, folder: Path) -> None:
+def test_rows_match_recorded_times(calibration: Calibration, workdir: Path) -> None:
     assert len(calibration.rows) == 2 * (1 + 3) + 2 * 2 + 3  # algorithms, bidirectional probes, incast probe
     for row in calibration.rows:
         for engine, time in (("sim", row.sim), ("virtual", row.virtual)):
             directory = {"sim": "x-sim", "virtual": "x"}[engine]
             if row.kind == "target":
-                metrics = read_table(folder, directory, row.label, "metrics")
+                metrics = read_table(workdir, directory, row.label, "metrics")
                 assert time == metrics[metrics["accuracy"] >= 0.6]["time"].iloc[0]
             elif row.kind == "worker":
-                spans = read_table(folder, directory, row.label, "spans")
+                spans = read_table(workdir, directory, row.label, "spans")
                 rows = spans[(spans["phase"] == "compute") & (spans["node"] == row.who)]
                 assert time == sorted(rows["end"])[row.count - 1]
             else:
-                notes = read_table(folder, f"x-sim/calibration/{engine}", row.label, "notes")
+                notes = read_table(workdir, f"x-sim/calibration/{engine}", row.label, "notes")
                 rows = notes[(notes["name"] == "arrived") & (notes["peer"] == row.who)]
                 assert time == sorted(rows["time"])[row.count - 1]
 
@@ -91,7 +91,7 @@ def test_error_is_below_ten_percent(calibration: Calibration) -> None:
     assert all(row.error is not None and abs(row.error) < 0.5 for row in calibration.rows)
 
 
-def test_reports_errors(process: CompletedProcess[str], calibration: Calibration, folder: Path) -> None:
+def test_reports_errors(process: CompletedProcess[str], calibration: Calibration, workdir: Path) -> None:
     output = " ".join(process.stdout.split())
     target = calibration.worst("target")
     assert target is not None and target.error is not None
@@ -99,7 +99,7 @@ def test_reports_errors(process: CompletedProcess[str], calibration: Calibration
     assert expected in output
     for row in calibration.rows:
         assert f"{row.sim:.2f} s" in output and f"{row.virtual:.2f} s" in output
-    results = folder / "results" / "x-sim"
+    results = workdir / "results" / "x-sim"
     assert {path.name for path in results.iterdir()} >= {
         "calibration.json",
         "time_to_accuracy.png",
@@ -108,11 +108,11 @@ def test_reports_errors(process: CompletedProcess[str], calibration: Calibration
     assert json.loads((results / "calibration.json").read_text())["seed"] == 3
 
 
-def test_later_sim_run_reports_calibration(process: CompletedProcess[str], folder: Path) -> None:
+def test_later_sim_run_reports_calibration(process: CompletedProcess[str], workdir: Path) -> None:
     """The calibration also applies to other seeds, and the first seed is not rerun."""
-    mtime = (folder / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns
-    result = command(folder, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
+    mtime = (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns
+    result = command(workdir, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
     assert (result.returncode, result.stderr) == (0, "")
     assert "Compared with emulation (seed 3)" in " ".join(result.stdout.split())
-    assert (folder / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns == mtime
-    assert (folder / "results" / "x-sim" / "ssgd" / "seed=4" / "DONE").exists()
+    assert (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns == mtime
+    assert (workdir / "results" / "x-sim" / "ssgd" / "seed=4" / "DONE").exists()

@@ -77,16 +77,16 @@ CASES: dict[str, Case] = RATES | QUEUES | NO_RATE | SHRINKING | FULL
 @pytest.fixture(scope="module")
 def results(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     """Results of all cases, run in a single guest."""
-    folder = tmp_path_factory.mktemp("changes")
+    root = tmp_path_factory.mktemp("changes")
     sites = (Site("h0", ("h0",)), *(Site(kind, (kind,)) for kind in QDISCS))
     links = tuple(make_symmetric_link("h0", kind, replace(FAST, discipline=kind)) for kind in QDISCS)
     network = Network("kinds", sites, links, QDISCS, "h0")
     cases = [([(time, asdict(channel)) for time, channel in channels], sends) for channels, sends in CASES.values()]
     files = {"plan": to_plain(plan_network(network, Tcp())), "cases": cases}
     for name, content in files.items():
-        (folder / name).write_text(json.dumps(content))
+        (root / name).write_text(json.dumps(content))
     script = SCRIPTS / "reconfigure_port.py"
-    outputs = boot(kernel, folder, script, str(folder / "plan"), str(folder / "cases"))
+    outputs = boot(kernel, root, script, str(root / "plan"), str(root / "cases"))
     return dict(zip(CASES, outputs, strict=True))
 
 

@@ -35,7 +35,7 @@ def execute(request: pytest.FixtureRequest, results: Path, run: RunSpec) -> RunF
 
 
 @pytest.fixture(scope="module", params=["sim", "virtual"])
-def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> RunFolder:
+def run_dir(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> RunFolder:
     schedule = ({"at": 31.0, "lasts": 9.0, "slow": 2.0}, {"at": 42.0, "delay": 0.110},
                {"at": 50.5, "lasts": 2.0, "loss": 1.0})  # fmt: skip
     events = tuple(Event("moment", LINK, params) for params in schedule)
@@ -46,15 +46,15 @@ def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     return execute(request, tmp_path_factory.mktemp("results"), run)
 
 
-def read_durations(folder: RunFolder, tag: str) -> list[float]:
+def read_durations(run_dir: RunFolder, tag: str) -> list[float]:
     """Return the transfer times of the messages with a tag, in version order."""
-    messages = pd.read_parquet(folder.table("messages"))
+    messages = pd.read_parquet(run_dir.table("messages"))
     rows = messages[messages["tag"] == tag].sort_values("version")
     return list(rows["arrived"] - rows["sent"])
 
 
-def test_halved_bandwidth_doubles_remaining_time(folder: RunFolder) -> None:
-    _, warm, slowed, *_ = read_durations(folder, "bulk")
+def test_halved_bandwidth_doubles_remaining_time(run_dir: RunFolder) -> None:
+    _, warm, slowed, *_ = read_durations(run_dir, "bulk")
     assert warm == pytest.approx(8 * WIRE_BYTES / 8e6 + 0.011, rel=0.01)
     assert slowed == pytest.approx(warm + (warm - 1.0), rel=0.01)
 
@@ -71,8 +71,8 @@ def test_brief_slowdown_has_no_lasting_cost(request: pytest.FixtureRequest, tmp_
     assert slowed - warm == pytest.approx(0.5 * 0.99, abs=0.01)
 
 
-def test_latency_increase_delays_control_messages(folder: RunFolder) -> None:
-    latencies = read_durations(folder, "ctrl")
+def test_latency_increase_delays_control_messages(run_dir: RunFolder) -> None:
+    latencies = read_durations(run_dir, "ctrl")
     assert latencies[:3] == pytest.approx([0.011] * 3, abs=3e-4)
     assert latencies[3:] == pytest.approx([0.111] * 2, abs=3e-4)
 
@@ -91,14 +91,14 @@ def test_latency_increase_applies_to_remaining_round_trips(
     assert len(replies) == NUM_PINGS and replies.max() == pytest.approx(2.0 + remaining * 0.052, rel=0.01)
 
 
-def test_transfer_survives_outage(folder: RunFolder) -> None:
+def test_transfer_survives_outage(run_dir: RunFolder) -> None:
     """The outage lasts 2 s. TCP retransmits after 0.3 s, with exponential backoff."""
-    *_, warm, cut = read_durations(folder, "bulk")
+    *_, warm, cut = read_durations(run_dir, "bulk")
     assert 2.0 < cut - warm + 0.1 < 5.0
 
 
-def test_link_changes_are_recorded(folder: RunFolder) -> None:
-    changes = pd.read_parquet(folder.table("changes"))
+def test_link_changes_are_recorded(run_dir: RunFolder) -> None:
+    changes = pd.read_parquet(run_dir.table("changes"))
     assert sorted(set(changes["port"])) == ["hub>sitew1", "sitew1>hub"]
     rows = changes[changes["port"] == "sitew1>hub"]
     # Clock reads advance virtual time in the guest, and applying a change involves a few hundred.

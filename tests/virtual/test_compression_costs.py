@@ -21,12 +21,12 @@ WORKLOAD = Workload("digits", "softmax", 16, 0.1, clip=0.5, payload=4_000_000, p
 """At rank 2, each factor of the payload model has 8,000 bytes. The trained model's have 80 and, with biases, 552."""
 
 
-def run_powersgd(kernel: Path, folder: Path, workload: Workload, compute: Compute) -> Results:
+def run_powersgd(kernel: Path, root: Path, workload: Workload, compute: Compute) -> Results:
     network = star(*[Channel(40e6, 0.002)] * 2)
     run = make_small_run("powersgd", workload=workload, compute=compute, network=network, horizon=Horizon(2, 1, 0.8))
-    (run_dir,), _ = run_virtual(kernel, folder, [run])
+    (run_dir,), _ = run_virtual(kernel, root, [run])
     assert run_dir.failure is None, run_dir.failure
-    return load(folder / run.experiment)
+    return load(root / run.experiment)
 
 
 def test_sizes_and_times_follow_payload_model(kernel: Path, tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ ssh w2 cat /mine
 
 
 @pytest.fixture
-def folder(tmp_path: Path, kernel: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def workdir(tmp_path: Path, kernel: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     lower = layer({**programs(*PROGRAMS), "lower": b"", "both": b"lower"})
     upper = layer({"lower": None, "upper": b"", "both": b"upper"})
     (tmp_path / "images").mkdir()
@@ -42,15 +42,15 @@ def folder(tmp_path: Path, kernel: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
     return tmp_path
 
 
-def test_hosts_have_private_file_systems(folder: Path) -> None:
+def test_hosts_have_private_file_systems(workdir: Path) -> None:
     # ulimit reports the 300 MB limit in KiB.
     for _ in range(2):  # the first run must not modify the image
-        result = command(folder, "exec", "net.yaml", "--", "sh", "script.sh")
+        result = command(workdir, "exec", "net.yaml", "--", "sh", "script.sh")
         assert (result.returncode, result.stdout.splitlines()) == (
             0, ["w1 | w1 hello 292968 upper /upper", "w2 | w2 hello 292968 upper /upper", "w1 | w2", "w2 | w2"],
         ), result.stderr  # fmt: skip
-        assert (folder / "w1.txt").read_text() == "w1\n"
-    (root,) = (path for path in (folder / "cache/wan-testbed/images").iterdir() if path.is_dir())
+        assert (workdir / "w1.txt").read_text() == "w1\n"
+    (root,) = (path for path in (workdir / "cache/wan-testbed/images").iterdir() if path.is_dir())
     assert {path.name for path in root.iterdir()} == {"bin", "both", "lib", "lib64", "upper"}
 
 
@@ -62,11 +62,11 @@ def test_hosts_have_private_file_systems(folder: Path) -> None:
         ("./other", ("ls",), "image FOLDER/other not found; create one with: docker save NAME -o image.tar"),
     ],
 )
-def test_reports_missing_image_or_program(folder: Path, image: str, args: tuple[str, ...], message: str) -> None:
-    (folder / "net.yaml").write_text(EXPERIMENT.replace("images/test.tar", image))
-    result = command(folder, "exec", "net.yaml", "--", *args)
+def test_reports_missing_image_or_program(workdir: Path, image: str, args: tuple[str, ...], message: str) -> None:
+    (workdir / "net.yaml").write_text(EXPERIMENT.replace("images/test.tar", image))
+    result = command(workdir, "exec", "net.yaml", "--", *args)
     assert (result.returncode, result.stdout) == (2, "")
-    assert result.stderr.replace(str(folder), "FOLDER").startswith(message)
+    assert result.stderr.replace(str(workdir), "FOLDER").startswith(message)
 
 
 def build_python_image(archive: Path, *modules: str) -> Container:
@@ -82,14 +82,14 @@ def build_python_image(archive: Path, *modules: str) -> Container:
     return Container(str(write_archive(archive, layers, ["PATH=/bin", "PYTHONPATH=/packages"])), memory=300_000_000)
 
 
-def test_image_does_not_change_training(folder: Path, kernel: Path) -> None:
-    image = build_python_image(folder / "python.tar", "numpy", "annotated_types")
+def test_image_does_not_change_training(workdir: Path, kernel: Path) -> None:
+    image = build_python_image(workdir / "python.tar", "numpy", "annotated_types")
     plain, contained = (
-        run_virtual(kernel, folder / name, [make_small_run("fedavg", container=container)])[0][0]
+        run_virtual(kernel, workdir / name, [make_small_run("fedavg", container=container)])[0][0]
         for name, container in (("plain", None), ("contained", image))
     )
     assert (plain.failure, contained.failure) == (None, None)
-    expected, actual = (read_rows(folder.table("metrics")) for folder in (plain, contained))
+    expected, actual = (read_rows(workdir.table("metrics")) for workdir in (plain, contained))
     assert len(expected) > 3
     for name, tolerance in (("accuracy", 0), ("loss", 0), ("version", 0), ("time", 1e-3)):
         assert [row[name] for row in actual] == pytest.approx([row[name] for row in expected], rel=0, abs=tolerance)
@@ -97,19 +97,19 @@ def test_image_does_not_change_training(folder: Path, kernel: Path) -> None:
     assert environment["image"]["numpy"] == environment["packages"]["numpy"]
 
 
-def test_reports_missing_library(folder: Path, kernel: Path) -> None:
-    image = build_python_image(folder / "python.tar", "numpy")
-    (run,), _ = run_virtual(kernel, folder / "results", [make_small_run(container=image)])
+def test_reports_missing_library(workdir: Path, kernel: Path) -> None:
+    image = build_python_image(workdir / "python.tar", "numpy")
+    (run,), _ = run_virtual(kernel, workdir / "results", [make_small_run(container=image)])
     message = f"RunError: workers cannot run in {image.image}: annotated_types is not installed; "
     assert (run.failure or "").startswith(message)
 
 
-def test_rejects_image_without_python(folder: Path) -> None:
+def test_rejects_image_without_python(workdir: Path) -> None:
     experiment = {
         "workload": "{data: digits, model: softmax, batch: 32, lr: 0.1}", "compute": "{step: 20 ms}",
         "algorithms": "[fedavg]", "horizon": "{time: 4 s, evaluate_every: 1 s, target: 50%}",
     }  # fmt: skip
-    (folder / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))
-    result = command(folder, "run", "net.yaml")
-    assert result.returncode == 2 and f"image {folder}/images/test.tar: python not found" in result.stderr
-    assert not (folder / "results").exists()
+    (workdir / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))
+    result = command(workdir, "run", "net.yaml")
+    assert result.returncode == 2 and f"image {workdir}/images/test.tar: python not found" in result.stderr
+    assert not (workdir / "results").exists()

@@ -62,7 +62,7 @@ UNCAUGHT = {
 
 
 @pytest.fixture(scope="module", params=["sim", "virtual"])
-def folders(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
+def finished_runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
     """Result directories of all runs on one engine."""
     engine, results = request.param, tmp_path_factory.mktemp("results")
     work = []
@@ -74,17 +74,17 @@ def folders(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     else:
         kernel = request.getfixturevalue("kernel")
         VirtualEngine(kernel, lambda progress: None, limits=Limits(total=240, idle=120)).run(work)
-    return {name: folder for name, (_, folder) in zip(build_runs(), work, strict=True)}
+    return {name: run_dir for name, (_, run_dir) in zip(build_runs(), work, strict=True)}
 
 
-def read_notes(folder: RunFolder) -> pd.DataFrame:
-    assert folder.failure is None, folder.failure
-    return pd.read_parquet(folder.table("notes"))
+def read_notes(run_dir: RunFolder) -> pd.DataFrame:
+    assert run_dir.failure is None, run_dir.failure
+    return pd.read_parquet(run_dir.table("notes"))
 
 
-def assert_passed(folder: RunFolder, names: dict[str, str], ignore: str = " ") -> None:
+def assert_passed(run_dir: RunFolder, names: dict[str, str], ignore: str = " ") -> None:
     """Assert that exactly the given nodes passed each case, ignoring notes that start with `ignore`."""
-    rows = read_notes(folder)
+    rows = read_notes(run_dir)
     rows = rows[~rows["name"].str.startswith(ignore)]
     errors = rows[rows["value"] == 0]
     assert (errors["node"] + ": " + errors["name"]).tolist() == []
@@ -93,12 +93,12 @@ def assert_passed(folder: RunFolder, names: dict[str, str], ignore: str = " ") -
 
 
 @pytest.mark.parametrize("run", ["messages", "messages, 2 streams"])
-def test_messages(folders: dict[str, RunFolder], run: str) -> None:
-    assert_passed(folders[run], {**dict.fromkeys(MESSAGE_CASES, "w1 w2 w3"), "all done": "monitor@w1"})
+def test_messages(finished_runs: dict[str, RunFolder], run: str) -> None:
+    assert_passed(finished_runs[run], {**dict.fromkeys(MESSAGE_CASES, "w1 w2 w3"), "all done": "monitor@w1"})
 
 
-def test_compute_matches_single_process(folders: dict[str, RunFolder]) -> None:
-    rows = read_notes(folders["messages"])
+def test_compute_matches_single_process(finished_runs: dict[str, RunFolder]) -> None:
+    rows = read_notes(finished_runs["messages"])
     objective = Objective(build_runs()["messages"].workload, 3, seed=1)
     initial = objective.initial.copy()
     for rank, worker in enumerate(("w1", "w2", "w3")):
@@ -114,50 +114,50 @@ def test_compute_matches_single_process(folders: dict[str, RunFolder]) -> None:
             assert actual.item() == pytest.approx(norm, rel=1e-9), (worker, name)
 
 
-def test_exchanges(folders: dict[str, RunFolder]) -> None:
-    assert_passed(folders["sharing"], dict.fromkeys(CASES, "w1 w2 w3"))
+def test_exchanges(finished_runs: dict[str, RunFolder]) -> None:
+    assert_passed(finished_runs["sharing"], dict.fromkeys(CASES, "w1 w2 w3"))
 
 
-def test_exchanges_over_two_streams(folders: dict[str, RunFolder]) -> None:
+def test_exchanges_over_two_streams(finished_runs: dict[str, RunFolder]) -> None:
     """Skips a case whose timing assumes one connection; two connections lose more packets in a full queue."""
     timed = "check_full_duplex"
     names = {case: "w1 w2 w3" for case in CASES if case != timed}
-    assert_passed(folders["sharing, 2 streams"], names, ignore=timed)
+    assert_passed(finished_runs["sharing, 2 streams"], names, ignore=timed)
 
 
-def test_host_failures(folders: dict[str, RunFolder]) -> None:
-    assert_passed(folders["host failures"], dict.fromkeys(("w3 died", "w4 died", "survivors"), "w1 w2"))
+def test_host_failures(finished_runs: dict[str, RunFolder]) -> None:
+    assert_passed(finished_runs["host failures"], dict.fromkeys(("w3 died", "w4 died", "survivors"), "w1 w2"))
 
 
-def test_connections_survive_one_hour_outage(folders: dict[str, RunFolder]) -> None:
-    assert_passed(folders["cut"], {"resumed training": "w1 w2 w3 w4"})
+def test_connections_survive_one_hour_outage(finished_runs: dict[str, RunFolder]) -> None:
+    assert_passed(finished_runs["cut"], {"resumed training": "w1 w2 w3 w4"})
 
 
 @pytest.mark.parametrize("case", UNCAUGHT)
-def test_uncaught_exception_fails_run(folders: dict[str, RunFolder], case: str) -> None:
-    assert UNCAUGHT[case] in (folders[case].failure or "no failure")
+def test_uncaught_exception_fails_run(finished_runs: dict[str, RunFolder], case: str) -> None:
+    assert UNCAUGHT[case] in (finished_runs[case].failure or "no failure")
 
 
-def test_host_failure_breaks_circular_wait(folders: dict[str, RunFolder]) -> None:
-    rows = read_notes(folders["freed"])
+def test_host_failure_breaks_circular_wait(finished_runs: dict[str, RunFolder]) -> None:
+    rows = read_notes(finished_runs["freed"])
     assert rows["node"].tolist() == ["w1", "w2"] and (rows["name"] == "freed").all()
     # w1 detects the failure after 50 ms. Its message to w2 needs a 60 ms handshake plus 30 ms.
     assert rows["time"].tolist() == pytest.approx([2.05, 2.14], abs=2e-3)
 
 
-def test_deadlock_ends_run(folders: dict[str, RunFolder], request: pytest.FixtureRequest) -> None:
+def test_deadlock_ends_run(finished_runs: dict[str, RunFolder], request: pytest.FixtureRequest) -> None:
     if "sim" in request.node.callspec.id:  # only the simulator detects deadlock
-        reason = folders["deadlock"].failure or ""
+        reason = finished_runs["deadlock"].failure or ""
         assert "DeadlockError: deadlock at 0 s: w1 waits for 'never' from w3; w2 waits for 'never' from w1" in reason
         return
-    rows = read_notes(folders["deadlock"])
+    rows = read_notes(finished_runs["deadlock"])
     assert sorted(rows["node"]) == ["w1", "w2", "w3"] and (rows["name"] == "started").all()
 
 
-def test_server_colocated_with_worker(folders: dict[str, RunFolder]) -> None:
-    folder = folders["colocated"]
-    assert folder.failure is None, folder.failure
-    metrics, sent = pd.read_parquet(folder.table("metrics")), pd.read_parquet(folder.table("messages"))
+def test_server_colocated_with_worker(finished_runs: dict[str, RunFolder]) -> None:
+    run_dir = finished_runs["colocated"]
+    assert run_dir.failure is None, run_dir.failure
+    metrics, sent = pd.read_parquet(run_dir.table("metrics")), pd.read_parquet(run_dir.table("messages"))
     objective = Objective(build_runs()["colocated"].workload, 3, seed=1)
     model, optimiser, losses = objective.initial.copy(), Optimiser(objective.workload), []
     for version in range(int(metrics["version"].max()) + 1):
@@ -174,5 +174,5 @@ def test_server_colocated_with_worker(folders: dict[str, RunFolder]) -> None:
     assert durations[(sent["source"] == "server@w2") & (sent["target"] == "w3")].min() > 0.060
 
 
-def test_host_failure_stops_all_its_nodes(folders: dict[str, RunFolder]) -> None:
-    assert "PeerLostError: server@w2 is lost" in (folders["server_dies"].failure or "no failure")
+def test_host_failure_stops_all_its_nodes(finished_runs: dict[str, RunFolder]) -> None:
+    assert "PeerLostError: server@w2 is lost" in (finished_runs["server_dies"].failure or "no failure")

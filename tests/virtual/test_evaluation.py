@@ -14,13 +14,13 @@ from tests.support.small_runs import make_small_run, run_virtual
 def run_metrics(request, kernel, tmp_path):
     def run_metrics(algorithm, horizon):
         run = make_small_run(algorithm, horizon=horizon, compute=Compute(0.1, (1.0,) * 3), engine=request.param)
-        folder = RunFolder.for_run(tmp_path, run)
+        run_dir = RunFolder.for_run(tmp_path, run)
         if request.param == "sim":
-            SimEngine(lambda progress: None).run([(run, folder)])
+            SimEngine(lambda progress: None).run([(run, run_dir)])
         else:
             run_virtual(kernel, tmp_path, [run])
-        assert folder.failure is None
-        return pd.read_parquet(folder.table("metrics"))
+        assert run_dir.failure is None
+        return pd.read_parquet(run_dir.table("metrics"))
 
     return run_metrics
 

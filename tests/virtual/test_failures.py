@@ -42,13 +42,13 @@ LONG = Horizon(time=100_000, evaluate_every=1000, target=0.8)
 @pytest.fixture(autouse=True)
 def leak_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Private temporary directory, checked for leaked files and processes after the test."""
-    folder = tmp_path / "temporary"
-    folder.mkdir()
-    monkeypatch.setenv("TMPDIR", str(folder))
+    directory = tmp_path / "temporary"
+    directory.mkdir()
+    monkeypatch.setenv("TMPDIR", str(directory))
     yield
-    assert find_temp_root() == folder
-    assert list(folder.iterdir()) == []
-    assert wait_until(lambda: not processes_of(folder))
+    assert find_temp_root() == directory
+    assert list(directory.iterdir()) == []
+    assert wait_until(lambda: not processes_of(directory))
 
 
 @pytest.fixture
@@ -72,11 +72,11 @@ def run_until_failure(kernel: Path, tmp_path: Path, **settings: Any) -> tuple[st
     """Return the failure message and wall-clock duration of a run that must fail."""
     start = time.monotonic()
     run = settings.pop("run", make_small_run(horizon=LONG))
-    folders, updates = run_virtual(kernel, tmp_path / "results", [run], **settings)
-    assert not folders[0].done
+    run_dirs, updates = run_virtual(kernel, tmp_path / "results", [run], **settings)
+    assert not run_dirs[0].done
     assert updates[-1].state == "failed"
-    assert folders[0].failure is not None
-    return folders[0].failure, time.monotonic() - start
+    assert run_dirs[0].failure is not None
+    return run_dirs[0].failure, time.monotonic() - start
 
 
 def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
@@ -151,8 +151,8 @@ def test_detects_killed_guest(kernel: Path, tmp_path: Path, monkeypatch: pytest.
 def test_compute_process_crash_fails_all_runs(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kill_while_training(monkeypatch, lambda: find_children("testbed.compute.process")[0])
     runs = [make_small_run(seed=seed, horizon=LONG) for seed in (1, 2, 3)]
-    folders, _ = run_virtual(kernel, tmp_path, runs, at_once=2)
-    reasons = [folder.failure or "" for folder in folders]
+    run_dirs, _ = run_virtual(kernel, tmp_path, runs, jobs=2)
+    reasons = [directory.failure or "" for directory in run_dirs]
     assert all("the compute service died: compute process" in reason for reason in reasons)
     assert all("signal 9" in reason for reason in reasons)
     assert reasons[2].startswith("not started")
@@ -175,9 +175,9 @@ def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None
     assert len(guest) > 1  # the kernel and its processes
     assert clean(find_temp_root()) == (0, [])  # active runs are not cleaned up
     command.kill()
-    (folder,) = find_temp_root().iterdir()
+    (directory,) = find_temp_root().iterdir()
     assert wait_until(lambda: not processes_of(find_temp_root()), seconds=5)
-    assert clean(find_temp_root()) == (0, [f"removed directory {folder}"])
+    assert clean(find_temp_root()) == (0, [f"removed directory {directory}"])
     assert clean(find_temp_root()) == (0, [])
 
 
@@ -187,10 +187,10 @@ def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch
             raise KeyboardInterrupt("signal 15")
 
     run = make_small_run(horizon=LONG)
-    folder = RunFolder.for_run(tmp_path, run)
+    directory = RunFolder.for_run(tmp_path, run)
     with pytest.raises(KeyboardInterrupt):
-        VirtualEngine(kernel, interrupt).run([(run, folder)])
-    assert (folder.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
+        VirtualEngine(kernel, interrupt).run([(run, directory)])
+    assert (directory.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
 
 
 def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -205,17 +205,17 @@ def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pyt
     reason, _ = run_until_failure(kernel, tmp_path)
     assert "the network is out of tolerance (12 deviations)" in reason
     run = make_small_run()
-    folders, _ = run_virtual(kernel, tmp_path / "marked", [run], keep_going=True)
-    assert folders[0].done
-    assert len(json.loads((folders[0].path / "fidelity.json").read_text())["degraded"]) == 12
+    run_dirs, _ = run_virtual(kernel, tmp_path / "marked", [run], keep_going=True)
+    assert run_dirs[0].done
+    assert len(json.loads((run_dirs[0].path / "fidelity.json").read_text())["degraded"]) == 12
 
 
 def test_failed_run_does_not_affect_next_run(kernel: Path, tmp_path: Path) -> None:
     good = make_small_run(seed=2)
     diverging = make_small_run(workload=dataclasses.replace(good.workload, lr=1e30))
-    folders, _ = run_virtual(kernel, tmp_path / "results", [diverging, good], at_once=1)
-    assert "ComputeError" in (folders[0].failure or "")
-    assert folders[1].done, folders[1].failure
+    run_dirs, _ = run_virtual(kernel, tmp_path / "results", [diverging, good], jobs=1)
+    assert "ComputeError" in (run_dirs[0].failure or "")
+    assert run_dirs[1].done, run_dirs[1].failure
 
 
 def test_reports_crashed_node(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:

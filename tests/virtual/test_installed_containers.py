@@ -15,9 +15,9 @@ INSTALLED = Container("")
 
 def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
     monkeypatch.delattr("os.pidfd_open", raising=False)  # as in conda's Python
-    (folder,), _ = run_virtual(kernel, tmp_path, [make_scenario_run("inspect_container", 5, container=INSTALLED)])
-    assert folder.failure is None
-    notes = pd.read_parquet(folder.table("notes"))
+    (run_dir,), _ = run_virtual(kernel, tmp_path, [make_scenario_run("inspect_container", 5, container=INSTALLED)])
+    assert run_dir.failure is None
+    notes = pd.read_parquet(run_dir.table("notes"))
     for kind in ("mnt", "pid", "net", "uts", "ipc"):
         assert notes[notes["name"] == kind]["value"].nunique() == 3, kind
     for worker in ("w1", "w2", "w3"):
@@ -26,7 +26,7 @@ def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
         assert texts["file"] == {f"{directory}/from-{worker}" for directory in ("", "/tmp", "/dev/shm")}
         assert texts["record"] == texts["hostname"] == {worker}
         assert list(values[["processes", "writable", "sees checkout", "factorial"]]) == [1, 0, 0, 24]
-    assert json.loads((folder.path / "fidelity.json").read_text())["containers"] is True
+    assert json.loads((run_dir.path / "fidelity.json").read_text())["containers"] is True
 
 
 def test_containers_do_not_change_training_and_runs_repeat(kernel, tmp_path):

@@ -29,18 +29,18 @@ def build_runs(engine: str) -> list[RunSpec]:
     return [*specs, dataclasses.replace(specs[1], algorithm=striped, tcp=Tcp(streams=4))]
 
 
-def list_passed_workers(folder: RunFolder) -> list[str]:
-    assert folder.failure is None, folder.failure
-    notes = pd.read_parquet(folder.table("notes"))
+def list_passed_workers(run_dir: RunFolder) -> list[str]:
+    assert run_dir.failure is None, run_dir.failure
+    notes = pd.read_parquet(run_dir.table("notes"))
     return sorted(notes[notes["name"] == "done"]["node"])
 
 
 def test_virtual_engine(kernel: Path, tmp_path: Path) -> None:
-    folders, _ = run_virtual(kernel, tmp_path, build_runs("virtual"))
-    assert [list_passed_workers(folder) for folder in folders] == [["w1", "w2", "w3"]] * 3
+    run_dirs, _ = run_virtual(kernel, tmp_path, build_runs("virtual"))
+    assert [list_passed_workers(run_dir) for run_dir in run_dirs] == [["w1", "w2", "w3"]] * 3
 
 
 def test_sim_engine(tmp_path: Path) -> None:
     runs = [(run, RunFolder.for_run(tmp_path, run)) for run in build_runs("sim")]
     SimEngine(lambda progress: None).run(runs)
-    assert [list_passed_workers(folder) for _, folder in runs] == [["w1", "w2", "w3"]] * 3
+    assert [list_passed_workers(run_dir) for _, run_dir in runs] == [["w1", "w2", "w3"]] * 3

@@ -21,7 +21,7 @@ SCALES = (1.0, 0.1, 0.025)
 
 
 @pytest.fixture(scope="module")
-def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[float, RunFolder]:
+def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[float, RunFolder]:
     """FedAvg runs on three identical links, by scale factor."""
     runs = []
     for scale in SCALES:
@@ -32,32 +32,32 @@ def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[floa
         )
         runs.append(replace(run, algorithm=replace(run.algorithm, label=f"at-{scale:g}")))
     run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
-    for folder in run_dirs:
-        assert folder.failure is None, folder.failure
+    for run_dir in run_dirs:
+        assert run_dir.failure is None, run_dir.failure
     return dict(zip(SCALES, run_dirs, strict=True))
 
 
-def measure_round_time(folder: RunFolder) -> float:
+def measure_round_time(run_dir: RunFolder) -> float:
     """Return the mean round duration of w1 in seconds."""
-    spans = pd.read_parquet(folder.table("spans"))
+    spans = pd.read_parquet(run_dir.table("spans"))
     starts = spans[(spans["node"] == "w1") & (spans["phase"] == "compute")]["start"].to_numpy()
     assert len(starts) >= 8
     return float(starts[-1] - starts[0]) / (len(starts) - 1)
 
 
-def test_round_time_matches_payload_size(folders: dict[float, RunFolder]) -> None:
+def test_round_time_matches_payload_size(finished_runs: dict[float, RunFolder]) -> None:
     """A 1514-byte frame carries 1448 bytes, and 10 steps take 0.2 s. The tolerance covers the RTT and slow start."""
     expected = 2 * 8 * PAYLOAD * 1514 / 1448 / RATE + 0.2
-    assert measure_round_time(folders[1.0]) == pytest.approx(expected, rel=0.03)
+    assert measure_round_time(finished_runs[1.0]) == pytest.approx(expected, rel=0.03)
 
 
 @pytest.mark.parametrize("scale", SCALES[1:])
-def test_scaling_preserves_round_time(folders: dict[float, RunFolder], scale: float) -> None:
-    assert measure_round_time(folders[scale]) == pytest.approx(measure_round_time(folders[1.0]), rel=0.02)
+def test_scaling_preserves_round_time(finished_runs: dict[float, RunFolder], scale: float) -> None:
+    assert measure_round_time(finished_runs[scale]) == pytest.approx(measure_round_time(finished_runs[1.0]), rel=0.02)
 
 
 @pytest.mark.parametrize("scale", SCALES)
-def test_records_scaled_message_sizes(folders: dict[float, RunFolder], scale: float) -> None:
-    messages = pd.read_parquet(folders[scale].table("messages"))
+def test_records_scaled_message_sizes(finished_runs: dict[float, RunFolder], scale: float) -> None:
+    messages = pd.read_parquet(finished_runs[scale].table("messages"))
     vectors = messages[messages["bytes"] > 1000]["bytes"]
     assert set(vectors - round(PAYLOAD * scale)) <= set(range(40, 100))  # header, tag and meta

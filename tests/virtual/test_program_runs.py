@@ -34,18 +34,18 @@ else:
 
 
 @pytest.fixture
-def folder(tmp_path: Path, kernel: Path) -> Path:
+def workdir(tmp_path: Path, kernel: Path) -> Path:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     (tmp_path / "report.py").write_text(REPORT)
     return tmp_path
 
 
-def test_reported_metrics_are_recorded_and_compared(folder: Path) -> None:
-    result = command(folder, "run", "x.yaml")
+def test_reported_metrics_are_recorded_and_compared(workdir: Path) -> None:
+    result = command(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     # The third report is 90%, after 3 x 2 s and 3 x 5 s.
     assert "early reaches 80% first: 6.0 s, 2.50x faster than late" in result.stdout.replace("\n", " ")
-    results = load(folder / "results" / "x")
+    results = load(workdir / "results" / "x")
     early = results.of_run("early", 1)
     assert early.metrics["time"].tolist() == [pytest.approx(time, abs=0.02) for time in (2, 4, 6)]
     assert early.metrics["samples"].tolist() == [100, 200, 300]
@@ -55,32 +55,32 @@ def test_reported_metrics_are_recorded_and_compared(folder: Path) -> None:
     # 691 packets of 1,514 bytes on each link, plus the handshake and ACKs.
     last = early.links[early.links["time"] == early.links["time"].max()].set_index("port")["bytes"]
     assert last[["site2>hub", "hub>site1"]].tolist() == [pytest.approx(1.046e6, rel=0.01)] * 2
-    output = (folder / "results/x/early/seed=1/output.txt").read_text().splitlines()
+    output = (workdir / "results/x/early/seed=1/output.txt").read_text().splitlines()
     assert output[0].startswith("2.0") and output[0].endswith(
         'w1 | metric: {"accuracy": 0.3, "samples": 100, "heat": 36.6}'
     )
-    assert (folder / "results/x/early/seed=1/program-report.py").read_text() == REPORT
+    assert (workdir / "results/x/early/seed=1/program-report.py").read_text() == REPORT
 
     # Runs are cached until a rerun is requested, which reproduces them, or the program changes.
-    assert "already done" in command(folder, "run", "x.yaml").stdout
-    before = (folder / "results/x/early/seed=1/links.parquet").read_bytes()
-    assert command(folder, "run", "x.yaml", "--again").returncode == 0
-    assert (folder / "results/x/early/seed=1/links.parquet").read_bytes() == before
-    (folder / "report.py").write_text(REPORT + "print('more')\n")
-    assert "already done" not in command(folder, "run", "x.yaml").stdout
+    assert "already done" in command(workdir, "run", "x.yaml").stdout
+    before = (workdir / "results/x/early/seed=1/links.parquet").read_bytes()
+    assert command(workdir, "run", "x.yaml", "--again").returncode == 0
+    assert (workdir / "results/x/early/seed=1/links.parquet").read_bytes() == before
+    (workdir / "report.py").write_text(REPORT + "print('more')\n")
+    assert "already done" not in command(workdir, "run", "x.yaml").stdout
 
 
-def test_mixes_algorithms_and_programs(folder: Path) -> None:
+def test_mixes_algorithms_and_programs(workdir: Path) -> None:
     algorithms = """
 workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [allreduce]
 """
     text = EXPERIMENT.replace("target", "evaluate_every: 1 s, target").replace("  late:", "  # late:")
-    (folder / "x.yaml").write_text(text + algorithms)
-    result = command(folder, "run", "x.yaml")
+    (workdir / "x.yaml").write_text(text + algorithms)
+    result = command(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
-    assert load(folder / "results" / "x").done["algorithm"].tolist() == ["allreduce", "early"]
+    assert load(workdir / "results" / "x").done["algorithm"].tolist() == ["allreduce", "early"]
     assert not any(
         text in result.stdout + result.stderr for text in ("code differs", "different code", "different version")
     )
@@ -96,30 +96,30 @@ algorithms: [allreduce]
         ("print('metric: {')", "Expecting property name"),
     ],
 )
-def test_reports_program_errors(folder: Path, script: str, message: str) -> None:
-    (folder / "report.py").write_text(f"import sys\n{script}\n")
-    result = command(folder, "run", "x.yaml")
+def test_reports_program_errors(workdir: Path, script: str, message: str) -> None:
+    (workdir / "report.py").write_text(f"import sys\n{script}\n")
+    result = command(workdir, "run", "x.yaml")
     assert result.returncode == 1
-    failure = (folder / "results/x/early/seed=1/FAILED").read_text()
+    failure = (workdir / "results/x/early/seed=1/FAILED").read_text()
     assert message in failure.splitlines()[0]
     assert ("no more memory" in failure) == ("no more memory" in script)
 
 
-def test_program_stopped_at_horizon_has_results(folder: Path) -> None:
-    (folder / "x.yaml").write_text(EXPERIMENT.replace("20 s", "9 s"))
-    assert command(folder, "run", "x.yaml").returncode == 0
-    late = load(folder / "results" / "x").of_run("late", 1)
+def test_program_stopped_at_horizon_has_results(workdir: Path) -> None:
+    (workdir / "x.yaml").write_text(EXPERIMENT.replace("20 s", "9 s"))
+    assert command(workdir, "run", "x.yaml").returncode == 0
+    late = load(workdir / "results" / "x").of_run("late", 1)
     assert late.metrics["time"].tolist() == [pytest.approx(5, abs=0.02)] and late.links["time"].max() == pytest.approx(
         9
     )
 
 
-def test_programs_without_metrics_are_ranked_by_runtime(folder: Path) -> None:
-    (folder / "report.py").write_text("import sys, time\ntime.sleep(int(sys.argv[1]))\n")
-    result = command(folder, "run", "x.yaml")
+def test_programs_without_metrics_are_ranked_by_runtime(workdir: Path) -> None:
+    (workdir / "report.py").write_text("import sys, time\ntime.sleep(int(sys.argv[1]))\n")
+    result = command(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     assert "Order of completion: early after 2.0 s, late after 5.0 s." in result.stdout.replace("\n", " ")
-    assert (folder / "results/x/report.html").is_file()
+    assert (workdir / "results/x/report.html").is_file()
 
 
 @pytest.mark.parametrize(
@@ -135,26 +135,26 @@ def test_programs_without_metrics_are_ranked_by_runtime(folder: Path) -> None:
         ),
     ],
 )
-def test_rejects_invalid_programs_before_running(folder: Path, replacement: tuple[str, str], message: str) -> None:
-    (folder / "x.yaml").write_text(EXPERIMENT.replace(*replacement))
+def test_rejects_invalid_programs_before_running(workdir: Path, replacement: tuple[str, str], message: str) -> None:
+    (workdir / "x.yaml").write_text(EXPERIMENT.replace(*replacement))
     for args in (["run"], ["check"]):
-        result = command(folder, *args, "x.yaml", PATH=ACTIVATED)
+        result = command(workdir, *args, "x.yaml", PATH=ACTIVATED)
         assert result.returncode == 2 and result.stderr.startswith(message), result.stderr
-    assert not (folder / "results").exists()
+    assert not (workdir / "results").exists()
 
 
-def test_sim_engine_rejects_programs(folder: Path) -> None:
-    result = command(folder, "run", "x.yaml", "--engine", "sim")
+def test_sim_engine_rejects_programs(workdir: Path) -> None:
+    result = command(workdir, "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 2 and result.stderr.startswith("x.yaml: programs need an emulated network; ")
 
 
-def test_cluster_rejects_programs(folder: Path) -> None:
-    result = command(folder, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
+def test_cluster_rejects_programs(workdir: Path) -> None:
+    result = command(workdir, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
     assert result.returncode == 2 and result.stderr == "programs can only run locally; omit --cluster\n"
 
 
-def test_exec_requires_selecting_one_program(folder: Path) -> None:
-    result = command(folder, "exec", "x.yaml")
+def test_exec_requires_selecting_one_program(workdir: Path) -> None:
+    result = command(workdir, "exec", "x.yaml")
     assert result.returncode == 2 and "early, late" in result.stderr and "--only early" in result.stderr
-    result = command(folder, "exec", "x.yaml", "--only", "early")
+    result = command(workdir, "exec", "x.yaml", "--only", "early")
     assert result.returncode == 0 and result.stdout.count("metric:") == 3

@@ -32,10 +32,10 @@ fidelity: {flows: 1}
 """
 
 
-def measure_round_time(folder: RunFolder) -> float:
+def measure_round_time(run_dir: RunFolder) -> float:
     """Return the mean round duration in seconds, excluding TCP warm-up."""
-    assert folder.failure is None, folder.failure
-    messages = pd.read_parquet(folder.table("messages"))
+    assert run_dir.failure is None, run_dir.failure
+    messages = pd.read_parquet(run_dir.table("messages"))
     sent = messages[(messages["tag"] == "model") & (messages["target"] == "w1")].set_index("version")["sent"]
     return float((sent.iloc[-1] - sent[3]) / (sent.index[-1] - 3))
 

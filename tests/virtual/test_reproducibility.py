@@ -55,13 +55,13 @@ EARLY_STOPPED = {
 }
 
 
-def run_all(kernel: Path, folder: Path, runs: dict[str, RunSpec]) -> dict[str, RunFolder]:
+def run_all(kernel: Path, directory: Path, runs: dict[str, RunSpec]) -> dict[str, RunFolder]:
     """Execute runs in parallel and return their directories by name."""
     named = [
         dataclasses.replace(run, algorithm=dataclasses.replace(run.algorithm, label=f"{run.algorithm.name}-{index}"))
         for index, run in enumerate(runs.values())
     ]
-    return dict(zip(runs, run_virtual(kernel, folder, named)[0], strict=True))
+    return dict(zip(runs, run_virtual(kernel, directory, named)[0], strict=True))
 
 
 @pytest.fixture(scope="module")
@@ -86,8 +86,8 @@ def test_runs_are_bitwise_identical(quiet: dict[str, RunFolder], busy: dict[str,
 @pytest.mark.parametrize("name", FULL_LENGTH)
 def test_early_stopped_run_is_prefix_of_full_run(quiet: dict[str, RunFolder], name: str) -> None:
     """The run stops one virtual second after reaching the target, regardless of evaluation delays on the host."""
-    folders = [quiet[name], quiet[f"{name}, until its target"]]
-    long, short = (pd.read_parquet(folder.table("metrics")) for folder in folders)
+    run_dirs = [quiet[name], quiet[f"{name}, until its target"]]
+    long, short = (pd.read_parquet(directory.table("metrics")) for directory in run_dirs)
     reached = long["time"][long["accuracy"] >= 0.9].min()
     assert reached < 10
     assert short["time"].max() <= reached + 0.5 + 1  # evaluation interval plus stop delay
@@ -95,5 +95,5 @@ def test_early_stopped_run_is_prefix_of_full_run(quiet: dict[str, RunFolder], na
     short = short[(short["time"] < short["time"].max()) | ~short["node"].str.startswith("w")]
     # microsecond differences
     pd.testing.assert_frame_equal(short, long.iloc[: len(short)], check_exact=False, rtol=1e-5)
-    ends = [pd.read_parquet(folder.table("links"))["time"].max() for folder in folders]
+    ends = [pd.read_parquet(directory.table("links"))["time"].max() for directory in run_dirs]
     assert ends[0] == 12 and reached + 1 <= ends[1] <= reached + 1.5

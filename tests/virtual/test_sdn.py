@@ -49,10 +49,10 @@ def repeated_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> lis
     link = network.links[0]
     cut = Event("moment", ((link.a, link.b),), {"at": 2.0, "lasts": 2.0, "loss": 1.0})
     run = make_small_run("ssgd", network=network, events=(cut,))
-    folders = [run_virtual(kernel, tmp_path_factory.mktemp("results"), [run])[0][0] for _ in range(2)]
-    for folder in folders:
-        assert folder.failure is None, folder.failure
-    return folders
+    run_dirs = [run_virtual(kernel, tmp_path_factory.mktemp("results"), [run])[0][0] for _ in range(2)]
+    for run_dir in run_dirs:
+        assert run_dir.failure is None, run_dir.failure
+    return run_dirs
 
 
 def test_runs_are_bitwise_identical(repeated_runs: list[RunFolder]) -> None:

@@ -25,17 +25,17 @@ WIRE_BITS = 8 * 1514 / 1448
 """Bits on the wire per byte of payload."""
 
 
-def read_resources(folder: RunFolder) -> Any:
-    return json.loads((folder.path / "fidelity.json").read_text())["resources"]
+def read_resources(directory: RunFolder) -> Any:
+    return json.loads((directory.path / "fidelity.json").read_text())["resources"]
 
 
-def read_run(folder: Path, network: str, algorithm: str) -> RunSpec:
-    (folder / "x.yaml").write_text(
+def read_run(directory: Path, network: str, algorithm: str) -> RunSpec:
+    (directory / "x.yaml").write_text(
         f"network: {network}\nalgorithms: [{algorithm}]\ncompute: {{step: 1 ms}}\nfidelity: {{flows: 0}}\n"
         "workload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18}\n"
         "horizon: {rounds: 1, time: 60 s, evaluate_every: 60 s, target: 99%}\n"
     )
-    return read_experiment(folder / "x.yaml").runs[0]
+    return read_experiment(directory / "x.yaml").runs[0]
 
 
 def make_broadcast(memory: int | None) -> RunSpec:
@@ -57,25 +57,25 @@ def test_each_limit_raises_its_counter(run_in_guest: RunInGuest) -> None:
 
 @pytest.mark.parametrize(("algorithm", "models"), [("fedavg", 2), ("allreduce", 2 * 3 / 4)])
 def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: float) -> None:
-    (folder,), _ = run_virtual(kernel, tmp_path, [read_run(tmp_path, "star", algorithm)])
-    assert folder.done, folder.failure
-    assert set(read_resources(folder)["counters"].values()) == {0}
+    (directory,), _ = run_virtual(kernel, tmp_path, [read_run(tmp_path, "star", algorithm)])
+    assert directory.done, directory.failure
+    assert set(read_resources(directory)["counters"].values()) == {0}
     serialisation = models * 44.7e6 * WIRE_BITS / 100e6
-    assert serialisation < max(row["arrived"] for row in read_rows(folder.table("messages"))) < 2 * serialisation
+    assert serialisation < max(row["arrived"] for row in read_rows(directory.table("messages"))) < 2 * serialisation
 
 
 def test_guest_holds_all_queued_messages(kernel: Path, tmp_path: Path) -> None:
-    (folder,), _ = run_virtual(kernel, tmp_path, [make_broadcast(None)])
-    assert folder.done, folder.failure
-    assert read_resources(folder)["peak_tcp_memory"] == pytest.approx(900e6, rel=0.1)
+    (directory,), _ = run_virtual(kernel, tmp_path, [make_broadcast(None)])
+    assert directory.done, directory.failure
+    assert read_resources(directory)["peak_tcp_memory"] == pytest.approx(900e6, rel=0.1)
 
 
 def test_exhaustion_fails_the_run(kernel: Path, tmp_path: Path) -> None:
-    (folder,), _ = run_virtual(kernel, tmp_path, [make_broadcast(2**30)])
-    reason = str(folder.failure).splitlines()[0]
+    (directory,), _ = run_virtual(kernel, tmp_path, [make_broadcast(2**30)])
+    reason = str(directory.failure).splitlines()[0]
     assert "TCP memory pressure" in reason
     assert '"fidelity: {memory: 3 GB}"' in reason
-    assert read_resources(folder)["exhausted"]
+    assert read_resources(directory)["exhausted"]
 
 
 def test_keep_going_marks_the_run(kernel: Path, tmp_path: Path) -> None:
@@ -87,19 +87,19 @@ def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) 
     (tmp_path / "hog.sh").write_text(f"{sys.executable} -S -c 'x = [b\"x\" * 2**24 for _ in range(32)]'\nexit 0\n")
     choice = AlgorithmChoice("hog", "hog", programs=(OwnProgram("sh hog.sh", ("w1",)),), folder=str(tmp_path))
     run = replace(make_small_run(fidelity=Fidelity(flows=0, memory=2**28)), algorithm=choice)
-    folder = RunFolder.for_run(tmp_path, run)
-    assert LocalExecutor(kernel, 1, 120).run([(run, folder)], lambda _: None, keep_going=False) == 1
-    assert "processes killed for lack of memory: 1" in str(folder.failure)
-    assert read_resources(folder)["counters"]["oom_kills"] == 1
+    directory = RunFolder.for_run(tmp_path, run)
+    assert LocalExecutor(kernel, 1, 120).run([(run, directory)], lambda _: None, keep_going=False) == 1
+    assert "processes killed for lack of memory: 1" in str(directory.failure)
+    assert read_resources(directory)["counters"]["oom_kills"] == 1
 
 
 def test_connecting_may_take_minutes(kernel: Path, tmp_path: Path) -> None:
     """Two handshakes with each of 10 workers at 7.5 s take 150 s, as with 250 workers at 300 ms."""
     network = star(*[Channel(1e6, 3.75)] * 10)
-    (folder,), _ = run_virtual(
+    (directory,), _ = run_virtual(
         kernel, tmp_path, [make_small_run(network=network, compute=Compute(1), fidelity=Fidelity(flows=0))]
     )
-    assert folder.done, folder.failure
+    assert directory.done, directory.failure
 
 
 def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
@@ -107,8 +107,8 @@ def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     network = "{preset: star, workers: 1, links: {rate: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
     # The goodput probe needs a window of 25 MB, and must leave the limits as they were.
     run = replace(read_run(tmp_path, network, "fedavg"), fidelity=Fidelity(flows=2))
-    (folder,), _ = run_virtual(kernel, tmp_path, [run])
-    assert folder.done, folder.failure
-    first = min(row["arrived"] for row in read_rows(folder.table("messages")))
+    (directory,), _ = run_virtual(kernel, tmp_path, [run])
+    assert directory.done, directory.failure
+    first = min(row["arrived"] for row in read_rows(directory.table("messages")))
     slow_start = 8  # round trips from 14 kB to 3 MiB
     assert first == pytest.approx((slow_start + 44.7e6 / (3 * 2**20)) * 0.2, rel=0.15)

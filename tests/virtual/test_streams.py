@@ -19,7 +19,7 @@ LOSSY = star(*[Channel(500e6, 0.005, loss=0.001)] * 2)
 
 
 @pytest.fixture(scope="module")
-def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, RunFolder]:
+def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, RunFolder]:
     """Runs with five 10 MB messages at 10 s intervals, by number of streams."""
     run = make_scenario_run("periodic_bulk", 90, network=LOSSY)
     run = dataclasses.replace(
@@ -35,25 +35,25 @@ def folders(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int,
     return dict(zip((1, 4), run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)[0], strict=True))
 
 
-def read_bulk_messages(folder: RunFolder) -> pd.DataFrame:
-    assert folder.failure is None, folder.failure
-    messages = pd.read_parquet(folder.table("messages"))
+def read_bulk_messages(run_dir: RunFolder) -> pd.DataFrame:
+    assert run_dir.failure is None, run_dir.failure
+    messages = pd.read_parquet(run_dir.table("messages"))
     return messages[messages["tag"] == "bulk"]
 
 
-def test_four_streams_give_near_linear_speedup(folders: dict[int, RunFolder]) -> None:
+def test_four_streams_give_near_linear_speedup(finished_runs: dict[int, RunFolder]) -> None:
     """The slowest stream determines completion and each has few losses, so the speedup is typically below 4."""
     single, striped = (
         (rows["arrived"] - rows["sent"]).sum()
-        for rows in (read_bulk_messages(folders[1]), read_bulk_messages(folders[4]))
+        for rows in (read_bulk_messages(finished_runs[1]), read_bulk_messages(finished_runs[4]))
     )
     assert 2.7 < single / striped < 4.5
 
 
-def test_byte_accounting(folders: dict[int, RunFolder]) -> None:
-    sizes = {count: read_bulk_messages(folder)["bytes"].unique().tolist() for count, folder in folders.items()}
+def test_byte_accounting(finished_runs: dict[int, RunFolder]) -> None:
+    sizes = {count: read_bulk_messages(run_dir)["bytes"].unique().tolist() for count, run_dir in finished_runs.items()}
     header = 48  # 40 bytes and the tag, aligned
     assert sizes == {1: [10_000_000 + header], 4: [10_000_000 + 4 * header]}
-    sent = json.loads((folders[4].path / "fidelity.json").read_text())["sent"]
+    sent = json.loads((finished_runs[4].path / "fidelity.json").read_text())["sent"]
     unrecorded = sent["tcp"] - sent["sent_again"] - sent["messages"]
     assert 0 <= unrecorded < 1000  # announcements of short frames

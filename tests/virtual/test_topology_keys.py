@@ -110,13 +110,13 @@ SECTIONS = (
 )  # fmt: skip
 
 
-def write_networks(folder: Path) -> None:
+def write_networks(workdir: Path) -> None:
     for name, text in {**DATA_FILES, **{f"{name}.yaml": text for name, text in NETWORKS.items()}}.items():
-        (folder / name).write_text(text)
+        (workdir / name).write_text(text)
 
 
 @pytest.fixture(scope="module")
-def folder(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def workdir(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Directory of a completed sweep over all networks."""
     directory = tmp_path_factory.mktemp("keys")
     write_networks(directory)
@@ -154,15 +154,15 @@ def test_all_keys_are_covered(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("network", NETWORKS)
-def test_report_is_generated(folder: Path, network: str) -> None:
-    results = folder / "results" / "keys" / f"network={network}"
-    result = command(folder, "report", str(results), *(["--paper"] if network == "sites" else []))
+def test_report_is_generated(workdir: Path, network: str) -> None:
+    results = workdir / "results" / "keys" / f"network={network}"
+    result = command(workdir, "report", str(results), *(["--paper"] if network == "sites" else []))
     assert result.returncode == 0, result.stdout + result.stderr
     assert (results / "report.html").exists() and (results / "time_to_accuracy.png").exists()
     assert (results / "paper" / "timeline-ssgd.pdf").exists() == (network == "sites")
 
 
-def test_lossy_paths_have_no_expected_goodput(folder: Path) -> None:
+def test_lossy_paths_have_no_expected_goodput(workdir: Path) -> None:
     """Every link of the ring has packet loss."""
-    fidelity = json.loads((folder / "results/keys/network=ring/ssgd/seed=1/fidelity.json").read_text())
+    fidelity = json.loads((workdir / "results/keys/network=ring/ssgd/seed=1/fidelity.json").read_text())
     assert {flow["expected"] for flow in fidelity["goodputs"]} <= {None}

@@ -25,14 +25,14 @@ def test_cross_traffic_reduces_available_bandwidth(request: pytest.FixtureReques
         traffic=(Traffic("w1", "w3", 2e6 * 1448 / 1514),),
     )  # fmt: skip
     if engine == "virtual":
-        (folder,), _ = run_virtual(request.getfixturevalue("kernel"), tmp_path, [run])
+        (run_dir,), _ = run_virtual(request.getfixturevalue("kernel"), tmp_path, [run])
     else:
-        folder = RunFolder.for_run(tmp_path, run)
-        SimEngine(lambda progress: None).run([(run, folder)])
-    assert folder.failure is None, folder.failure
-    links = pd.read_parquet(folder.table("links"))
+        run_dir = RunFolder.for_run(tmp_path, run)
+        SimEngine(lambda progress: None).run([(run, run_dir)])
+    assert run_dir.failure is None, run_dir.failure
+    links = pd.read_parquet(run_dir.table("links"))
     port = links[links["port"] == "sitew1>hub"].set_index("time")["bytes"]
     assert port[8.0] - port[2.0] == pytest.approx(2e6 * 6 / 8, rel=0.05)
-    messages = pd.read_parquet(folder.table("messages"))
+    messages = pd.read_parquet(run_dir.table("messages"))
     bulk = messages[messages["tag"] == "bulk"].iloc[0]
     assert bulk["arrived"] - bulk["sent"] == pytest.approx(8 * 4 * SIZE * 1514 / 1448 / 6e6, rel=0.15)

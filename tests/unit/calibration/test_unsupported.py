@@ -76,13 +76,13 @@ def test_loss_is_supported_except_with_bbr() -> None:
 def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:
     """Older results have no stored list, so all packet-level settings are assumed to be ignored."""
     run = replace(with_link(loss=0.01, jitter=0.001), engine="sim")
-    folder = MadeUp("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
-    assert read_ignored_settings(run, folder.path) == ["loss", "jitter"]
+    run_dir = MadeUp("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
+    assert read_ignored_settings(run, run_dir.path) == ["loss", "jitter"]
     assert format_sim_caveat(load_results(tmp_path, "demo")).endswith("; not simulated: loss, jitter")
-    (folder.path / "env.json").write_text(json.dumps({"left_out": ["jitter"]}))
-    assert read_ignored_settings(run, folder.path) == ["jitter"]
-    assert read_ignored_settings(replace(run, engine="virtual"), folder.path) == []
-    (folder.path / "env.json").write_text(json.dumps({"left_out": []}))
+    (run_dir.path / "env.json").write_text(json.dumps({"left_out": ["jitter"]}))
+    assert read_ignored_settings(run, run_dir.path) == ["jitter"]
+    assert read_ignored_settings(replace(run, engine="virtual"), run_dir.path) == []
+    (run_dir.path / "env.json").write_text(json.dumps({"left_out": []}))
     assert "not simulated" not in format_sim_caveat(load_results(tmp_path, "demo"))
 
 

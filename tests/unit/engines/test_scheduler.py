@@ -20,9 +20,9 @@ ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ComputeServiceError("k
 class FakeRun(RunHandle):
     """A run whose behaviour is selected by the name of its directory."""
 
-    def __init__(self, run: RunSpec, folder: RunFolder, running: Sequence[RunHandle]) -> None:
-        super().__init__(run, folder)
-        self.name = folder.path.name
+    def __init__(self, run: RunSpec, run_dir: RunFolder, running: Sequence[RunHandle]) -> None:
+        super().__init__(run, run_dir)
+        self.name = run_dir.path.name
         assert len(running) < 2
 
     def start(self) -> None:

@@ -24,11 +24,11 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
-def write_dotted_archive(folder: Path) -> Path:
+def write_dotted_archive(root: Path) -> Path:
     """Pack an OCI layout as `tar -C layout -cf image.tar .` does."""
-    with tarfile.open(folder / "image.tar", "w") as archive:
-        archive.add(write_oci(folder / "layout", LAYERS), ".")
-    return folder / "image.tar"
+    with tarfile.open(root / "image.tar", "w") as archive:
+        archive.add(write_oci(root / "layout", LAYERS), ".")
+    return root / "image.tar"
 
 
 def test_member_names_may_start_with_a_dot(tmp_path: Path) -> None:
@@ -41,7 +41,7 @@ def test_rejects_truncated_archive(oci: bool, tmp_path: Path) -> None:
     content = file.read_bytes().rstrip(b"\0")
     for size in range(0, len(content), 64):
         file.write_bytes(content[:size])
-        with pytest.raises(ImageError, match=r"image\.tar .*docker save"):
+        with pytest.raises(ImageError, match=r"image\.tar:? .*docker save"):
             prepare_image(str(file))
 
 

@@ -21,10 +21,10 @@ MAP = "import mmap, sys; file = open(sys.argv[2], 'r+b'); shared = mmap.mmap(fil
 
 @pytest.fixture(autouse=True)
 def temp_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    folder = tmp_path / "temporary"
-    folder.mkdir()
-    monkeypatch.setenv("TMPDIR", str(folder))
-    return folder
+    root = tmp_path / "temporary"
+    root.mkdir()
+    monkeypatch.setenv("TMPDIR", str(root))
+    return root
 
 
 @pytest.fixture
@@ -50,9 +50,9 @@ def abandon(workdir: WorkDir) -> Path:
     return workdir.path
 
 
-def list_orphans(folder: Path) -> list[Path]:
+def list_orphans(root: Path) -> list[Path]:
     """Return the orphans in `folder`, ignoring those of unrelated runs in other temporary directories."""
-    return [path for path in find_orphaned_workdirs() if path.parent == folder]
+    return [path for path in find_orphaned_workdirs() if path.parent == root]
 
 
 def test_removes_only_unlocked_directories(temp_root: Path) -> None:
@@ -76,8 +76,8 @@ def test_reports_when_there_are_no_orphans(monkeypatch: pytest.MonkeyPatch, caps
 
 def test_spares_directory_being_created(temp_root: Path) -> None:
     recent, old = temp_root / ".wan-testbed-run-young", temp_root / ".wan-testbed-run-old"
-    for folder in (recent, old):
-        folder.mkdir()
+    for root in (recent, old):
+        root.mkdir()
     os.utime(old, (0, 0))
     assert list_orphans(temp_root) == [old]
 
@@ -95,18 +95,19 @@ def test_does_not_follow_symlinks(temp_root: Path, tmp_path: Path) -> None:
 def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.Popen[bytes]]) -> None:
     active, dying = WorkDir(), WorkDir()
     dead = dying.path
-    for folder in (active.path, dead):
-        (folder / "slots").write_bytes(bytes(4096))
-        (folder / "launch.json").write_text("{}")
-    session, other_session = (start(WAIT, SESSION_MODULES[1], str(path / "launch.json")) for path in (dead, active.path))
+    for root in (active.path, dead):
+        (root / "slots").write_bytes(bytes(4096))
+        (root / "launch.json").write_text("{}")
+    session, other_session = (
+        start(WAIT, SESSION_MODULES[1], str(path / "launch.json")) for path in (dead, active.path)
+    )
     compute, other_compute = (start(MAP, COMPUTE_MODULE, str(path / "slots")) for path in (dead, active.path))
     reader = start(WAIT, str(dead / "launch.json"))  # unrelated process, such as a pager
     abandon(dying)
     ids = [str(dead), *(f"process {item.pid} " for item in (session, other_session, compute, other_compute, reader))]
     orphans = [item for item in find_orphans() if any(mark in item.description for mark in ids)]
-    assert {item.description for item in orphans} == {
-        f"process {session.pid} ({SESSION_MODULES[1]})", f"process {compute.pid} ({COMPUTE_MODULE})", f"directory {dead}",
-    }  # fmt: skip
+    processes = {f"process {session.pid} ({SESSION_MODULES[1]})", f"process {compute.pid} ({COMPUTE_MODULE})"}
+    assert {item.description for item in orphans} == {*processes, f"directory {dead}"}
     for item in orphans:
         item.remove()
     assert [session.wait(1), compute.wait(1)] == [-9, -9]

@@ -38,15 +38,15 @@ def test_probes_agree_with_tc() -> None:
         assert (errors[kind] == "") == (result.returncode == 0), f"{kind}: {errors[kind]!r}, {result.stderr}"
 
 
-def make_kernel(folder: Path, *files: str, **overrides: object) -> KernelInfo:
+def make_kernel(root: Path, *files: str, **overrides: object) -> KernelInfo:
     """Return a fake Ubuntu kernel with the given module files."""
     for name in files:
-        path = folder / name
+        path = root / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
     defaults = {
         "release": "6.8.0-9-aws", "supports_modules": True, "locked": False, "in_container": False,
-        "distributions": frozenset({"ubuntu", "debian"}), "modules": folder,
+        "distributions": frozenset({"ubuntu", "debian"}), "modules": root,
     }  # fmt: skip
     return KernelInfo(**{**defaults, **overrides})  # type: ignore[arg-type]
 

@@ -41,11 +41,11 @@ def test_keeps_metrics_after_output_limit(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_parameterless_modules_are_not_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    spec = importlib.util.spec_from_file_location("pace", HOOKS_DIR / "sitecustomize.py")
+    spec = importlib.util.spec_from_file_location("step_hook", HOOKS_DIR / "sitecustomize.py")
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
-    timer, steps = module.Pace(), []
+    timer, steps = module.StepTimer(), []
     monkeypatch.setattr(timer, "_next_step_time", lambda: steps.append(1) or 0.0)
     for layer in (torch.nn.Flatten(), torch.nn.Linear(2, 2), torch.nn.CrossEntropyLoss()):
         timer.pre_forward(layer, None)
