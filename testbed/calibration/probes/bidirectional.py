@@ -44,7 +44,7 @@ class Bidirectional(Algorithm[Hyper]):
                 await node.pull(peer)
             else:
                 await node.recv("bulk", peer)
-            node.note("arrived", index, peer)
+            node.log("arrived", index, peer)
         if push_task is not None:
             await push_task
 

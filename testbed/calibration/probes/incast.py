@@ -28,7 +28,7 @@ class Incast(Algorithm[Hyper]):
         senders = [name for name in node.workers if name != self.hyper.idle]
         for index in range(self.hyper.messages * len(senders)):
             message = await node.recv("bulk")
-            node.note("arrived", index, message.sender)
+            node.log("arrived", index, message.sender)
 
     async def worker(self, node: Node) -> None:
         model = node.initial_model()

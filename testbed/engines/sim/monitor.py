@@ -27,9 +27,9 @@ class MonitoredBackend(InlineBackend):
         self._job_start = 0.0
         self._loop = asyncio.get_running_loop()
 
-    def submit(self, kind: Job, model: Vector, offset: int, batch: int, steps: int, reset: bool, lr: float) -> None:
+    def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         self._job_start = self._loop.time()
-        super().submit(kind, model, offset, batch, steps, reset, lr)
+        super().submit(job, model, offset, batch_size, steps, reset, lr)
 
     def add_samples(self, samples: int) -> None:
         super().add_samples(samples)

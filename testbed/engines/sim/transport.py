@@ -15,7 +15,7 @@ from itertools import count
 
 import numpy as np
 
-from testbed.api import PeerLost, Vector
+from testbed.api import PeerLostError, Vector
 from testbed.engines.sim.flow_scheduler import FlowScheduler
 from testbed.engines.sim.tcp.connection import Connection
 from testbed.engines.sim.tcp.losses import LossModel
@@ -64,7 +64,7 @@ class SimTransport:
     async def send(self, peer: str, frame: Frame) -> None:
         """Send a message, returning as soon as its transmission has started."""
         if peer not in self._hosts:
-            raise PeerLost(peer, f"no such node; expected one of {', '.join(self._hosts)}")
+            raise PeerLostError(peer, f"no such node; expected one of {', '.join(self._hosts)}")
         deliver = partial(self._registry[peer].receive, self._name)
         if frame.vector is None or self._tcp.streams == 1:
             await self._transmit(peer, int(frame.vector is not None), frame.size, partial(deliver, frame))
@@ -93,10 +93,10 @@ class SimTransport:
                     handshake = connection.losses.sample_handshake_delay(connection.reverse.loss)
                     await asyncio.sleep(connection.rtt + handshake)
                     if self._registry[peer]._dead:
-                        raise PeerLost(peer, "connection refused")
+                        raise PeerLostError(peer, "connection refused")
                     required.established = True
             if peer in self._lost_peers:
-                raise PeerLost(peer, self._lost_peers[peer])
+                raise PeerLostError(peer, self._lost_peers[peer])
         except BaseException:
             connection.send_lock.release()
             raise

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -38,17 +40,14 @@ def test_probes_agree_with_tc() -> None:
         assert (errors[kind] == "") == (result.returncode == 0), f"{kind}: {errors[kind]!r}, {result.stderr}"
 
 
-def make_kernel(root: Path, *files: str, **overrides: object) -> KernelInfo:
+def make_kernel(root: Path, *files: str, locked: bool = False, **overrides: Any) -> KernelInfo:
     """Return a fake Ubuntu kernel with the given module files."""
     for name in files:
         path = root / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
-    defaults = {
-        "release": "6.8.0-9-aws", "supports_modules": True, "locked": False, "in_container": False,
-        "distributions": frozenset({"ubuntu", "debian"}), "modules": root,
-    }  # fmt: skip
-    return KernelInfo(**{**defaults, **overrides})  # type: ignore[arg-type]
+    kernel = KernelInfo("6.8.0-9-aws", True, locked, False, frozenset({"ubuntu", "debian"}), root)
+    return replace(kernel, **overrides)
 
 
 def test_suggests_fix_for_missing_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
