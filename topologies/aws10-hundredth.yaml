@@ -5,7 +5,7 @@
 
 matrix: aws10.csv
 slowdown: 100    # bandwidth divisor
-source: DS3Lab/DT-FM (MIT), bandwidth divided by 100
+source: DS3Lab/DT-FM (MIT), 1% of the bandwidth
 lan: {bandwidth: 1 Gbit/s, delay: 50 us}
 
 # Ranks follow this order; the server is colocated with the first worker.

@@ -65,7 +65,7 @@ class Results:
     classes: pd.DataFrame
     """Class counts of each worker's training data: node, label, samples."""
     notes: pd.DataFrame
-    """Values logged with `Node.note`: time, node, name, peer, value."""
+    """Values logged with `Node.log`: time, node, name, peer, value."""
     specs: dict[tuple[str, int], RunSpec] = field(default_factory=dict)
     """Stored run specs by (algorithm, seed)."""
     calibration: Calibration | None = None

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.api import ComputeFailed, PeerLost, TestbedError, Vector
+from testbed.api import ComputeError, PeerLostError, TestbedError, Vector
 from testbed.engines.sim.simulate import DeadlockError, simulate
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
 from testbed.node.placement import place_nodes
@@ -88,9 +88,9 @@ def find_error(run: RunSpec) -> str:
 
 def _is_usage_error(error: TestbedError, run: RunSpec) -> bool:
     """Return whether an error is API misuse, rather than an effect of synthetic gradients or the flow model."""
-    if isinstance(error, PeerLost):
+    if isinstance(error, PeerLostError):
         return error.peer not in {node.name for node in place_nodes(run, find_algorithm(run.algorithm))}
-    return isinstance(error, ComputeFailed) and not isinstance(error.__cause__, NonFiniteError)
+    return isinstance(error, ComputeError) and not isinstance(error.__cause__, NonFiniteError)
 
 
 def main() -> None:

@@ -102,7 +102,7 @@ class Results:
 
     @cached_property
     def notes(self) -> pd.DataFrame:
-        """Values logged with `Node.note`: time, node, name, peer, value."""
+        """Values logged with `Node.log`: time, node, name, peer, value."""
         return self._get_table("notes")
 
     @cached_property

@@ -50,8 +50,8 @@ def test_sim_engine_needs_no_kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     calls: list[object] = []
 
     class SimEngine:
-        def __init__(self, show: object, *, at_once: int | None, limit: float) -> None:
-            calls.extend([at_once, limit])
+        def __init__(self, on_progress: object, *, jobs: int | None, timeout: float) -> None:
+            calls.extend([jobs, timeout])
 
         def run(self, work: list[tuple[RunSpec, RunFolder]]) -> int:
             calls.extend(sorted({(run.engine, str(folder.path.parents[1])) for run, folder in work}))

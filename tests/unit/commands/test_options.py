@@ -3,13 +3,12 @@
 import logging
 import re
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
-from testbed.runner.experiment import Options
+from testbed.runner.experiment import Options, Outcome
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 
@@ -19,9 +18,9 @@ from tests.support.cli_cases import EXPERIMENT, expect_error
 def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     received = []
 
-    def record(sweep: object, results: Path, options: Options, listener: object) -> SimpleNamespace:
+    def record(sweep: object, results: Path, options: Options, listener: object) -> Outcome:
         received.append(options)
-        return SimpleNamespace(failed=0)
+        return Outcome(0, None)
 
     monkeypatch.setattr("testbed.runner.experiment.run_experiment", record)
     (tmp_path / "x.yaml").write_text(EXPERIMENT)

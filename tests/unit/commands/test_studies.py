@@ -250,6 +250,6 @@ def test_conflict_is_detected_before_trials(folder: Path) -> None:
 
 def test_claims_rejects_figure_for_different_target(folder: Path) -> None:
     tuned = SMALL.replace("lr: 0.1", "lr: 0.2")  # learning rate of the finished runs
-    (folder / "x.yaml").write_text(re.sub(r"target: \d+ %", "target: 12%", tuned))
+    (folder / "x.yaml").write_text(re.sub(r"target: \d+%", "target: 12%", tuned))
     message = "results/x/time_to_accuracy.png uses a different target than x.yaml; redraw it with: testbed run x.yaml\n"
     assert expect_error(folder, "claims", "c.yaml") == message

@@ -214,7 +214,7 @@ def test_table_highlights_large_errors() -> None:
     plain_lines = [" ".join(line.split()) for line in plain.getvalue().splitlines()]
     assert "demo: sim vs virtual engine, seed 1" in plain_lines
     expected = [
-        "ssgd time to 80 % 42.00 s 40.00 s +5.0%", "w0: 1 step 7.00 s 10.00 s -30.0%",
+        "ssgd time to 80% 42.00 s 40.00 s +5.0%", "w0: 1 step 7.00 s 10.00 s -30.0%",
         "fedavg time to 80% never never -", "w1: 0 steps never 7.00 s !",
         "into-one w1: 2 messages 5.00 s 5.00 s +0.0%",
     ]  # fmt: skip
