@@ -251,7 +251,7 @@ endings:
     scores_only = command(folder, "claims", "mine.yaml", "--engine", "sim")
     assert scores_only.stdout.splitlines() == result.stdout.splitlines()[1:]  # speedup claims are optional
     for final, message in {
-        "{ssgd: good}": 'endings[0].final.ssgd: "good" is not a score; write it like 4.62, or "80%" for an accuracy',
+        "{ssgd: good}": 'endings[0].final.ssgd: expected a score such as 4.62 or an accuracy such as "80%", got "good"',
         "{sgd: 0.8}": '"sgd" is not an algorithm of x.yaml; did you mean "ssgd"?',
         "{ssgd: 82}": 'mine.yaml: accuracy must be at most 1, got 82; use e.g. "82%"',
     }.items():
