@@ -97,7 +97,7 @@ def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
     for arguments in (["check", "x.yaml"], ["run", "x.yaml", "--engine", "sim"]):
         result = command(tmp_path, *arguments)
         assert (result.returncode, result.stdout) == (2, "")
-        line = f"{tmp_path}/late.py:11: trying the algorithm fails with KeyError: 'momentum'; correct it\n"
+        line = f"{tmp_path}/late.py:11: trying the algorithm failed with KeyError: 'momentum'\n"
         assert result.stderr == line
     assert not (tmp_path / "results").exists()
 
@@ -111,7 +111,7 @@ def test_slow_and_blocking_algorithms_pass(tmp_path: Path) -> None:
 def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
     write_experiment(tmp_path, broken_handler=BROKEN_HANDLER)
     with (tmp_path / "x.yaml").open("a") as file:
-        file.write_experiment("failures: {w1: 100 ms}\n")
+        file.write("failures: {w1: 100 ms}\n")
     assert command(tmp_path, "check", "x.yaml").returncode == 0
 
 
@@ -128,4 +128,4 @@ def test_reports_invalid_api_call(call: str, message: str, tmp_path: Path) -> No
     write_experiment(tmp_path, wrong=INVALID_CALL.replace("CALL", call))
     result = command(tmp_path, "check", "x.yaml")
     assert result.returncode == 2
-    assert f"{tmp_path}/wrong.py:9: trying the algorithm fails with " in result.stderr and message in result.stderr
+    assert f"{tmp_path}/wrong.py:9: trying the algorithm failed with " in result.stderr and message in result.stderr
