@@ -109,11 +109,11 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         self.model, self.velocity = node.initial_model(), np.zeros_like(node.initial_model())
-        self.step, self.quorum = 0.0, 0.0  # moving averages of the step time and time to quorum, in seconds
+        self.step_time, self.quorum_time = 0.0, 0.0  # moving averages of the step time and time to quorum, in seconds
         fragments, in_flight = self.cuts(node), list[Task[None]]()
         self.lengths = count_fragment_values(node.payload_tensors, len(fragments), "balanced")
         for version in count(1):
-            await node.sleep(self.hyper.local_steps * self.step / len(fragments))
+            await node.sleep(self.hyper.local_steps * self.step_time / len(fragments))
             if len(in_flight) == min(self.hyper.under_way, len(fragments)):
                 await in_flight.pop(0)
             p = (version - 1) % len(fragments)
@@ -129,7 +129,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         )  # fmt: skip
         for reply in replies:
             node.log("steps", reply.meta["steps"], reply.sender)
-            self.step = update_ema(self.step, reply.meta["seconds"])
+            self.step_time = update_ema(self.step_time, reply.meta["seconds"])
         pseudo_grad, lr, momentum = self.mean(node, indices, replies), self.hyper.outer_lr, self.hyper.outer_momentum
         fragment, velocity = outer_step(self.model[indices], self.velocity[indices], pseudo_grad, lr, momentum)
         self.model[indices], self.velocity[indices] = fragment, velocity
@@ -138,9 +138,9 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
 
     def grace(self, seconds: float) -> float:
         """Return the grace period, given the time to quorum in seconds."""
-        self.quorum = update_ema(self.quorum, seconds)
-        slack = self.hyper.under_way * self.step - 2 * self.quorum  # assumes equal upload and download times
-        return min(max(self.hyper.patience * slack, 0.0), self.step)
+        self.quorum_time = update_ema(self.quorum_time, seconds)
+        slack = self.hyper.under_way * self.step_time - 2 * self.quorum_time  # assumes equal upload and download times
+        return min(max(self.hyper.patience * slack, 0.0), self.step_time)
 
     def mean(self, node: Node, indices: Indices, replies: Sequence[Message]) -> Vector:
         """Merge the pseudo-gradients of a fragment."""

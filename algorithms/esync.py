@@ -45,7 +45,7 @@ class WorkerState:
 
     steps: int = 0
     """k: local steps in the current round."""
-    seconds: float = 0.0
+    step_time: float = 0.0
     """c: duration of the last step."""
     end_time: float = 0.0
     """te: time at which the last step ended or the round started."""
@@ -80,9 +80,9 @@ class ESync(Algorithm[Hyper]):
                 state.round, state.steps, state.ready = report.version, 0, False
             if report.meta["steps"] != state.steps or not state.steps:
                 state.end_time = now
-            state.steps, state.seconds = report.meta["steps"], report.meta["seconds"]
-            straggler = max(states.values(), key=lambda other: other.seconds)
-            state.ready = all(other.seconds for other in states.values()) and self.ready(state, straggler, now)
+            state.steps, state.step_time = report.meta["steps"], report.meta["seconds"]
+            straggler = max(states.values(), key=lambda other: other.step_time)
+            state.ready = all(other.step_time for other in states.values()) and self.ready(state, straggler, now)
             meta = {"ready": state.ready, "steps": state.steps}
             node.spawn(node.send(report.sender, "event", version=report.version, meta=meta))
 
@@ -90,8 +90,8 @@ class ESync(Algorithm[Hyper]):
         """Return whether a worker should stop training and push its update."""
         if state.steps == 0 or straggler.round != state.round:
             return False
-        remaining = straggler.seconds + straggler.end_time - now
-        return state is straggler or straggler.ready or state.seconds + self.hyper.slack > remaining
+        remaining = straggler.step_time + straggler.end_time - now
+        return state is straggler or straggler.ready or state.step_time + self.hyper.slack > remaining
 
     async def worker(self, node: Node) -> None:
         base, start = node.initial_model(), node.now()

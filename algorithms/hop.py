@@ -54,7 +54,7 @@ class Hop(Algorithm[Hyper]):
         neighbours = build_graph(self.hyper.graph, node.sites)[node.name]
         x, optimiser, step = node.initial_model(), node.optimiser(), 0
         self.peer_steps = dict.fromkeys(neighbours, 0)  # step of the latest token from each neighbour
-        self.newest = {peer: Message(peer, "model", 0, x, {}) for peer in neighbours}
+        self.latest_models = {peer: Message(peer, "model", 0, x, {}) for peer in neighbours}
         while True:
             step += 1
             await self.take_tokens(node, step)
@@ -79,17 +79,17 @@ class Hop(Algorithm[Hyper]):
 
     async def average(self, node: Node, x: Vector, step: int) -> Vector:
         """Average `x` with the neighbours' models of `step`, or their latest ones within the staleness bound."""
-        neighbours = list(self.newest)
+        neighbours = list(self.latest_models)
         if self.hyper.staleness is None:
             quorum = max(len(neighbours) - self.hyper.backup, 1)
             ready = await node.gather_some("model", neighbours, quorum=quorum, version=step) if neighbours else []
             return weighted_mean([x, *(message.vector for message in ready)])
         min_version = step - self.hyper.staleness
         for peer in neighbours:
-            while self.newest[peer].version < min_version:
-                self.newest[peer] = await node.recv("model", peer)
+            while self.latest_models[peer].version < min_version:
+                self.latest_models[peer] = await node.recv("model", peer)
             while (newer := node.poll("model", peer)) is not None:
-                self.newest[peer] = newer
-        messages = self.newest.values()
+                self.latest_models[peer] = newer
+        messages = self.latest_models.values()
         weights = [message.version - min_version + 1 for message in messages]
         return weighted_mean([x, *(message.vector for message in messages)], [self.hyper.staleness + 1, *weights])

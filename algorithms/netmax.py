@@ -90,7 +90,7 @@ class NetMax(Algorithm[Hyper]):
         model, optimiser, size = node.initial_model(), node.optimiser(), len(node.workers)
         probs = [float(worker != node.name or size == 1) / max(1, size - 1) for worker in node.workers]
         lr_rho = max(probs) / 2  # every weight is 1/2
-        self.seconds, self.measured = [0.0] * size, [0.0] * size
+        self.iter_times, self.measured_at = [0.0] * size, [0.0] * size
         self.peer, self.start_time = node.rank, node.now()  # peer and start time of the current iteration
         node.spawn(self.report(node))
         node.publish(model, 0)
@@ -116,27 +116,27 @@ class NetMax(Algorithm[Hyper]):
 
     def learn(self, node: Node, peer: int, seconds: float) -> None:
         """Update T_i[m] <- beta T_i[m] + (1 - beta) t, initialising it with the first sample."""
-        average, beta = self.seconds[peer], self.hyper.beta
-        self.seconds[peer] = beta * average + (1 - beta) * seconds if average else seconds
-        self.measured[peer] = node.now()
+        average, beta = self.iter_times[peer], self.hyper.beta
+        self.iter_times[peer] = beta * average + (1 - beta) * seconds if average else seconds
+        self.measured_at[peer] = node.now()
 
     async def report(self, node: Node) -> None:
         """Report iteration times to the monitor on request, including any pull in flight, and probe idle links."""
         while True:
             request = await node.recv("report")
-            times = list(self.seconds)
+            times = list(self.iter_times)
             times[self.peer] = max(times[self.peer], times[node.rank], node.now() - self.start_time)
             await node.send(request.sender, "seconds", meta={"seconds": times}, version=request.version)
-            for peer, last_measured in enumerate(self.measured):
+            for peer, last_measured in enumerate(self.measured_at):
                 idle = node.now() - last_measured > self.hyper.probe * self.hyper.period
                 if idle and self.hyper.probe and peer not in (node.rank, self.peer):
                     node.spawn(self.measure(node, peer))
 
     async def measure(self, node: Node, peer: int) -> None:
         """Probe the link to a peer with an extra pull."""
-        start_time, self.measured[peer] = node.now(), math.inf  # suppresses further probes until this one completes
+        start_time, self.measured_at[peer] = node.now(), math.inf  # suppresses further probes until this one completes
         await node.pull(node.workers[peer])
-        self.learn(node, peer, max(node.now() - start_time, self.seconds[node.rank]))
+        self.learn(node, peer, max(node.now() - start_time, self.iter_times[node.rank]))
 
     async def monitor(self, node: Node) -> None:
         policy_lr = node.lr

@@ -69,7 +69,7 @@ class Prague(Algorithm[Hyper]):
 
     async def generator(self, node: Node) -> None:
         self.buffer: dict[str, dict[int, list[str]]] = {worker: {} for worker in node.workers}
-        self.requests, self.numbers, step_times = dict.fromkeys(node.workers, 0), count(1), dict[str, float]()
+        self.requests, self.group_ids, step_times = dict.fromkeys(node.workers, 0), count(1), dict[str, float]()
         while True:
             message = await node.recv("told")
             worker, done = message.sender, message.meta["done"]
@@ -118,7 +118,7 @@ class Prague(Algorithm[Hyper]):
 
     def append(self, group: list[str]) -> None:
         """Append a group to the buffer of each of its members."""
-        group_id = next(self.numbers)
+        group_id = next(self.group_ids)
         for worker in group:
             self.buffer[worker][group_id] = sorted(group)
 

@@ -57,7 +57,12 @@ def load_summary(directory: Path) -> pd.DataFrame:
     last = results.metrics.sort_values("time").groupby(["algorithm", "seed"]).last()
     round_time = (last["time"] / last["version"]).groupby("algorithm").mean()
     rows = {
-        result.algorithm: (result.time.value, round_time[result.algorithm], result.rounds, (result.payload or 0) / 1e6)
+        result.algorithm: (
+            result.time.value,
+            round_time[result.algorithm],
+            result.rounds,
+            (result.total_bytes or 0) / 1e6,
+        )
         for result in summarise(results).algorithms
     }
     return pd.DataFrame.from_dict(rows, orient="index", columns=list(COLUMNS))

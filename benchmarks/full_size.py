@@ -20,7 +20,7 @@ from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
 from testbed.paths import NETWORKS
 from testbed.record.json_file import read_json
 from testbed.record.tables import read_rows
-from testbed.runner.differential import run_temporarily
+from testbed.runner.differential import run_in_temp_dir
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.run import RunSpec
@@ -49,8 +49,8 @@ def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -
 
 def measure(run: RunSpec) -> dict[str, Any]:
     """Return the completion time of the last round (None on timeout) and the resource counters."""
-    with run_temporarily(run) as run_dir:
-        end = max(row["time"] for row in read_rows(run_dir.table("links")))
+    with run_in_temp_dir(run) as run_dir:
+        end = max(row["time"] for row in read_rows(run_dir.table_path("links")))
         resources = read_json(run_dir.path / "fidelity.json").get("resources", {})
     return {"time": end - STOP_GRACE_PERIOD if end < run.horizon.time else None, **resources}
 

@@ -22,7 +22,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.model import MSS, Channel, Tcp
 from testbed.network.presets import star
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Fidelity, RunSpec, Workload
@@ -60,7 +60,7 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
 
 def measure(run: RunSpec, results: Path) -> pd.DataFrame:
     """Return mean transfer times in seconds, with one row per link and one column per message size."""
-    run_dir = RunFolder.for_run(results, run)
+    run_dir = RunDir.for_run(results, run)
     if ENGINES[run.engine].simulated:
         SimEngine(lambda _: None).run([(run, run_dir)])
     else:
@@ -68,7 +68,7 @@ def measure(run: RunSpec, results: Path) -> pd.DataFrame:
         VirtualEngine(require_kernel([run]), lambda _: None, limits=limits, keep_going=True).run([(run, run_dir)])
     if run_dir.failure:
         raise SystemExit(run_dir.failure)
-    messages = pd.read_parquet(run_dir.table("messages")).query("tag == 'message'")
+    messages = pd.read_parquet(run_dir.table_path("messages")).query("tag == 'message'")
     packets = (messages["version"] + HEADER_SIZE) // MSS
     durations = (messages["arrived"] - messages["sent"]).groupby([messages["target"], packets]).mean().unstack()
     return durations.loc[list(run.network.workers)]

@@ -20,7 +20,7 @@ import pandas as pd
 
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, get_schema
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
@@ -65,13 +65,13 @@ def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
         "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * WORKERS), Tcp(),
         Workload("fashion-mnist", "mlp", batch=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
     )  # fmt: skip
-    run_dir = RunFolder.for_run(results, run)
+    run_dir = RunDir.for_run(results, run)
     run_dir.begin(run, {})
     tables = generate_tables(algorithm, seed, step)
     for name in TABLES:
         columns = get_schema(name).names
         frame = tables.get(name, pd.DataFrame(columns=columns)).reindex(columns=columns)
-        frame.to_parquet(run_dir.table(name), schema=get_schema(name), index=False)
+        frame.to_parquet(run_dir.table_path(name), schema=get_schema(name), index=False)
     run_dir.finish()
     return sum(map(len, tables.values()))
 

@@ -104,7 +104,7 @@ def measure(name: str, workers: int, gradients: bool = True) -> Measurement:
     seconds = time.process_time() - start
     assert_complete(result.rows, run.network.workers)
     last = max(row["arrived"] for row in result.rows["messages"])
-    return Measurement(seconds, result.events, _read_peak_rss(), last / ROUNDS)
+    return Measurement(seconds, result.num_events, _read_peak_rss(), last / ROUNDS)
 
 
 def assert_complete(rows: dict[str, list[dict[str, Any]]], workers: tuple[str, ...]) -> None:

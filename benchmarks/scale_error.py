@@ -16,7 +16,7 @@ from full_size import build_run
 
 from testbed.record.scale_error import TOLERANCE
 from testbed.record.tables import read_rows
-from testbed.runner.differential import run_temporarily
+from testbed.runner.differential import run_in_temp_dir
 from testbed.runner.scale_simulation import compare_messages, estimate_scale_error
 from testbed.spec.run import RunSpec
 
@@ -27,8 +27,8 @@ VERDICTS = {(True, True): "warned", (False, False): "within 10%", (True, False):
 
 def record_messages(run: RunSpec) -> list[dict[str, Any]]:
     """Execute a run and return its messages."""
-    with run_temporarily(run) as run_dir:
-        return read_rows(run_dir.table("messages"))
+    with run_in_temp_dir(run) as run_dir:
+        return read_rows(run_dir.table_path("messages"))
 
 
 def main() -> None:

@@ -77,7 +77,7 @@ def _accept_old_keywords(function: Callable[..., Any], renames: dict[str, str]) 
     return wrapper
 
 
-class _FallbackLoader(SourceFileLoader):
+class CompatLoader(SourceFileLoader):
     """Source loader that adds the old names to a module, using `__getattr__` (PEP 562) for top-level ones."""
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
@@ -110,7 +110,7 @@ class _RenameFinder(MetaPathFinder, Loader):
             and type(spec.loader) is SourceFileLoader
             and getattr(sys.modules.get(parent), "__name__", "") == parent
         ):
-            spec.loader = _FallbackLoader(fullname, spec.loader.path)
+            spec.loader = CompatLoader(fullname, spec.loader.path)
             return spec
         return ModuleSpec(fullname, self) if fullname in load_renames()["names"] else None
 

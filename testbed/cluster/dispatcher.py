@@ -22,9 +22,9 @@ from testbed.cluster.result_transfer import store_results
 from testbed.cluster.worker_pool import JOIN_TIMEOUT, WorkerPool, submit_request
 from testbed.engines.host.signals import defer_signals
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 log = logging.getLogger(__name__)
 POLL_INTERVAL = 0.3
@@ -36,7 +36,7 @@ TRANSFER_TIMEOUT = 120.0
 GRACE_PERIOD = 300.0
 """Seconds to wait for results after a run's timeout has expired."""
 
-Work = tuple[RunSpec, RunFolder]
+Work = tuple[RunSpec, RunDir]
 
 
 @dataclass
@@ -44,7 +44,7 @@ class _RemoteRun:
     """A run on a Dask worker."""
 
     run: RunSpec
-    run_dir: RunFolder
+    run_dir: RunDir
     address: str
     future: Future[Any]
     start_time: float
@@ -108,9 +108,9 @@ class ClusterEngine:
             busy[address] += 1
             self._start(*self._pending.popleft(), address)
 
-    def _start(self, run: RunSpec, run_dir: RunFolder, address: str) -> None:
+    def _start(self, run: RunSpec, run_dir: RunDir, address: str) -> None:
         request = {
-            "handler": "run", "topic": self._topic, "run": to_plain(run), "timeout": self._timeout,
+            "handler": "run", "topic": self._topic, "run": serialise(run), "timeout": self._timeout,
             "bundles": [asdict(bundle) for bundle in pack(run)], "keep_going": self._keep_going,
         }  # fmt: skip
         progress = Progress(run.title, run.seed, "starting")

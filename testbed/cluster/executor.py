@@ -21,9 +21,9 @@ from testbed.cluster.validation import get_option_name
 from testbed.cluster.worker_pool import PROBE_TIMEOUT, WorkerPool
 from testbed.errors import IncompleteError, UserError
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 from testbed.workload.datasets.registry import get_dataset_digest
 
 CONNECT_TIMEOUT = 10.0
@@ -49,7 +49,7 @@ class DaskExecutor:
         return min(self.jobs or slots, slots)
 
     def run(
-        self, work: Sequence[tuple[RunSpec, RunFolder]], on_progress: Callable[[Progress], None], keep_going: bool
+        self, work: Sequence[tuple[RunSpec, RunDir]], on_progress: Callable[[Progress], None], keep_going: bool
     ) -> int:
         """Execute all runs and return the number of failures."""
         options: dict[str, Any] = {"jobs": self.jobs, "timeout": self.timeout, "keep_going": keep_going}
@@ -126,7 +126,7 @@ def _build_probe(runs: Sequence[RunSpec], scope: Scope) -> dict[str, Any]:
     """Build the request that validates a worker: one run of each kind, with its code and dataset digest."""
     keys = [(run.engine, run.workload.data, run.workload.model, run.torch.device, run.algorithm.file) for run in runs]
     examples = [
-        (to_plain(run), [asdict(bundle) for bundle in pack(run)], get_dataset_digest(run.workload.data))
+        (serialise(run), [asdict(bundle) for bundle in pack(run)], get_dataset_digest(run.workload.data))
         for run in dict(zip(keys, runs, strict=True)).values()
     ]
-    return {"handler": "probe", "topic": "", "scope": to_plain(scope), "runs": examples}
+    return {"handler": "probe", "topic": "", "scope": serialise(scope), "runs": examples}

@@ -31,8 +31,8 @@ class Scope:
 
     algorithms: tuple[str, ...]
     """Names of built-in algorithms."""
-    guests: bool
-    sdn: bool
+    needs_kernel: bool
+    needs_sdn: bool
 
     @classmethod
     def from_runs(cls, runs: Sequence[RunSpec]) -> Scope:
@@ -49,9 +49,9 @@ def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
     versions = collect_environment(kernel, AlgorithmChoice("", ""))
     result = {"Python": versions["python"], NUMERICS_KEY: compute_numerics_fingerprint()}
     result |= {name: version or MISSING for name, version in versions["packages"].items()}
-    if not scope.sdn:
+    if not scope.needs_sdn:
         del result["os-ken"]
-    if scope.guests:
+    if scope.needs_kernel:
         result[_KERNEL] = versions["kernel"]["sha256"][:12] if kernel else MISSING
     result |= {f"{ALGORITHMS.name}/{name}.py": _hash_file(ALGORITHMS / f"{name}.py") for name in scope.algorithms}
     for file in sorted(PACKAGE.rglob("*.py")):

@@ -21,24 +21,24 @@ from testbed.engines.virtual.capacity import require_memory
 from testbed.engines.virtual.engine import choose_num_jobs
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
 
 REPORT_INTERVAL = 1.0
 """Seconds between progress reports while the state is unchanged."""
 
-Report = Callable[[str], None]
+EventCallback = Callable[[str], None]
 
 
-def handle_probe(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
+def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str, Any]:
     """Return the local fingerprint and capacity, and any error that prevents the requested runs."""
-    scope = from_plain(Scope, request["scope"])
+    scope = deserialise(Scope, request["scope"])
     response: dict[str, Any] = {"machine": platform.node(), "fingerprint": {}, "error": "", "jobs": count_cpus()}
     try:
-        response["fingerprint"] = compute_fingerprint(scope, find_kernel() if scope.guests else None)
+        response["fingerprint"] = compute_fingerprint(scope, find_kernel() if scope.needs_kernel else None)
         for spec, bundles, data_digest in request["runs"]:
             run = _load_run(spec, bundles)
             refresh_dataset(run.workload.data)
@@ -55,7 +55,7 @@ def handle_probe(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
     return response
 
 
-def handle_run(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
+def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, Any]:
     """Execute a run and return its result files and final progress."""
     last: list[Progress] = []
     last_report = 0.0
@@ -75,7 +75,7 @@ def handle_run(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
     with clean_up_orphans():
         workdir = WorkDir()
         try:
-            run_dir = RunFolder(workdir.path / "run")
+            run_dir = RunDir(workdir.path / "run")
             create_engine(run, on_progress, kernel, 1, timeout, request["keep_going"]).run([(run, run_dir)])
             paths = filter(Path.is_file, run_dir.path.rglob("*"))
             files = {str(path.relative_to(run_dir.path)): path.read_bytes() for path in paths}
@@ -85,7 +85,7 @@ def handle_run(request: dict[str, Any], send_event: Report) -> dict[str, Any]:
 
 
 def _load_run(spec: dict[str, Any], bundles: list[dict[str, Any]]) -> RunSpec:
-    return unpack(from_plain(RunSpec, spec), [CodeBundle(**bundle) for bundle in bundles])
+    return unpack(deserialise(RunSpec, spec), [CodeBundle(**bundle) for bundle in bundles])
 
 
 HANDLERS = {"probe": handle_probe, "run": handle_run}

@@ -7,11 +7,11 @@ import shutil
 from collections.abc import Mapping
 
 from testbed.engines.host.signals import defer_signals
-from testbed.record.run_dir import RunFolder, serialise_metadata
+from testbed.record.run_dir import RunDir, serialise_metadata
 from testbed.spec.run import RunSpec
 
 
-def store_results(run: RunSpec, run_dir: RunFolder, files: Mapping[str, bytes]) -> None:
+def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> None:
     """Replace the contents of a run directory with `files`.
 
     The spec is regenerated, because user files have different paths on the worker.

@@ -70,12 +70,12 @@ def advise(
     with handle_interrupt():
         advice = find_fastest(sections, name, base_dir, results, options, ProgressListener(), names)
     echo(f"Fastest of {advice.num_candidates} algorithms: {advice.label}.")
-    echo(f"On the emulated network, {advice.validation.answer}")
+    echo(f"On the emulated network, {advice.validation.headline}")
     if not advice.is_conclusive:
         echo("Three seeds show no significant difference between them.")
-    elif explanation := advice.validation.reason:
+    elif explanation := advice.validation.explanation:
         echo(explanation)
-    for caveat in advice.validation.swept.caveats:
+    for caveat in advice.validation.sweep.caveats:
         echo(f"{caveat}.")
     echo_unwrapped(f"In an experiment: algorithms: [{advice.yaml_entry}]")
-    echo_unwrapped(str(advice.validation.folder))
+    echo_unwrapped(str(advice.validation.path))

@@ -43,9 +43,9 @@ def atlas(
         raise UserError("--add is empty; expected an algorithm such as my_idea")
     if engine:
         raise UserError("--add always uses the engine in the experiment file; omit --engine")
-    from testbed.analysis.text.sweep import describe_standing
+    from testbed.analysis.text.sweep import describe_rank
 
     with handle_interrupt():
         standings = add_to_atlas(add, file, results, Options(jobs, timeout), ProgressListener())
     for standing in standings:
-        echo(f"{', '.join(standing.values.values())}: {describe_standing(standing)}")
+        echo(f"{', '.join(standing.values.values())}: {describe_rank(standing)}")

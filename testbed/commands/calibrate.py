@@ -28,5 +28,5 @@ def calibrate(file: File, results: ResultsDir = Path("results"), jobs: Jobs = No
         echo(f"{outcome.caption}.")
         for path in outcome.files:
             echo_unwrapped(str(path))
-    if outcome.failed:
+    if outcome.num_failed:
         raise typer.Exit(1)

@@ -33,16 +33,18 @@ def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("r
     experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
-    times = " or ".join(dict.fromkeys(f"{config.experiment.horizon.time:g}" for config in sweep.parts))
+    times = " or ".join(dict.fromkeys(f"{config.experiment.horizon.time:g}" for config in sweep.configs))
     workers = format_count(len(runs[0].network.workers), "worker")
     echo(
         f"{file}: {format_count(num_runs, 'run')} of {labels} over {format_count(len(experiment.seeds), 'seed')}, "
         f"{workers}, {times} {unit} each, on the {experiment.engine} engine"
     )
     if sweep.has_matrix:
-        axes = {axis: dict.fromkeys(config.values[axis] for config in sweep.parts) for axis in sweep.parts[0].values}
+        axes = {
+            axis: dict.fromkeys(config.values[axis] for config in sweep.configs) for axis in sweep.configs[0].values
+        }
         values = "; ".join(f"{axis}: {', '.join(values)}" for axis, values in axes.items())
-        echo(f"{format_count(len(sweep.parts), 'experiment')} ({values})")
+        echo(f"{format_count(len(sweep.configs), 'experiment')} ({values})")
     if tuning := build_trials(sweep):
         num_trials = sum(len(trial.algorithms) * len(trial.seeds) for _, _, trial in tuning)
         suffix = ", which select the finalists" if num_runs < len(runs) else ""

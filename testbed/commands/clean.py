@@ -64,12 +64,12 @@ def _find_orphans() -> Iterator[Orphan]:
 def _find_superseded(results: Path) -> Iterator[Orphan]:
     """Yield superseded runs and unfinished reruns, each while its experiment is locked."""
     from testbed.engines.host.cleanup import Orphan
-    from testbed.record.run_dir import DirectoryLockedError, RunFolder, find_run_folders, lock_experiment
+    from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
     from testbed.record.superseded import find_superseded, is_rerun
 
     if not results.is_dir():
         raise UserError(f"{results}: no such directory; specify the results directory with --results")
-    for path in [*find_superseded(results), *filter(is_rerun, find_run_folders(results, reruns=True))]:
+    for path in [*find_superseded(results), *filter(is_rerun, find_run_dirs(results, reruns=True))]:
         with ExitStack() as locks:
             try:
                 if experiment := next((root for root in path.resolve().parents if (root / ".lock").is_file()), None):
@@ -77,7 +77,7 @@ def _find_superseded(results: Path) -> Iterator[Orphan]:
             except DirectoryLockedError:
                 typer.echo(f"skipped {path}: its experiment is running", err=True)
                 continue
-            if path.exists() and not (is_rerun(path) and RunFolder(path).done):
+            if path.exists() and not (is_rerun(path) and RunDir(path).done):
                 yield Orphan(str(path), partial(shutil.rmtree, path), f"rm -r {shlex.quote(str(path))}")
 
 

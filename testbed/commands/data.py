@@ -23,11 +23,11 @@ def list_datasets() -> None:
 
     print(f"{'name':<18}{'kind':<9}{'size':<13}{'classes':>7}{'samples':>10}{'groups':>9}")
     for name, info in DATASETS.items():
-        classes, groups = (f"{count:,}" if count else "" for count in (info.classes, info.groups))
-        line = f"{name:<18}{info.kind:<9}{_format_shape(info):<13}{classes:>7}{info.samples:>10,}{groups:>9}"
-        print(f"{line.rstrip()}\n  {info.about}")
+        classes, groups = (f"{count:,}" if count else "" for count in (info.classes, info.num_groups))
+        line = f"{name:<18}{info.kind:<9}{_format_shape(info):<13}{classes:>7}{info.num_samples:>10,}{groups:>9}"
+        print(f"{line.rstrip()}\n  {info.description}")
     for info in DATASETS.values():
-        if missing := info.missing():
+        if missing := info.check():
             print(f"\n{missing}")
 
 
@@ -81,9 +81,9 @@ def _install(name: str, path: Path | None) -> str:
 
 def describe_dataset(info: DatasetInfo) -> str:
     """Describe the size, input shape and classes of a dataset."""
-    text = f"{info.samples:,} training samples, {info.kind} of {_format_shape(info)}"
+    text = f"{info.num_samples:,} training samples, {info.kind} of {_format_shape(info)}"
     text += f" in {info.classes} classes" if info.classes else ""
-    return text + (f", from {info.groups:,} groups" if info.groups else "")
+    return text + (f", from {info.num_groups:,} groups" if info.num_groups else "")
 
 
 def _format_shape(info: DatasetInfo) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import astuple, dataclass
 from textwrap import fill, indent
 from typing import Annotated
 
@@ -23,16 +23,16 @@ _JSON_KEYS = ("cores", "free_memory", "runs_at_once", "most_workers", "traffic")
 
 
 @dataclass(frozen=True)
-class Machine:
+class HostCapacity:
     """Capacity of this machine for the virtual engine. Values that were not measured are None."""
 
     cores: int
     free_memory: int | None
     """Free memory in bytes."""
-    runs_at_once: int | None = None
-    most_workers: int | None = None
+    max_jobs: int | None = None
+    max_workers: int | None = None
     """Maximum number of workers in one run with a small model."""
-    traffic: float | None = None
+    throughput: float | None = None
     """Throughput between two hosts of a guest, in bytes per second."""
 
 
@@ -59,11 +59,11 @@ def doctor(
         raise typer.Exit(1)
 
 
-def _measure(by_engine: dict[str, list[Check]]) -> Machine:
+def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
     """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
     from testbed.engines.host.resources import count_cpus, get_free_memory
 
-    host = Machine(count_cpus(), get_free_memory())
+    host = HostCapacity(count_cpus(), get_free_memory())
     checks = by_engine.get("virtual")
     if checks is None or get_failed_checks(checks):
         return host
@@ -80,10 +80,10 @@ def _measure(by_engine: dict[str, list[Check]]) -> Machine:
         checks.append(Check("guest boot", False, str(error), suggest_kernel_fix(kernel)))
         return host
     memory = get_memory_budget()
-    return Machine(host.cores, host.free_memory, get_max_guests(memory), get_max_workers(memory), throughput)
+    return HostCapacity(host.cores, host.free_memory, get_max_guests(memory), get_max_workers(memory), throughput)
 
 
-def _to_json(by_engine: dict[str, list[Check]], host: Machine) -> dict[str, object]:
+def _to_json(by_engine: dict[str, list[Check]], host: HostCapacity) -> dict[str, object]:
     engines = {
         name: {"works": not get_failed_checks(checks), "needs": [check.to_dict() for check in checks]}
         for name, checks in by_engine.items()
@@ -91,18 +91,20 @@ def _to_json(by_engine: dict[str, list[Check]], host: Machine) -> dict[str, obje
     return {"engines": engines, "machine": dict(zip(_JSON_KEYS, astuple(host), strict=True))}
 
 
-def print_diagnosis(by_engine: dict[str, list[Check]], host: Machine, out: Console) -> None:
+def print_diagnosis(by_engine: dict[str, list[Check]], host: HostCapacity, out: Console) -> None:
     """Print the status of each engine, failed checks with hints, and the machine's capacity."""
     for name, checks in by_engine.items():
         status = Text("unavailable", "red") if get_failed_checks(checks) else Text("available", "green")
         out.print(Text.assemble((f"{name:<8} ", "bold"), status, f": {ENGINES[name].description}"))
-        if passed := ", ".join(_format_requirement(check) for check in checks if check.met):
+        if passed := ", ".join(_format_requirement(check) for check in checks if check.passed):
             text = fill(f"found: {passed}", out.width - len(_INDENT), break_on_hyphens=False)
             out.print(indent(text, _INDENT), markup=False, style="dim")
     # List optional requirements only for engines that are available or were explicitly requested.
     ready = {name: checks for name, checks in by_engine.items() if len(by_engine) == 1 or not get_failed_checks(checks)}
     _print_failures("", {name: get_failed_checks(checks) for name, checks in by_engine.items()}, out)
-    optional = {name: [check for check in checks if check.optional and not check.met] for name, checks in ready.items()}
+    optional = {
+        name: [check for check in checks if check.optional and not check.passed] for name, checks in ready.items()
+    }
     _print_failures(" for some experiments", optional, out)
     out.print(f"\n{_describe_machine(host)}")
 
@@ -121,16 +123,16 @@ def _print_failures(qualifier: str, missing: dict[str, list[Check]], out: Consol
 
 def _format_requirement(check: Check) -> str:
     """Return the name of a requirement, with its version if known."""
-    return f"{check.name} {check.found}" if check.found[:1].isdigit() else check.name
+    return f"{check.name} {check.detail}" if check.detail[:1].isdigit() else check.name
 
 
-def _describe_machine(host: Machine) -> str:
+def _describe_machine(host: HostCapacity) -> str:
     text = format_count(host.cores, "core")
     if host.free_memory is not None:
         text += f", {host.free_memory / 1e9:.0f} GB of free memory"
-    if host.traffic is not None:
-        speed = float(f"{host.traffic / 1e6:.2g}")
-        runs = format_count(host.runs_at_once or 1, "run")
-        text += f": {runs} in parallel, or one with up to {host.most_workers} workers.\n"
+    if host.throughput is not None:
+        speed = float(f"{host.throughput / 1e6:.2g}")
+        runs = format_count(host.max_jobs or 1, "run")
+        text += f": {runs} in parallel, or one with up to {host.max_workers} workers.\n"
         text += f"Emulation throughput: {speed:g} MB/s per guest."
     return text

@@ -43,14 +43,14 @@ def export(
     """
     tracker = _get_tracker(to)
     tracker.require_packages()
-    from testbed.runner.comparison import compare, compare_folder
+    from testbed.runner.comparison import compare, compare_directory
     from testbed.runner.experiment import read_with_results
     from testbed.trackers.tracked_run import build_tracked_runs
 
     if source.is_dir():
         reject_engine_option(source, engine)
         root = source
-        comparison = compare_folder(root.resolve())
+        comparison = compare_directory(root.resolve())
     else:
         sweep = read_with_results(source, engine, results)
         root = results / sweep.name
@@ -59,8 +59,8 @@ def export(
         raise UserError(f"{root} contains no finished runs; run the experiment first")
     figures = [root / name for name in ("time_to_accuracy.png", "sweep.png") if (root / name).is_file()]
     figure = next(iter(figures), root / "time_to_accuracy.png")
-    name = comparison.folder.name
-    runs = [run for values, records in comparison.parts for run in build_tracked_runs(name, values, records, figure)]
+    name = comparison.path.name
+    runs = [run for values, records in comparison.configs for run in build_tracked_runs(name, values, records, figure)]
     out_dir = output or root / tracker.name
     tracker.write(runs, out_dir)
     echo_unwrapped(f"{out_dir}: {format_count(len(runs), 'run')}")

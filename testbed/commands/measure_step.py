@@ -35,7 +35,7 @@ def measure_step(
         raise UserError(f"{model} cannot be measured with {data}: {' '.join(str(error).split())}") from error
     throughputs = measure_throughputs()
     *lines, step = steps[batch_size].format_report(model, data, batch_size)
-    keys = [f"  {key}" for key in throughputs.format_keys()]
+    keys = [f"  {key}" for key in throughputs.format_yaml()]
     lines += ["single-thread throughputs (optional keys of compute):", *keys, step]
     if output:
         lines += StepProfile(model, data, steps, throughputs).write(output)
@@ -59,7 +59,7 @@ def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
     if not is_user_code(data) and data not in DATASETS:
         raise UserError(format_unknown_name(data, "a dataset", DATASETS))
     model, data = resolve_reference(model, Path.cwd()), resolve_reference(data, Path.cwd())
-    if message := get_dataset_info(data).missing() or check_model(model, data, batch_size):
+    if message := get_dataset_info(data).check() or check_model(model, data, batch_size):
         raise UserError(message)
     return model, data
 

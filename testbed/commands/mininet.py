@@ -17,10 +17,10 @@ def mininet(file: File) -> None:
     Ctrl-C may not be delivered.
     """
     from testbed.engines.preflight import require_kernel
-    from testbed.engines.virtual.mininet_cli import open_prompt
+    from testbed.engines.virtual.mininet_cli import open_mininet_cli
     from testbed.runner.loading import read_single
 
     if not sys.stdin.isatty():
         raise UserError("the Mininet CLI needs a terminal, but stdin is not a TTY")
     _, runs = read_single(file)
-    raise typer.Exit(open_prompt(require_kernel(runs), runs[0]))
+    raise typer.Exit(open_mininet_cli(require_kernel(runs), runs[0]))

@@ -23,12 +23,12 @@ class ModelInfo:
     """Size of a model for a given dataset."""
 
     name: str
-    data: str
-    parameters: int
-    bytes: int
+    dataset: str
+    num_params: int
+    nbytes: int
     """Payload size of a model or gradient, in float32."""
-    takes: tuple[str, ...]
-    about: str
+    modalities: tuple[str, ...]
+    description: str
 
 
 def models(
@@ -97,6 +97,8 @@ def build_model_table(infos: list[ModelInfo]) -> RenderableType:
     table.add_column("input", max_width=8)
     table.add_column("description", ratio=1)
     for info in infos:
-        size = format_quantity(float(f"{info.bytes:.3g}"), SIZE)
-        table.add_row(info.name, info.data, f"{info.parameters:,}", size, ", ".join(info.takes), info.about)
+        size = format_quantity(float(f"{info.nbytes:.3g}"), SIZE)
+        table.add_row(
+            info.name, info.dataset, f"{info.num_params:,}", size, ", ".join(info.modalities), info.description
+        )
     return table

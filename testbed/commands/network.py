@@ -62,7 +62,7 @@ def check_network(file: Annotated[Path, typer.Argument(help="A network file.", s
     from testbed.spec.network.topology import load_topology
 
     topology = load_topology(file)
-    suffix = "; the experiment must set the bandwidth" if topology.lacks_rates else ""
+    suffix = "; the experiment must set the bandwidth" if topology.has_missing_rates else ""
     print(f"{file}: {describe_topology(topology)}{suffix}")
 
 

@@ -56,7 +56,7 @@ def run(
         return
     with handle_interrupt():
         outcome = run_experiment(sweep, results, options, TerminalListener())
-    if outcome.failed:
+    if outcome.num_failed:
         raise typer.Exit(1)
 
 
@@ -79,7 +79,7 @@ def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
 
     plan = plan_experiment(sweep, results, options)
     runs = plan.specs
-    if plan.trials and any(config.experiment.tune and config.experiment.tune.finalists for config in sweep.parts):
+    if plan.trials and any(config.experiment.tune and config.experiment.tune.finalists for config in sweep.configs):
         echo("tuning has not selected the finalists yet; the estimate assumes the first algorithms listed")
     forecast = build_forecast(sweep.runs, results)
     runs.sort(key=forecast.predict, reverse=True)

@@ -13,7 +13,7 @@ from testbed.errors import UserError
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
-    from testbed.record.run_dir import RunFolder
+    from testbed.record.run_dir import RunDir
 
 
 def trace(
@@ -43,13 +43,13 @@ def trace(
     echo("Open it in https://ui.perfetto.dev or chrome://tracing.")
 
 
-def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFolder]:
+def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunDir]:
     """Return the finished runs of an experiment, sorted by algorithm and seed.
 
     Raises:
         UserError: If there are none.
     """
-    from testbed.record.run_dir import RunFolder
+    from testbed.record.run_dir import RunDir
     from testbed.spec.experiment import derive_name
     from testbed.spec.parsing.yaml_loader import read_yaml
 
@@ -62,7 +62,7 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFo
         override = engine is not None and engine != content.get("engine", Engine.virtual)
         root = results / (str(content.get("name") or derive_name(source)) + (f"-{engine}" if override else ""))
     paths = [root] if (root / "spec.yaml").exists() else root.glob("*/seed=*/")
-    runs = [RunFolder(path) for path in paths if RunFolder(path).done]
+    runs = [RunDir(path) for path in paths if RunDir(path).done]
     if runs:
         return sorted(runs, key=lambda run: (run.path.parent.name, _parse_seed(run)))
     others = sorted({path.parents[2] for path in root.parent.glob(f"{root.name}-*/*/seed=*/DONE")})
@@ -71,7 +71,7 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunFo
     raise UserError(f"{root} contains no finished runs; {hint}")
 
 
-def _select_run(runs: list[RunFolder], algorithm: str | None, seed: int | None) -> RunFolder:
+def _select_run(runs: list[RunDir], algorithm: str | None, seed: int | None) -> RunDir:
     from testbed.spec.parsing.diagnostics import format_unknown
 
     labels = list(dict.fromkeys(run.path.parent.name for run in runs))
@@ -85,5 +85,5 @@ def _select_run(runs: list[RunFolder], algorithm: str | None, seed: int | None) 
     return matches[0]
 
 
-def _parse_seed(run: RunFolder) -> int:
+def _parse_seed(run: RunDir) -> int:
     return int(run.path.name.removeprefix("seed="))

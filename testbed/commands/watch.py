@@ -18,7 +18,7 @@ from testbed.terminal.console import CONSOLE, echo, echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
-    from testbed.record.progress_file import Command, Report
+    from testbed.record.progress_file import BatchProcess, Report
     from testbed.terminal.watch import CommandStatus
 
 POLL_INTERVAL = 1.0
@@ -74,7 +74,7 @@ def _poll(root: Path) -> Iterator[list[CommandStatus]]:
     """
     from testbed.terminal.watch import scan_commands
 
-    followed: set[Command] = set()
+    followed: set[BatchProcess] = set()
     last_active = time.monotonic()
     while True:
         scanned = scan_commands(root)

@@ -38,7 +38,7 @@ def read_host_clock() -> tuple[int, int]:
 class DoorbellChannel(JobChannel):
     """Job channel from a guest to the compute service on the host, through the doorbell device."""
 
-    stops_clock = True
+    pauses_clock = True
 
     def __init__(self, slot: Slot) -> None:
         super().__init__(slot)
@@ -54,7 +54,7 @@ class DoorbellChannel(JobChannel):
 
 def count_processed(slots: Sequence[Slot]) -> int:
     """Return the number of samples processed by all workers, summed over their job slots."""
-    return sum(int(slot.integers[Slot.SAMPLES]) for slot in slots[:-1:2])
+    return sum(int(slot.header[Slot.SAMPLES]) for slot in slots[:-1:2])
 
 
 class RunObserver:
@@ -71,37 +71,37 @@ class RunObserver:
         Raises:
             ComputeError: If a replica contains non-finite values.
         """
-        replicas = [slot for slot in self._slots if slot.integers[Slot.KIND] == Job.REPLICA]
-        failed = self._run.failed_hosts(time)
+        replicas = [slot for slot in self._slots if slot.header[Slot.KIND] == Job.REPLICA]
+        failed = self._run.get_failed_hosts(time)
         for slot in replicas:
             if slot.text in failed:  # exclude replicas of failed workers
-                slot.integers[Slot.KIND] = 0
-        if not any(slot.integers[Slot.KIND] for slot in replicas):
+                slot.header[Slot.KIND] = 0
+        if not any(slot.header[Slot.KIND] for slot in replicas):
             return
         self._channel.slot.floats[Slot.TIME] = time
-        self._channel.slot.integers[Slot.SAMPLES] = count_processed(self._slots)
+        self._channel.slot.header[Slot.SAMPLES] = count_processed(self._slots)
         per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
         self._channel.submit(Job.REPLICAS, steps=per_worker)
         self._channel.wait()
-        self._channel.slot.integers[Slot.SUBMITTED] += 1
+        self._channel.slot.header[Slot.SUBMITTED] += 1
 
     def is_target_reached(self) -> bool:
         """Return whether any model has reached the target.
 
         In virtual time, this waits for all pending evaluations. In real time, only completed ones count.
         """
-        header = self._channel.slot.integers
-        num_submitted = sum(int(slot.integers[Slot.SUBMITTED]) for slot in self._slots)
-        while self._channel.stops_clock and header[Slot.EVALUATED] < num_submitted:
+        header = self._channel.slot.header
+        num_submitted = sum(int(slot.header[Slot.SUBMITTED]) for slot in self._slots)
+        while self._channel.pauses_clock and header[Slot.EVALUATED] < num_submitted:
             self._channel.submit(Job.FLUSH)
             self._channel.wait()
-        return bool(header[Slot.REACHED])
+        return bool(header[Slot.TARGET_REACHED])
 
     def report_busiest_ports(self, utilisation: Sequence[float | None]) -> None:
         """Publish the ports with the highest recent utilisation for `testbed.compute.live_status`."""
         slot, loads = self._channel.slot, [load or 0.0 for load in utilisation]
-        busiest = sorted(range(len(loads)), key=loads.__getitem__, reverse=True)[: len(slot.integers[Slot.PORTS])]
-        slot.integers[Slot.PORTS][: len(busiest)] = busiest
+        busiest = sorted(range(len(loads)), key=loads.__getitem__, reverse=True)[: len(slot.header[Slot.PORTS])]
+        slot.header[Slot.PORTS][: len(busiest)] = busiest
         slot.floats[Slot.UTILISATION][: len(busiest)] = [loads[port] for port in busiest]
 
 
@@ -115,14 +115,14 @@ class SlotBackend:
         self._jobs, self._snapshots = jobs, snapshots
         self._jobs.submit(Job.INITIAL, rank=rank)
         self.initial = self._jobs.wait().copy()
-        self.samples = int(self._jobs.slot.integers[Slot.SAMPLES])
-        self._jobs.slot.integers[Slot.SAMPLES] = 0  # reused as the count of processed samples
+        self.samples = int(self._jobs.slot.header[Slot.SAMPLES])
+        self._jobs.slot.header[Slot.SAMPLES] = 0  # reused as the count of processed samples
         self._start_time = 0.0
 
     def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
         self._jobs.slot.input[:] = model
-        self._jobs.slot.integers[Slot.PROCESSED] = self.processed
+        self._jobs.slot.header[Slot.PROCESSED] = self.processed
         self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch=batch_size, reset=reset, lr=lr)
 
     async def wait(self, due: float | None = None) -> None:
@@ -141,23 +141,23 @@ class SlotBackend:
         return count_processed(self._slots)
 
     def add_samples(self, samples: int) -> None:
-        self._jobs.slot.integers[Slot.SAMPLES] += samples
-        self._jobs.slot.floats[Slot.BUSY] += asyncio.get_running_loop().time() - self._start_time
+        self._jobs.slot.header[Slot.SAMPLES] += samples
+        self._jobs.slot.floats[Slot.BUSY_TIME] += asyncio.get_running_loop().time() - self._start_time
 
     def submit_snapshot(self, node: str, time: float, version: int, model: Vector, samples: int | None = None) -> None:
         slot = self._snapshots.slot
         slot.input[:] = model
         slot.text = node
         slot.floats[Slot.TIME] = time
-        slot.integers[Slot.VERSION] = version
-        slot.integers[Slot.SAMPLES] = self.processed if samples is None else samples
+        slot.header[Slot.VERSION] = version
+        slot.header[Slot.SAMPLES] = self.processed if samples is None else samples
         self._snapshots.submit(Job.SNAPSHOT)
         self._snapshots.wait()
-        slot.integers[Slot.SUBMITTED] += 1
+        slot.header[Slot.SUBMITTED] += 1
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
         slot = self._snapshots.slot
         slot.write_input(model)
         slot.text = node
-        slot.integers[Slot.VERSION] = version
-        slot.integers[Slot.KIND] = Job.REPLICA
+        slot.header[Slot.VERSION] = version
+        slot.header[Slot.KIND] = Job.REPLICA

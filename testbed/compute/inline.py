@@ -45,7 +45,7 @@ class InlineBackend:
                 if reset:
                     self._optimiser = Optimiser(self._objective.workload)
                 global_batch = batch_size * len(self._objective.parts)
-                lrs = self._objective.workload.scheduled_lrs(steps, self._counter.samples, global_batch) or lr
+                lrs = self._objective.workload.get_lrs(steps, self._counter.samples, global_batch) or lr
                 self._result = self._objective.train(model, self._rank, offset, steps, batch_size, self._optimiser, lrs)
         except NonFiniteError as error:
             self._result = error

@@ -11,7 +11,7 @@ from testbed.compute.shared_memory import Job, Slot, Status
 class JobChannel(ABC):
     """Submission and completion channel for one slot. At most one job is in progress at a time."""
 
-    stops_clock = False
+    pauses_clock = False
     """Whether the run's clock is paused while waiting for a job."""
 
     def __init__(self, slot: Slot) -> None:
@@ -22,7 +22,7 @@ class JobChannel(ABC):
         lr: float = 0.0,
     ) -> None:  # fmt: skip
         """Start a job whose input vector is already in the slot."""
-        header = self.slot.integers
+        header = self.slot.header
         header[Slot.KIND], header[Slot.RANK] = job, rank
         header[Slot.OFFSET], header[Slot.STEPS] = offset, steps
         header[Slot.BATCH], header[Slot.RESET] = batch, reset
@@ -37,7 +37,7 @@ class JobChannel(ABC):
             OSError: If the compute service has exited.
         """
         self._block()
-        if self.slot.integers[Slot.STATUS] != Status.OK:
+        if self.slot.header[Slot.STATUS] != Status.OK:
             raise ComputeError(self.slot.text)
         return self.slot.output
 

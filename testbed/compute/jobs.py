@@ -25,7 +25,7 @@ def run_job(objective: Objective, slots: Sequence[Slot], index: int, sink: Snaps
     Models to evaluate are passed to `sink`.
     """
     slot = slots[index]
-    header = slot.integers
+    header = slot.header
     try:
         if header[Slot.KIND] == Job.REPLICAS:
             sink(_collect_replicas(slots, slot))
@@ -40,7 +40,7 @@ def run_job(objective: Objective, slots: Sequence[Slot], index: int, sink: Snaps
 
 
 def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
-    header = slot.integers
+    header = slot.header
     job, rank = Job(int(header[Slot.KIND])), int(header[Slot.RANK])
     offset, steps, batch_size = int(header[Slot.OFFSET]), int(header[Slot.STEPS]), int(header[Slot.BATCH])
     if job is Job.INITIAL:
@@ -53,10 +53,10 @@ def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
         if header[Slot.RESET]:
             header[Slot.OPTIMISER_STEPS] = 0
             if objective.workload.has_state:
-                slot.moments[:] = 0
-        optimiser = Optimiser(objective.workload, slot.moments, int(header[Slot.OPTIMISER_STEPS]))
+                slot.optimiser_state[:] = 0
+        optimiser = Optimiser(objective.workload, slot.optimiser_state, int(header[Slot.OPTIMISER_STEPS]))
         global_batch = batch_size * len(objective.parts)
-        lrs = objective.workload.scheduled_lrs(steps, int(header[Slot.PROCESSED]), global_batch)
+        lrs = objective.workload.get_lrs(steps, int(header[Slot.PROCESSED]), global_batch)
         lr = lrs or float(slot.floats[Slot.LR])
         model, loss = objective.train(slot.input, rank, offset, steps, batch_size, optimiser, lr)
         slot.output[:], slot.floats[Slot.LOSS], header[Slot.OPTIMISER_STEPS] = model, loss, optimiser.steps
@@ -69,8 +69,8 @@ def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
 
 def _collect_replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
     """Copy the replicas of all live workers from their slots."""
-    live = [slot for slot in slots if slot.integers[Slot.KIND] == Job.REPLICA]
-    nodes, versions = tuple(slot.text for slot in live), tuple(int(slot.integers[Slot.VERSION]) for slot in live)
+    live = [slot for slot in slots if slot.header[Slot.KIND] == Job.REPLICA]
+    nodes, versions = tuple(slot.text for slot in live), tuple(int(slot.header[Slot.VERSION]) for slot in live)
     models = np.stack([slot.read_input() for slot in live])
-    samples, per_worker = int(request.integers[Slot.SAMPLES]), bool(request.integers[Slot.STEPS])
+    samples, per_worker = int(request.header[Slot.SAMPLES]), bool(request.header[Slot.STEPS])
     return Replicas(float(request.floats[Slot.TIME]), samples, nodes, versions, models, per_worker)

@@ -24,15 +24,15 @@ class LiveStatus:
 
     def set_evaluated(self, count: int, target_reached: bool) -> None:
         """Publish the number of evaluated models and whether any has reached the target."""
-        self._status.integers[Slot.REACHED] = target_reached  # write first: the run polls EVALUATED
-        self._status.integers[Slot.EVALUATED] = count
+        self._status.header[Slot.TARGET_REACHED] = target_reached  # write first: the run polls EVALUATED
+        self._status.header[Slot.EVALUATED] = count
 
     def read_progress(self, time: float) -> dict[str, dict[str, Any]]:
         """Return the `samples`, `computing` and `fullest` fields of `Progress` at `time` seconds."""
-        busiest = zip(self._status.integers[Slot.PORTS], self._status.floats[Slot.UTILISATION], strict=True)
-        busy_times = {name: float(slot.floats[Slot.BUSY]) for name, slot in self._workers.items()}
+        busiest = zip(self._status.header[Slot.PORTS], self._status.floats[Slot.UTILISATION], strict=True)
+        busy_times = {name: float(slot.floats[Slot.BUSY_TIME]) for name, slot in self._workers.items()}
         return {
-            "samples": {name: int(slot.integers[Slot.SAMPLES]) for name, slot in self._workers.items()},
+            "samples": {name: int(slot.header[Slot.SAMPLES]) for name, slot in self._workers.items()},
             "computing": {name: round(min(1.0, t / time), 3) if time > 0 else 0.0 for name, t in busy_times.items()},
             "fullest": {self._ports[index]: round(float(load), 3) for index, load in busiest if load > 0},
         }

@@ -29,7 +29,7 @@ from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout,
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim_files, consume_file
 from testbed.spec.run import Workload
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from testbed.workload.objective import Objective
 
 
@@ -83,7 +83,7 @@ class ComputeProcess:
         config = json.loads(raw)
         memory_fd, request_fd, response_fd = fds
         try:
-            workload = from_plain(Workload, config["workload"])
+            workload = deserialise(Workload, config["workload"])
             objective = Objective(workload, len(config["sites"]), config["seed"], config["sites"], config["device"])
             if config["measured"]:
                 objective.warm_up()
@@ -116,7 +116,7 @@ class ComputeProcess:
         if not raw or guest.spool is not None:
             return
         index = struct.unpack("I", raw)[0]
-        header = guest.slots[index].integers
+        header = guest.slots[index].header
         if header[Slot.KIND] == Job.FLUSH:
             self._flush()
             header[Slot.STATUS] = Status.OK

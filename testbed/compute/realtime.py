@@ -123,14 +123,14 @@ class RealTimeBackend(SlotBackend):
 
     async def wait(self, due: float | None = None) -> None:
         """Wait for the job and record any overrun of `due`, its modelled completion time on the loop's clock."""
-        clock, counters, timings = asyncio.get_running_loop().time, self._jobs.slot.integers, self._jobs.slot.floats
+        clock, counters, timings = asyncio.get_running_loop().time, self._jobs.slot.header, self._jobs.slot.floats
         wake_time, busy = clock(), self._jobs.busy
         await self._jobs.wait_async()
-        counters[Slot.STEPS_DUE] += 1
+        counters[Slot.TIMED_STEPS] += 1
         if due is None:
             return
-        counters[Slot.STEPS_LATE] += busy
-        timings[Slot.MODELLED] += due - self._start_time
+        counters[Slot.LATE_STEPS] += busy
+        timings[Slot.MODELLED_TIME] += due - self._start_time
         timings[Slot.OVERRUN] += clock() - wake_time
         timings[Slot.WAKE_LATENCY] += max(0.0, wake_time - due)
         timings[Slot.MAX_WAKE_LATENCY] = max(timings[Slot.MAX_WAKE_LATENCY], wake_time - due)

@@ -89,7 +89,7 @@ class LatestReplicas:
 
         If `final` is true, they are marked for individual evaluation.
         """
-        workers, failed = self._run.network.workers, self._run.failed_hosts(time)
+        workers, failed = self._run.network.workers, self._run.get_failed_hosts(time)
         snapshots = [self._latest[name] for name in workers if name in self._latest and name not in failed]
         if not snapshots:
             return None

@@ -20,7 +20,7 @@ from typing import Any
 from testbed.compute.determinism import DETERMINISTIC_ENV
 from testbed.compute.shared_memory import SlotLayout
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 IDLE_PREFIX = ("chrt", "--idle", "0")
 
@@ -33,7 +33,7 @@ class ComputeServiceError(Exception):
 class ServiceHandles:
     """Resources inherited by the guest kernel. The caller must close both descriptors after starting the guest."""
 
-    memory: Path
+    shm_path: Path
     request_fd: int
     response_fd: int
 
@@ -93,8 +93,8 @@ class ComputeService:
             request_read, request_write = os.pipe()
             response_read, response_write = os.pipe()
             config = {
-                "guest": guest, "workload": to_plain(run.workload), "sites": run.sites, "device": run.torch.device,
-                "measured": run.compute.measured, "seed": run.seed, "slots": to_plain(layout),
+                "guest": guest, "workload": serialise(run.workload), "sites": run.sites, "device": run.torch.device,
+                "measured": run.compute.measured, "seed": run.seed, "slots": serialise(layout),
                 "spool": None if spool is None else str(spool),
             }  # fmt: skip
             packet = json.dumps(config).encode()

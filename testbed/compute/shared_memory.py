@@ -92,16 +92,16 @@ class Slot:
     """Array views of one slot. The class constants are indices into `header` (int64) and `floats` (float64)."""
 
     KIND, RANK, OFFSET, STEPS, STATUS, VERSION, SAMPLES, BATCH, RESET, OPTIMISER_STEPS = range(10)
-    LOSS, TIME, LR, CPU_TIME, BUSY = range(5)
+    LOSS, TIME, LR, CPU_TIME, BUSY_TIME = range(5)
     SEQUENCE = 12
     """Integer: sequence lock of the input vector, odd while a write is in progress."""
-    STEPS_DUE, STEPS_LATE = 10, 11
+    TIMED_STEPS, LATE_STEPS = 10, 11
     """Integers for real-time runs: the number of timed jobs and of overruns."""
-    MODELLED, OVERRUN, WAKE_LATENCY, MAX_WAKE_LATENCY = range(5, 9)
+    MODELLED_TIME, OVERRUN, WAKE_LATENCY, MAX_WAKE_LATENCY = range(5, 9)
     """Floats for real-time runs, in seconds: modelled time, overrun time, and total and maximum wake-up latency."""
     SUBMITTED = 13
     """Integer: number of evaluations requested through this slot."""
-    EVALUATED, REACHED = 14, 15
+    EVALUATED, TARGET_REACHED = 14, 15
     """Integers set by the main process in the observer slot: completed evaluations, and the target-reached flag."""
     PROCESSED = 20
     """Integer: samples processed by all workers when the job was submitted."""
@@ -113,28 +113,28 @@ class Slot:
         input_size = 0 if index == layout.count - 1 else dimension
         output_size = dimension * (index % 2 == 0 and input_size > 0)
         self.index = index
-        self.integers = np.frombuffer(memory, np.int64, _NUM_FIELDS, base)
+        self.header = np.frombuffer(memory, np.int64, _NUM_FIELDS, base)
         self.floats = np.frombuffer(memory, np.float64, _NUM_FIELDS, base + 8 * _NUM_FIELDS)
         self.input: Vector = np.frombuffer(memory, np.float32, input_size, base + PAGE_SIZE if input_size else 0)
         offset = base + PAGE_SIZE + _page_align(4 * dimension)
         self.output: Vector = np.frombuffer(memory, np.float32, output_size, offset if output_size else 0)
         state_size, offset = 2 * output_size * layout.stateful, offset + _page_align(4 * dimension)
-        self.moments: Vector = np.frombuffer(memory, np.float32, state_size, offset if state_size else 0)
+        self.optimiser_state: Vector = np.frombuffer(memory, np.float32, state_size, offset if state_size else 0)
         """Optimiser state, preserved between training jobs along with OPTIMISER_STEPS."""
         self._text = np.frombuffer(memory, np.uint8, PAGE_SIZE - _TEXT_OFFSET, base + _TEXT_OFFSET)
 
     def write_input(self, vector: Vector) -> None:
         """Write the input vector under the sequence lock."""
-        self.integers[Slot.SEQUENCE] += 1
+        self.header[Slot.SEQUENCE] += 1
         self.input[:] = vector
-        self.integers[Slot.SEQUENCE] += 1
+        self.header[Slot.SEQUENCE] += 1
 
     def read_input(self) -> Vector:
         """Copy the input vector under the sequence lock. The copy may be torn if the writer died mid-write."""
         for _ in range(MAX_READ_ATTEMPTS):
-            sequence = int(self.integers[Slot.SEQUENCE])
+            sequence = int(self.header[Slot.SEQUENCE])
             vector = self.input.copy()
-            if sequence % 2 == 0 and self.integers[Slot.SEQUENCE] == sequence:
+            if sequence % 2 == 0 and self.header[Slot.SEQUENCE] == sequence:
                 break
             time.sleep(RETRY_INTERVAL)
         return vector

@@ -56,8 +56,8 @@ def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | 
     for start in range(EVAL_CHUNK_SIZE, total, EVAL_CHUNK_SIZE):
         sums += objective.evaluate(model, start, min(start + EVAL_CHUNK_SIZE, total), statistics)
         yield None
-    scores = objective.strata.scores(sums)
+    scores = objective.strata.compute_scores(sums)
     yield Evaluation(
-        snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy, scores.worst,
+        snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy, scores.min_accuracy,
         by_worker=scores.by_worker,
     )  # fmt: skip

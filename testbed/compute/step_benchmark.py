@@ -30,13 +30,13 @@ MIN_UTILISATION = 0.9
 
 
 @dataclass(frozen=True)
-class MeasuredStep:
+class StepTiming:
     """Single-threaded gradient time per mini-batch, in seconds."""
 
     median: float
-    low: float
+    p5: float
     """5th percentile."""
-    high: float
+    p95: float
     """95th percentile."""
     steps: int
     utilisation: float
@@ -46,14 +46,14 @@ class MeasuredStep:
         """Return a summary line, a warning if the machine was busy, and a line for an experiment file."""
         lines = [
             f"{model} on {dataset}, batch {batch_size}: {format_step_time(self.median)} per step on one CPU thread "
-            f"(median of {self.steps}; 90% between {format_step_time(self.low)} and {format_step_time(self.high)})"
+            f"(median of {self.steps}; 90% between {format_step_time(self.p5)} and {format_step_time(self.p95)})"
         ]
         if self.utilisation < MIN_UTILISATION:
             lines.append("The machine was busy, so cache and memory contention may inflate this; rerun when idle.")
         return [*lines, f"compute: {{step: {format_step_time(self.median)}}}"]
 
 
-def measure_steps(model: str, dataset: str, sizes: Sequence[int], seconds: float = 3.0) -> dict[int, MeasuredStep]:
+def measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: float = 3.0) -> dict[int, StepTiming]:
     """Time gradients for `duration` seconds per batch size, after a warm-up.
 
     The benchmark runs in a new process because PyTorch and NumPy read their settings only at import.
@@ -63,17 +63,17 @@ def measure_steps(model: str, dataset: str, sizes: Sequence[int], seconds: float
     """
     enable_determinism()  # match the settings of a run, which may be slower than the defaults
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        return pool.submit(_measure_steps, model, dataset, sizes, seconds).result()
+        return pool.submit(_measure_steps, model, dataset, sizes, duration).result()
 
 
-def _measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: float) -> dict[int, MeasuredStep]:
+def _measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
     from testbed.workload.objective import Objective
 
     objective = Objective(Workload(dataset, model, sizes[0], lr=0.1), workers=1, seed=1)
     return {batch_size: _time_batch(objective, batch_size, duration) for batch_size in sizes}
 
 
-def _time_batch(objective: Objective, batch_size: int, duration: float) -> MeasuredStep:
+def _time_batch(objective: Objective, batch_size: int, duration: float) -> StepTiming:
     start, warmup_steps = time.perf_counter(), 0
     while warmup_steps == 0 or time.perf_counter() - start < WARMUP_SECONDS:
         objective.gradient(objective.initial, 0, warmup_steps * batch_size, batch_size)
@@ -86,4 +86,4 @@ def _time_batch(objective: Objective, batch_size: int, duration: float) -> Measu
         times.append(time.thread_time() - step_start)
     utilisation = (time.thread_time() - cpu_start) / (time.perf_counter() - start)
     low, median, high = (float(value) for value in np.quantile(times, (0.05, 0.5, 0.95)))
-    return MeasuredStep(median, low, high, len(times), min(1.0, utilisation))
+    return StepTiming(median, low, high, len(times), min(1.0, utilisation))

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from datetime import date
 from pathlib import Path
 
-from testbed.compute.step_benchmark import MeasuredStep
+from testbed.compute.step_benchmark import StepTiming
 from testbed.compute.throughput_benchmark import Throughputs
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.run import AlgorithmChoice
@@ -38,7 +38,7 @@ class StepProfile:
     """Step times for several batch sizes, with a linear fit to their medians."""
 
     def __init__(
-        self, model: str, dataset: str, timings: Mapping[int, MeasuredStep], throughputs: Throughputs | None = None
+        self, model: str, dataset: str, timings: Mapping[int, StepTiming], throughputs: Throughputs | None = None
     ) -> None:
         self._model, self._dataset, self._timings, self._throughputs = model, dataset, timings, throughputs
         self.fit: StepModel = fit_step_model({size: timing.median for size, timing in timings.items()})
@@ -59,7 +59,7 @@ class StepProfile:
         machine = env["machine"]
         rows = []
         for size, timing in self._timings.items():
-            median, low, high = map(format_step_time, (timing.median, timing.low, timing.high))
+            median, low, high = map(format_step_time, (timing.median, timing.p5, timing.p95))
             rows.append(f"  - {{batch: {size}, median: {median}, low: {low}, high: {high}}}")
         lines = [
             "# Single-threaded time per mini-batch, measured by `testbed measure-step`.",
@@ -70,7 +70,7 @@ class StepProfile:
             f"data: {json.dumps(self._dataset)}",
             f"# base + sample x batch, fitted to the medians below (maximum error {self.max_error:.1%})",
             f"step: {{base: {format_step_time(self.fit.base)}, sample: {format_step_time(self.fit.sample)}}}",
-            *(self._throughputs.format_keys() if self._throughputs else ()),
+            *(self._throughputs.format_yaml() if self._throughputs else ()),
             "measured:   # `low` and `high` are the 5th and 95th percentiles",
             *rows,
             f"torch: {json.dumps(env['packages']['torch'])}",

@@ -28,7 +28,7 @@ class Throughputs:
     compression: Compression
     aggregation: float
 
-    def format_keys(self) -> list[str]:
+    def format_yaml(self) -> list[str]:
         """Return YAML lines for a `compute` section or a device profile."""
         rates = ", ".join(f"{method}: {format_throughput(rate)}" for method, rate in asdict(self.compression).items())
         return [f"compression: {{{rates}}}", f"aggregation: {format_throughput(self.aggregation)}"]

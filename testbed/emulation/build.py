@@ -64,7 +64,7 @@ class NlMininet(Mininet):  # type: ignore[misc]
             self.fabric = None
 
 
-def build(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> NlMininet:
+def build_network(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({})) -> NlMininet:
     """Build and start an unshaped network. On failure, everything created so far is removed.
 
     Requires permission to create network namespaces.
@@ -125,7 +125,7 @@ def get_namespace_fd(node: NlNode) -> int:
 
 
 def _add_routers(net: NlMininet, plan: Plan) -> None:
-    if plan.switched is not None:
+    if plan.sdn_network is not None:
         from testbed.emulation.sdn.fabric import Fabric, NlSwitch  # lazy import: only SDN networks need it
 
         net.fabric = Fabric(plan)
@@ -171,7 +171,7 @@ def _add_neighbour(node: NlNode, local: VethEnd, peer: VethEnd) -> None:
     body += pack_attr(_NDA_DST, socket.inet_aton(peer.address))
     body += pack_attr(_NDA_LLADDR, bytes.fromhex(peer.mac.replace(":", "")))
     label = f"{node.name}: neighbour {peer.address} on {local.interface}"
-    node.netlink.post(netlink.NEWNEIGH, netlink.CREATE | netlink.REPLACE, body, label)
+    node.netlink.post(netlink.RTM_NEWNEIGH, netlink.CREATE | netlink.REPLACE, body, label)
 
 
 def _add_route(node: NlNode, prefix: str, prefix_length: int, gateway: str, source: str) -> None:
@@ -183,7 +183,7 @@ def _add_route(node: NlNode, prefix: str, prefix_length: int, gateway: str, sour
     body += pack_attr(_RTA_GATEWAY, socket.inet_aton(gateway))
     body += pack_attr(_RTA_PREFSRC, socket.inet_aton(source))
     label = f"{node.name}: route {prefix}/{prefix_length} via {gateway}"
-    node.netlink.post(netlink.NEWROUTE, netlink.CREATE | netlink.EXCL, body, label)
+    node.netlink.post(netlink.RTM_NEWROUTE, netlink.CREATE | netlink.EXCL, body, label)
 
 
 def _configure_gso(net: NlMininet, plan: Plan) -> None:
@@ -191,7 +191,7 @@ def _configure_gso(net: NlMininet, plan: Plan) -> None:
     for veth in plan.veth_pairs:
         for end in (veth.a, veth.b):
             if end.node in hosts:
-                net.get(end.node).nameToIntf[end.interface].limit_segments(plan.segments)
+                net.get(end.node).nameToIntf[end.interface].set_gso_max_segs(plan.gso_max_segs)
 
 
 def _wait_until_up(net: NlMininet) -> None:

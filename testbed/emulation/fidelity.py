@@ -14,14 +14,14 @@ from testbed.emulation import probe
 from testbed.emulation.probe import Mismatch
 from testbed.network.plan import Plan
 from testbed.spec.run import Fidelity
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 
 @dataclass(frozen=True)
 class ProbeSettings:
     """Measurement settings. The defaults suit virtual time, where there is no CPU contention."""
 
-    echoes: int = 1
+    num_pings: int = 1
     """Number of pings per host pair. The median RTT is used."""
     max_seconds: float = math.inf
     """Maximum measurement interval of a transfer."""
@@ -32,7 +32,7 @@ class ProbeSettings:
 DEFAULT_SETTINGS = ProbeSettings()
 
 
-def measure(
+def measure_fidelity(
     net: Any,
     plan: Plan,
     tolerance: Fidelity,
@@ -47,7 +47,7 @@ def measure(
     Returns:
         The contents of `fidelity.json`, and the measurements that are out of tolerance.
     """
-    rtts = probe.measure_rtts(net, plan, min_samples=settings.echoes)
+    rtts = probe.measure_rtts(net, plan, min_samples=settings.num_pings)
     flows = []
     for pair in probe.select_bottleneck_pairs(plan, tolerance.flows, seed):
         for _ in range(settings.attempts):
@@ -60,12 +60,12 @@ def measure(
         if not probe.find_mismatches(rtts, (), tolerance):
             break
         on_probe()
-        rtts = probe.measure_rtts(net, plan, min_samples=settings.echoes)
+        rtts = probe.measure_rtts(net, plan, min_samples=settings.num_pings)
     mismatches = probe.find_mismatches(rtts, tuple(flows), tolerance)
     record = {
-        "round_trips": to_plain(rtts),
-        "goodputs": to_plain(flows),
-        "tolerance": to_plain(tolerance),
+        "round_trips": serialise(rtts),
+        "goodputs": serialise(flows),
+        "tolerance": serialise(tolerance),
         "degraded": [str(mismatch) for mismatch in mismatches],
     }
     return record, mismatches

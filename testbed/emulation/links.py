@@ -15,7 +15,7 @@ from testbed.emulation import netlink
 from testbed.emulation.mininet_compat import Intf, Link
 from testbed.emulation.netlink import pack_attr, pack_string, pack_u32, parse_attrs
 from testbed.emulation.nodes import NlNode
-from testbed.network.plan import FIRST_INDEX, PREFIX_LENGTH, VethPair
+from testbed.network.plan import FIRST_IFINDEX, PREFIX_LENGTH, VethPair
 
 _IFF_UP = 1
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_OPERSTATE, _IFLA_LINKINFO, _IFLA_NET_NS_FD = 1, 3, 16, 18, 28
@@ -25,7 +25,7 @@ _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _IF_OPER_UP = 6
 LOOPBACK = 1
 """The interface index of `lo` in every namespace."""
-_ifindex_counter = count(FIRST_INDEX + 10_000_000)
+_ifindex_counter = count(FIRST_IFINDEX + 10_000_000)
 """Interface index allocator for links added outside a plan."""
 
 
@@ -67,13 +67,13 @@ class NlIntf(Intf):  # type: ignore[misc]
             return True
         return read_oper_states(self.node).get(self.index, False)
 
-    def limit_segments(self, segments: int) -> None:
+    def set_gso_max_segs(self, segments: int) -> None:
         """Set the maximum number of segments per GSO packet."""
         body = netlink.pack_ifinfomsg(self.index) + pack_u32(_IFLA_GSO_MAX_SEGS, segments)
         self._set_link(body, f"gso_max_segs {segments}")
 
     def _set_link(self, body: bytes, label: str) -> None:
-        self.node.netlink.post(netlink.NEWLINK, 0, body, f"{self.node.name} {self.name}: {label}")
+        self.node.netlink.post(netlink.RTM_NEWLINK, 0, body, f"{self.node.name} {self.name}: {label}")
 
     def updateIP(self) -> str | None:
         """Return the cached IP address. It is never changed externally, so no kernel query is needed."""
@@ -93,7 +93,7 @@ class NlIntf(Intf):  # type: ignore[misc]
             self.node.netlink.flush()
             if self.index in read_oper_states(self.node):
                 label = f"{self.node.name} {self.name}: delete"
-                self.node.netlink.post(netlink.DELLINK, 0, netlink.pack_ifinfomsg(self.index), label)
+                self.node.netlink.post(netlink.RTM_DELLINK, 0, netlink.pack_ifinfomsg(self.index), label)
                 self.node.netlink.flush()
         self.node.delIntf(self)
         self.link = None
@@ -132,7 +132,7 @@ class NlLink(Link):  # type: ignore[misc]
         link_info = pack_string(_IFLA_INFO_KIND, "veth") + pack_attr(_IFLA_INFO_DATA, pack_attr(_VETH_INFO_PEER, peer))
         body = _pack_interface(index1, name1, mac1) + pack_attr(_IFLA_LINKINFO, link_info)
         label = f"link {node1.name} {name1} to {node2.name} {name2}"
-        node1.netlink.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, body, label)
+        node1.netlink.post(netlink.RTM_NEWLINK, netlink.CREATE | netlink.EXCL, body, label)
         node1.netlink.flush()
 
 
@@ -142,13 +142,13 @@ def add_address(node: NlNode, index: int, address: str, prefix_length: int) -> N
     body = struct.pack("=BBBBI", socket.AF_INET, prefix_length, 0, 0, index)
     body += pack_attr(_IFA_LOCAL, packed) + pack_attr(_IFA_ADDRESS, packed)
     label = f"{node.name}: address {address}/{prefix_length}"
-    node.netlink.post(netlink.NEWADDR, netlink.CREATE | netlink.REPLACE, body, label)
+    node.netlink.post(netlink.RTM_NEWADDR, netlink.CREATE | netlink.REPLACE, body, label)
 
 
 def read_oper_states(node: NlNode) -> dict[int, bool]:
     """Return whether each interface is operational (IF_OPER_UP), by index. IFF_UP alone does not imply this."""
     states = {}
-    for body in node.netlink.dump(netlink.GETLINK, netlink.pack_ifinfomsg(0), f"{node.name}: interfaces"):
+    for body in node.netlink.dump(netlink.RTM_GETLINK, netlink.pack_ifinfomsg(0), f"{node.name}: interfaces"):
         (index,) = struct.unpack_from("=i", body, 4)
         state = parse_attrs(body[16:]).get(_IFLA_OPERSTATE, b"\0")[0]
         states[index] = index == LOOPBACK or state == _IF_OPER_UP

@@ -5,18 +5,18 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from testbed.emulation.build import build
+from testbed.emulation.build import build_network
 from testbed.emulation.mininet_compat import CLI
-from testbed.emulation.shaping import shape
+from testbed.emulation.shaping import apply_shaping
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 
 def run_mininet_cli(plan_data: dict[str, Any]) -> None:
     """Build and shape the network, then run the Mininet CLI until EOF or `exit`."""
-    plan = from_plain(Plan, plan_data)
-    net = build(plan)
-    shape(net, plan)
+    plan = deserialise(Plan, plan_data)
+    net = build_network(plan)
+    apply_shaping(net, plan)
     _attach_console()
     CLI(net)
     net.stop()

@@ -26,25 +26,25 @@ def _check_errno(result: int, action: str) -> None:
         raise OSError(code, f"{action}: {os.strerror(code)}")
 
 
-def enter(fd: int) -> None:
+def enter_netns(fd: int) -> None:
     """Move the calling thread into the network namespace referred to by `fd`."""
     _check_errno(_libc.setns(fd, CLONE_NEWNET), "entering a network namespace")
 
 
-def open_current() -> int:
+def open_current_netns() -> int:
     """Return a new descriptor of the calling thread's network namespace."""
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 
-def create() -> int:
+def create_netns() -> int:
     """Create a network namespace and return its descriptor, leaving the caller's namespace unchanged."""
-    original = open_current()
+    original = open_current_netns()
     try:
         _check_errno(_libc.unshare(CLONE_NEWNET), "creating a network namespace")
         try:
-            return open_current()
+            return open_current_netns()
         finally:
-            enter(original)
+            enter_netns(original)
     finally:
         os.close(original)
 
@@ -86,7 +86,7 @@ def change_root(new_root: str) -> None:
     os.chdir("/")
 
 
-def join(namespace: str) -> None:
+def join_namespace(namespace: str) -> None:
     """Enter a namespace of any type, given its path. Entering a mount namespace also changes the root directory."""
     fd = os.open(namespace, os.O_RDONLY)
     try:
@@ -99,25 +99,25 @@ def join(namespace: str) -> None:
 def use_pid_namespace(namespace: str = "") -> Iterator[None]:
     """Fork children into the PID namespace at the given path, or into a new one, within this context."""
     if namespace:
-        join(namespace)
+        join_namespace(namespace)
     else:
         _check_errno(_libc.unshare(_CLONE_NEWPID), "creating a PID namespace")
     try:
         yield
     finally:
-        join("/proc/self/ns/pid")
+        join_namespace("/proc/self/ns/pid")
 
 
 @contextmanager
 def use_netns(fd: int) -> Iterator[None]:
     """Temporarily enter the network namespace referred to by `fd`."""
-    original = open_current()
+    original = open_current_netns()
     try:
-        enter(fd)
+        enter_netns(fd)
         try:
             yield
         finally:
-            enter(original)
+            enter_netns(original)
     finally:
         os.close(original)
 

@@ -34,10 +34,10 @@ class NlNode(Node):  # type: ignore[misc]
     def startShell(self, mnopts: Any = None) -> None:
         """Create or adopt the namespace without starting a shell. Called by the base class constructor."""
         existing = self.params.get("namespace")
-        self.namespace = namespaces.create() if existing is None else existing
+        self.namespace = namespaces.create_netns() if existing is None else existing
         self.netlink = Netlink(self.namespace)
         body = netlink.pack_ifinfomsg(_LOOPBACK, _IFF_UP, _IFF_UP)
-        self.netlink.post(netlink.NEWLINK, 0, body, f"{self.name}: lo up")
+        self.netlink.post(netlink.RTM_NEWLINK, 0, body, f"{self.name}: lo up")
 
     def mountPrivateDirs(self) -> None:
         """Reject private directories, which would require a mount namespace."""

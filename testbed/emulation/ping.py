@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from testbed.emulation.namespaces import use_netns
-from testbed.network.plan import Expectation
+from testbed.network.plan import ExpectedPath
 
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
 _SOL_RAW, _ICMP_FILTER = 255, 1
@@ -27,7 +27,7 @@ ECHO_SIZE = 14 + 20 + _HEADER.size
 class Probe:
     """RTT measurements for one host pair."""
 
-    expectation: Expectation
+    expectation: ExpectedPath
     probe_id: int
     samples: list[float] = field(default_factory=list)
     """Measured RTTs in seconds."""
@@ -57,7 +57,7 @@ class Pinger:
         for sock in self._sockets.values():
             sock.close()
 
-    def exchange(self, probes: list[Probe]) -> list[Probe]:
+    def ping(self, probes: list[Probe]) -> list[Probe]:
         """Send one echo request per probe concurrently, record the RTTs and return the unanswered probes."""
         sent_at: dict[int, int] = {}
         pending = {probe.probe_id: probe for probe in probes}

@@ -21,7 +21,7 @@ from typing import Any
 from testbed.emulation.namespaces import connect, use_netns
 from testbed.emulation.ping import ECHO_SIZE, Pinger, Probe
 from testbed.network.model import FRAME_SIZE, MSS, Channel
-from testbed.network.plan import Expectation, Plan
+from testbed.network.plan import ExpectedPath, Plan
 from testbed.spec.run import Fidelity
 
 _MAX_PINGS = FRAME_SIZE // (2 * ECHO_SIZE)
@@ -92,7 +92,7 @@ def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_sampl
     return tuple(_summarise_rtt(probe) for probe in probes)
 
 
-def _interleave_paths(plan: Plan) -> list[Expectation]:
+def _interleave_paths(plan: Plan) -> list[ExpectedPath]:
     """Order the paths so that consecutive pings have different endpoints."""
     rank = {host.name: index for index, host in enumerate(plan.hosts)}
     return sorted(plan.expectations, key=lambda e: ((rank[e.target] - rank[e.source]) % len(rank), rank[e.source]))
@@ -102,7 +102,7 @@ def _ping_all(pinger: Pinger, probes: list[Probe], drain_time: float) -> list[Pr
     """Ping each path once, in small batches, and return the unanswered probes."""
     lost = []
     for start in range(0, len(probes), _MAX_PINGS):
-        lost += pinger.exchange(probes[start : start + _MAX_PINGS])
+        lost += pinger.ping(probes[start : start + _MAX_PINGS])
         # Let the links drain before the next batch.
         time.sleep(drain_time)
     return lost
@@ -140,7 +140,7 @@ def measure_goodput(
     warmup = _WARMUP_WINDOWS * window if size is None else size // 2
     size = warmup + round(min(_MEASURED_BYTES, rate / 8 * max_seconds)) if size is None else size
     timeout = 30 + 20 * expected.round_trip + 5 * size * 8 / rate
-    if expected.loss or expected.jitter or bottleneck.discipline != "fifo":  # a single flow cannot saturate the path
+    if expected.loss or expected.jitter or bottleneck.qdisc != "fifo":  # a single flow cannot saturate the path
         ideal_goodput = None
     endpoint = net.get(target).IP(), _PORT
     with _raise_rmem_limit(net.get(target).namespace, plan, window):
@@ -158,13 +158,13 @@ def measure_goodput(
     return Goodput(source, target, expected.bottleneck, ideal_goodput, measured, size)
 
 
-def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[Expectation, ...]:
+def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[ExpectedPath, ...]:
     """Select one host pair per bottleneck port, whose goodput measures that port's rate.
 
     Transfers cost about one CPU second per GB. If there are more than `limit` pairs, a sample of that size is drawn,
     stratified by bandwidth-delay product.
     """
-    by_port: dict[str, Expectation] = {}
+    by_port: dict[str, ExpectedPath] = {}
     for expectation in plan.expectations:
         if expectation.bottleneck is not None:
             by_port.setdefault(expectation.bottleneck, expectation)

@@ -16,12 +16,12 @@ import struct
 from dataclasses import dataclass
 from functools import cache
 
-from testbed.emulation.netlink import NEWQDISC, NEWTCLASS, pack_attr, pack_string, pack_tcmsg, parse_attrs
-from testbed.emulation.queues import DISCIPLINES
+from testbed.emulation.netlink import RTM_NEWQDISC, RTM_NEWTCLASS, pack_attr, pack_string, pack_tcmsg, parse_attrs
+from testbed.emulation.queues import QDISCS
 from testbed.network.model import FRAME_SIZE, Channel
 from testbed.network.plan import Port
 
-ROOT = 0xFFFFFFFF
+TC_H_ROOT = 0xFFFFFFFF
 NETEM, HTB, CLASS, QUEUE, CHILD_FIFO = 0x10000, 0x20000, 0x20001, 0x30000, 0x40000
 """Handles, encoded as `major << 16 | minor`."""
 _NETEM_BAND, _QUEUE_BAND = 0x10001, 0x30001
@@ -65,18 +65,18 @@ class TcObject:
     handle: int
     kind: str
     settings: dict[str, int]
-    request: int
+    msg_type: int
     body: bytes
 
 
 def build_hierarchy(port: Port, channel: Channel) -> list[TcObject]:
     """Build the qdiscs and classes that implement `channel` on a port, parents first."""
-    result = [_build_netem(port, channel)] if port.delayed else []
+    result = [_build_netem(port, channel)] if port.has_netem else []
     if channel.rate is None:
         return result
     init = pack_attr(_TCA_HTB_INIT, struct.pack("=5I", 3, 10, CLASS & 0xFFFF, 0, 0))  # sets the default class
-    result.append(_make_object(port, HTB, _NETEM_BAND if port.delayed else ROOT, "htb", {}, init))
-    discipline, fifo = DISCIPLINES[channel.discipline], DISCIPLINES["fifo"]
+    result.append(_make_object(port, HTB, _NETEM_BAND if port.has_netem else TC_H_ROOT, "htb", {}, init))
+    discipline, fifo = QDISCS[channel.qdisc], QDISCS["fifo"]
     stages = [(QUEUE, CLASS, discipline)] + ([] if discipline.is_leaf else [(CHILD_FIFO, _QUEUE_BAND, fifo)])
     result.append(_build_class(port, get_htb_settings(channel.rate)))
     for handle, parent, queue in stages:
@@ -91,7 +91,7 @@ def build_unlimited_class(port: Port) -> TcObject:
 
 def _make_object(port: Port, handle: int, parent: int, kind: str, settings: dict[str, int], options: bytes) -> TcObject:
     body = pack_tcmsg(port.index, handle, parent) + pack_string(_TCA_KIND, kind) + pack_attr(_TCA_OPTIONS, options)
-    return TcObject(handle, kind, settings, NEWTCLASS if handle == CLASS else NEWQDISC, body)
+    return TcObject(handle, kind, settings, RTM_NEWTCLASS if handle == CLASS else RTM_NEWQDISC, body)
 
 
 def _build_netem(port: Port, channel: Channel) -> TcObject:
@@ -105,7 +105,7 @@ def _build_netem(port: Port, channel: Channel) -> TcObject:
         options += pack_attr(_TCA_NETEM_RATE64, struct.pack("=Q", settings["rate"]))
     if settings["jitter"]:
         options += pack_attr(_TCA_NETEM_DELAY_DIST, _build_normal_table())
-    return _make_object(port, NETEM, ROOT, "netem", settings, options)
+    return _make_object(port, NETEM, TC_H_ROOT, "netem", settings, options)
 
 
 def _build_class(port: Port, settings: dict[str, int]) -> TcObject:
@@ -150,7 +150,7 @@ def parse_message(body: bytes) -> tuple[int, int, str, dict[str, int], Counters]
     fields = parse_attrs(body[20:])
     kind = fields[_TCA_KIND].rstrip(b"\0").decode()
     options = fields.get(_TCA_OPTIONS, b"")
-    parsers = {"netem": _parse_netem, "htb": _parse_htb} | {queue.kind: queue.decode for queue in DISCIPLINES.values()}
+    parsers = {"netem": _parse_netem, "htb": _parse_htb} | {queue.kind: queue.decode for queue in QDISCS.values()}
     settings = parsers[kind](options) if kind in parsers and options else {}
     return index, handle, kind, settings, _parse_counters(fields.get(_TCA_STATS2, b""))
 

@@ -26,7 +26,7 @@ _MAX_LIMIT = 1 << 31
 
 
 @dataclass(frozen=True)
-class Discipline:
+class QdiscCodec:
     """Encoder and decoder for one queueing discipline."""
 
     kind: str
@@ -112,13 +112,13 @@ def _encode_fq_codel(channel: Channel) -> bytes:
     return options + pack_u32(_TCA_FQ_CODEL_MEMORY_LIMIT, _get_limit(channel))
 
 
-DISCIPLINES = {
-    "fifo": Discipline(
+QDISCS = {
+    "fifo": QdiscCodec(
         "bfifo", lambda channel: {"limit": _get_limit(channel)}, lambda channel: struct.pack("=I", _get_limit(channel)),
         lambda options: {"limit": struct.unpack_from("=I", options)[0]},
     ),
-    "red": Discipline("red", _get_red_settings, _encode_red, _decode_red, is_leaf=False),
-    "fq_codel": Discipline(
+    "red": QdiscCodec("red", _get_red_settings, _encode_red, _decode_red, is_leaf=False),
+    "fq_codel": QdiscCodec(
         "fq_codel", lambda channel: {"limit": _get_limit(channel)}, _encode_fq_codel,
         lambda options: {"limit": struct.unpack("=I", parse_attrs(options)[_TCA_FQ_CODEL_MEMORY_LIMIT])[0]},
     ),

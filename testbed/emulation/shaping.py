@@ -38,7 +38,7 @@ class PortCounters:
     """Current queue size in bytes."""
 
 
-def shape(net: Any, plan: Plan) -> None:
+def apply_shaping(net: Any, plan: Plan) -> None:
     """Configure and verify the qdiscs of all ports.
 
     Raises:
@@ -111,7 +111,7 @@ def read_port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
     result = {}
     for port in plan.ports:
         queues = counters[net.get(port.node).netlink]
-        root = queues[port.index, qdisc.NETEM if port.delayed else qdisc.HTB]
+        root = queues[port.index, qdisc.NETEM if port.has_netem else qdisc.HTB]
         leaf = queues.get((port.index, qdisc.QUEUE), Counters(0, 0, 0, 0))
         # A parent's drop count includes that of its children.
         lost = root.drops - leaf.drops
@@ -128,7 +128,7 @@ def _list_nodes(net: Any, plan: Plan) -> list[NlNode]:
 def _post(node: NlNode, port: Port, obj: TcObject, flags: int) -> None:
     """Queue the message that creates a qdisc or class, or, without flags, changes it in place."""
     label = f"{port.node} {port.interface}: {obj.kind}"
-    node.netlink.post(obj.request, flags, obj.body, label + " class" * (obj.handle == qdisc.CLASS))
+    node.netlink.post(obj.msg_type, flags, obj.body, label + " class" * (obj.handle == qdisc.CLASS))
 
 
 _Settings = dict[tuple[int, int], tuple[str, dict[str, int]]]
@@ -137,12 +137,12 @@ _Settings = dict[tuple[int, int], tuple[str, dict[str, int]]]
 def _read_settings(node: NlNode, port: Port | None = None) -> _Settings:
     """Return kind and settings of all qdiscs and classes of a node, or of one port, by interface index and handle."""
     result: _Settings = {}
-    for body in node.netlink.dump(netlink.GETQDISC, pack_tcmsg(0), f"{node.name}: queues"):
+    for body in node.netlink.dump(netlink.RTM_GETQDISC, pack_tcmsg(0), f"{node.name}: queues"):
         index, handle, kind, settings, _ = qdisc.parse_message(body)
         if port is None or port.index == index:
             result[index, handle] = kind, settings
     for index in [index for index, handle in result if handle == qdisc.HTB]:
-        for body in node.netlink.dump(netlink.GETTCLASS, pack_tcmsg(index), f"{node.name}: classes"):
+        for body in node.netlink.dump(netlink.RTM_GETTCLASS, pack_tcmsg(index), f"{node.name}: classes"):
             _, handle, kind, settings, _ = qdisc.parse_message(body)
             if handle == qdisc.CLASS:
                 result[index, handle] = kind, settings
@@ -151,7 +151,7 @@ def _read_settings(node: NlNode, port: Port | None = None) -> _Settings:
 
 def _read_counters(node: NlNode) -> dict[tuple[int, int], Counters]:
     result = {}
-    for body in node.netlink.dump(netlink.GETQDISC, pack_tcmsg(0), f"{node.name}: counters"):
+    for body in node.netlink.dump(netlink.RTM_GETQDISC, pack_tcmsg(0), f"{node.name}: counters"):
         index, handle, _, _, counters = qdisc.parse_message(body)
         result[index, handle] = counters
     return result

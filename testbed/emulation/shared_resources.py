@@ -16,7 +16,7 @@ from typing import Any
 from testbed.emulation.namespaces import use_netns
 from testbed.emulation.netlink import parse_attrs
 
-LIMITS = {
+LIMIT_COUNTERS = {
     "tcp_memory_pressure": "TCP memory pressure",
     "tcp_memory_aborts": "connections aborted for lack of memory",
     "socket_memory_drops": "packets dropped for lack of memory",
@@ -27,7 +27,7 @@ LIMITS = {
     "oom_kills": "processes killed for lack of memory",
 }
 """Counters that must stay at zero, with their descriptions."""
-PRUNING = {"tcp_prune_calls": "TCP receive queues pruned", "tcp_receive_drops": "segments dropped by receivers"}
+PRUNE_COUNTERS = {"tcp_prune_calls": "TCP receive queues pruned", "tcp_receive_drops": "segments dropped by receivers"}
 """Counters that also rise when a socket exceeds its own buffer, as on a real host. They indicate a shared limit only
 under TCP memory pressure."""
 LOW_MEMORY = 32 * 2**20
@@ -71,25 +71,25 @@ class ResourceMonitor:
         if final or self._samples % FULL_READ_INTERVAL == 0:
             self._counts = {name: count - self._baseline[name] for name, count in self._read_counters().items()}
 
-    def counters(self) -> dict[str, int | None]:
+    def get_counters(self) -> dict[str, int | None]:
         """Return all counters as of the last sample; None for those that the kernel does not expose to this process."""
         # The kernel counts pressure only in the namespace that triggered it, which may not be one of the hosts.
         pressure = self._counts["tcp_memory_pressure"] or self._pressure_samples
         counts = {**self._counts, "tcp_memory_pressure": pressure, "low_memory": self._low_memory_samples}
-        return {name: counts.get(name) for name in (*LIMITS, *PRUNING)}
+        return {name: counts.get(name) for name in (*LIMIT_COUNTERS, *PRUNE_COUNTERS)}
 
     def describe_exhaustion(self) -> str:
         """Return a description of the limits that were hit, or an empty string if there are none."""
-        counters = self.counters()
-        labels = LIMITS | PRUNING if counters["tcp_memory_pressure"] else LIMITS
+        counters = self.get_counters()
+        labels = LIMIT_COUNTERS | PRUNE_COUNTERS if counters["tcp_memory_pressure"] else LIMIT_COUNTERS
         exceeded = ", ".join(f"{label}: {counters[name]}" for name, label in labels.items() if counters[name])
         message = f"the emulator ran out of a resource that all hosts share ({exceeded}), so timings are unreliable"
         return message if exceeded else ""
 
-    def record(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the `resources` entry of `fidelity.json`."""
         return {
-            "counters": self.counters(),
+            "counters": self.get_counters(),
             "exhausted": bool(self.describe_exhaustion()),
             "samples": self._samples,
             "peak_tcp_memory": self._peak_pages * os.sysconf("SC_PAGE_SIZE"),

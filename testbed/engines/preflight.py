@@ -32,7 +32,7 @@ def require_workload(runs: Sequence[RunSpec]) -> None:
     from testbed.workload.datasets.registry import get_dataset_info
 
     for dataset, device_name in dict.fromkeys((run.workload.data, run.torch.device) for run in runs):
-        if missing := get_dataset_info(dataset).missing() or device.check_torch_device(device_name):
+        if missing := get_dataset_info(dataset).check() or device.check_torch_device(device_name):
             raise UserError(missing)
 
 

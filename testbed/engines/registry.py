@@ -10,14 +10,14 @@ from testbed.engines.host.checks import Check
 from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
-    from testbed.engines.scheduler import ProgressCallback, Work
+    from testbed.engines.scheduler import ProgressCallback, WorkItem
     from testbed.spec.run import RunSpec
 
 
 class Engine(Protocol):
     """The interface of all engines."""
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""
 
 

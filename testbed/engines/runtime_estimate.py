@@ -27,7 +27,7 @@ EVAL_COST = 1000
 """Approximate cost of one evaluation, in training samples."""
 
 
-def estimate(run: RunSpec) -> float:
+def estimate_runtime(run: RunSpec) -> float:
     """Estimate a run's wall-clock seconds, up to a factor that is roughly constant across similar runs."""
     if run.algorithm.programs:
         return PROGRAM_TIME
@@ -36,14 +36,14 @@ def estimate(run: RunSpec) -> float:
     slowdowns = run.compute.slowdown or (1.0,) * workers
     steps = sum(run.horizon.time / (max(run.compute.step, 1e-3) * factor) for factor in slowdowns)
     rounds = math.inf
-    if run.last_round is not None:
-        rounds = run.last_round * workers
+    if run.max_rounds is not None:
+        rounds = run.max_rounds * workers
         steps = min(steps, rounds * run.algorithm.hyper.get("local_steps", 1))
-    steps = min(steps, (run.last_sample or math.inf) / workload.batch)
+    steps = min(steps, (run.max_samples or math.inf) / workload.batch)
     evaluations = run.horizon.time / run.horizon.evaluate_every
     samples = workload.batch * steps + EVAL_COST * evaluations * (1 if get_dataset_info(workload.data).classes else 0.1)
     capacity = sum((channel.rate or 1e9) / 8 for link in run.network.links for channel in link.ports.values())
-    sent = min(capacity * run.horizon.time, 2 * min(steps, rounds) * (size + workload.padding(size, size)))
+    sent = min(capacity * run.horizon.time, 2 * min(steps, rounds) * (size + workload.get_padding(size, size)))
     return STARTUP_TIME + samples * size / 4 * TIME_PER_PARAM + sent * TIME_PER_BYTE * ENGINES[run.engine].emulated
 
 
@@ -62,7 +62,7 @@ class Forecast:
 
     def update(self, run: RunSpec, seconds: float) -> None:
         """Record the measured duration of a finished run."""
-        scale = seconds / estimate(run)
+        scale = seconds / estimate_runtime(run)
         for key in ((run.engine, run.algorithm.name), (run.engine, "")):
             self._ratios[key].append(scale)
             self._scales[key] = median(self._ratios[key])
@@ -73,7 +73,7 @@ class Forecast:
 
     def predict(self, run: RunSpec) -> float:
         """Predict the wall-clock seconds of a run."""
-        return estimate(run) * self.get_scale(run)
+        return estimate_runtime(run) * self.get_scale(run)
 
     def predict_makespan(self, runs: Sequence[RunSpec], jobs: int) -> float:
         """Predict the total wall-clock seconds of these runs with `jobs` in parallel."""

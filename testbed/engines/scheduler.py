@@ -16,7 +16,7 @@ from testbed.compute.service import ComputeServiceError
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.host.suspension import SuspensionDetector
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 
 log = logging.getLogger(__name__)
@@ -24,15 +24,15 @@ log = logging.getLogger(__name__)
 POLL_INTERVAL = 0.1
 """Maximum seconds between two polls of a run."""
 
-Work = tuple[RunSpec, RunFolder]
+WorkItem = tuple[RunSpec, RunDir]
 ProgressCallback = Callable[[Progress], None]
 
 
 class RunHandle(ABC):
     """The interface through which the scheduler controls a run."""
 
-    def __init__(self, run: RunSpec, run_dir: RunFolder) -> None:
-        self.run, self.folder = run, run_dir
+    def __init__(self, run: RunSpec, run_dir: RunDir) -> None:
+        self.run, self.run_dir = run, run_dir
         self.finished = False
         self.fd = -1
         """Descriptor that becomes readable when the run needs polling, or -1."""
@@ -75,8 +75,8 @@ def wait_for_runs(running: Sequence[RunHandle], extra_fds: Sequence[int] = ()) -
 
 
 def schedule_runs(
-    work: Sequence[Work],
-    create: Callable[[RunSpec, RunFolder, Sequence[Handle]], Handle],
+    work: Sequence[WorkItem],
+    create: Callable[[RunSpec, RunDir, Sequence[Handle]], Handle],
     on_progress: ProgressCallback,
     jobs: int,
     timeout: float,
@@ -104,7 +104,7 @@ def schedule_runs(
         while queue or running:
             while queue and len(running) < jobs:
                 running.append(handle := create(*queue.popleft(), running))
-                log.debug("starting %s on the %s engine", handle.folder.path, handle.run.engine)
+                log.debug("starting %s on the %s engine", handle.run_dir.path, handle.run.engine)
                 with _supervise(handle, running, on_progress):
                     handle.start()
             readable, suspended_time = wait(running), suspension.poll()
@@ -137,7 +137,7 @@ def _supervise(handle: Handle, running: list[Handle], on_progress: ProgressCallb
         handle.fail(f"{type(error).__name__}: {error}\n{traceback.format_exc()}")
     _flush(handle, on_progress)
     if handle.finished:
-        log.debug("%s ended after %.1f s", handle.folder.path, handle.elapsed)
+        log.debug("%s ended after %.1f s", handle.run_dir.path, handle.elapsed)
         with defer_signals():
             running.remove(handle)
             handle.close()

@@ -26,7 +26,7 @@ from testbed.paths import get_cache_dir
 
 ProgressCallback = Callable[[float], None]
 """Callback that receives the completed fraction, from 0 to 1."""
-GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 """Magic numbers of the supported compression formats."""
 
 
@@ -111,8 +111,8 @@ class _HashingReader:
 def _decompress(file: IO[bytes]) -> Iterator[Readable]:
     magic = file.read(4)
     file.seek(0)
-    if magic.startswith((GZIP, ZSTD)):
-        with _decompress_zstd(file) if magic == ZSTD else gzip.open(file) as stream:
+    if magic.startswith((GZIP_MAGIC, ZSTD_MAGIC)):
+        with _decompress_zstd(file) if magic == ZSTD_MAGIC else gzip.open(file) as stream:
             yield stream
     else:
         yield file

@@ -22,7 +22,7 @@ class Effect:
     """End time; infinite for a permanent change."""
     a: str
     b: str
-    slow: float = 1.0
+    slowdown: float = 1.0
     """Divisor applied to the rate."""
     rate: float | None = None
     delay: float | None = None
@@ -41,7 +41,7 @@ class Effect:
         if channel.loss == 1:
             values["loss"] = 1.0
         channel = replace(channel, **values)
-        return channel if channel.rate is None else replace(channel, rate=channel.rate / self.slow)
+        return channel if channel.rate is None else replace(channel, rate=channel.rate / self.slowdown)
 
 
 def build_timeline(network: Network, effects: Sequence[Effect], horizon: float) -> tuple[Change, ...]:

@@ -13,7 +13,7 @@ MSS, FRAME_SIZE = 1448, 1514
 """Payload of a full TCP segment with timestamps, and the size of its Ethernet frame, in bytes."""
 MIN_QUEUE_SIZE = 30_000
 """Minimum default queue size in bytes (20 frames). A smaller queue cannot keep its link saturated."""
-INTERFACE_QUEUE = 1000 * FRAME_SIZE
+TX_QUEUE_SIZE = 1000 * FRAME_SIZE
 """Size in bytes of the default Linux transmit queue (txqueuelen 1000)."""
 
 
@@ -52,12 +52,12 @@ class Link:
     """Channel from `b` to `a`."""
 
     @property
-    def round_trip(self) -> float:
+    def rtt(self) -> float:
         """Round-trip propagation delay in seconds."""
         return self.forward.delay + self.backward.delay
 
     @property
-    def lacks_rate(self) -> bool:
+    def is_unshaped(self) -> bool:
         """Whether either direction is unshaped."""
         return None in (self.forward.rate, self.backward.rate)
 
@@ -66,7 +66,7 @@ class Link:
         channel = self.forward if source == self.a else self.backward
         if channel.rate is None or channel.queue is not None:
             return channel
-        bdp = channel.rate * self.round_trip / 8
+        bdp = channel.rate * self.rtt / 8
         return replace(channel, queue=max(MIN_QUEUE_SIZE, round(bdp)))
 
     @property
@@ -103,7 +103,7 @@ class Site:
         if self.lan.rate is None or self.lan.queue is not None:
             return self.lan
         bdp = self.lan.rate * 2 * self.lan.delay / 8
-        return replace(self.lan, queue=max(INTERFACE_QUEUE, round(bdp)))
+        return replace(self.lan, queue=max(TX_QUEUE_SIZE, round(bdp)))
 
 
 @dataclass(frozen=True)
@@ -159,7 +159,7 @@ class Network:
             return (self.server,)
         return () if role == "server" else self.workers[:1]
 
-    def hosts_in_sites(self, role: str) -> tuple[str, ...]:
+    def get_hosts_per_site(self, role: str) -> tuple[str, ...]:
         """Return the hosts of a role that has one node in every site with workers.
 
         Without an explicit placement, each site uses the server host if it contains it, and its first worker otherwise.

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from testbed.network.model import Change, Channel, Network
 
-FIRST_INDEX = 100_000
+FIRST_IFINDEX = 100_000
 """First interface index. The indices of a veth pair must be unused in both namespaces."""
 PREFIX_LENGTH = 30
 """Prefix length of a point-to-point subnet."""
@@ -82,7 +82,7 @@ class Port:
     wan: bool
     channel: Channel
     """Shaping parameters. The queue size is resolved if a rate is set."""
-    delayed: bool = True
+    has_netem: bool = True
     """Whether the port has a netem qdisc for delay, jitter and loss. Some kernels lack netem."""
 
 
@@ -100,7 +100,7 @@ class Sysctl:
 
 
 @dataclass(frozen=True)
-class Expectation:
+class ExpectedPath:
     """Expected properties of the path between two hosts."""
 
     source: str
@@ -127,10 +127,10 @@ class Plan:
     routes: tuple[Route, ...]
     ports: tuple[Port, ...]
     sysctls: tuple[Sysctl, ...]
-    segments: int
+    gso_max_segs: int
     """Maximum segments per GSO packet: 1 with random loss, otherwise 10, which is fast but keeps drops fine-grained."""
-    expectations: tuple[Expectation, ...]
-    switched: Network | None = None
+    expectations: tuple[ExpectedPath, ...]
+    sdn_network: Network | None = None
     """Topology for the SDN controller, or None for a routed network. If set, `routes` is empty."""
 
 
@@ -141,5 +141,5 @@ def remove_unused_netem(plan: Plan, changes: Sequence[Change]) -> Plan:
     for port in plan.ports:
         channels = [port.channel, *(channel for name, channel in updates if port.wan and name == port.name)]
         has_netem = any(c.rate is None or c.delay or c.jitter or c.loss for c in channels)
-        ports.append(replace(port, delayed=has_netem))
+        ports.append(replace(port, has_netem=has_netem))
     return replace(plan, ports=tuple(ports))

@@ -15,7 +15,18 @@ from itertools import count, pairwise, product
 
 from testbed.network import routes
 from testbed.network.model import Change, Channel, Network, Site, Tcp
-from testbed.network.plan import FIRST_INDEX, MAX_SITES, Expectation, Host, Plan, Port, Route, Router, VethEnd, VethPair
+from testbed.network.plan import (
+    FIRST_IFINDEX,
+    MAX_SITES,
+    ExpectedPath,
+    Host,
+    Plan,
+    Port,
+    Route,
+    Router,
+    VethEnd,
+    VethPair,
+)
 from testbed.network.sysctl import build_sysctls, compute_max_bdp
 
 _SITE_BASE = IPv4Address("10.0.0.0")
@@ -43,9 +54,9 @@ def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> 
         routes=() if uses_sdn else _build_routes(network, layout),
         ports=tuple(layout.ports),
         sysctls=build_sysctls(tcp, compute_max_bdp(network, changes)),
-        segments=1 if lossy else _GSO_MAX_SEGS,
+        gso_max_segs=1 if lossy else _GSO_MAX_SEGS,
         expectations=_predict_paths(network),
-        switched=network if uses_sdn else None,
+        sdn_network=network if uses_sdn else None,
     )
 
 
@@ -60,7 +71,7 @@ class _Layout:
         self.ports: list[Port] = []
         self.gateways: dict[tuple[str, str], str] = {}
         """Next-hop addresses by (site, neighbouring site)."""
-        self._ifindices = count(FIRST_INDEX)
+        self._ifindices = count(FIRST_IFINDEX)
         self._next_port: dict[str, int] = {}
         self._short_names = {host: f"h{index}" for index, host in enumerate(network.hosts)}
         names = set(network.hosts)
@@ -160,13 +171,13 @@ def _build_routes(network: Network, layout: _Layout) -> tuple[Route, ...]:
     )
 
 
-def _predict_paths(network: Network) -> tuple[Expectation, ...]:
+def _predict_paths(network: Network) -> tuple[ExpectedPath, ...]:
     """Return the expected path properties of all ordered host pairs, computed once per site pair."""
     sites = [site for site in network.sites if site.hosts]
     return tuple(path for a, b in product(sites, repeat=2) for path in _predict_site_pair(network, a, b))
 
 
-def _predict_site_pair(network: Network, origin: Site, destination: Site) -> list[Expectation]:
+def _predict_site_pair(network: Network, origin: Site, destination: Site) -> list[ExpectedPath]:
     a, b = origin.hosts[0], destination.hosts[0]
     forward = routes.get_channels(network, a, b)
     channels = forward + routes.get_channels(network, b, a)
@@ -180,5 +191,5 @@ def _predict_site_pair(network: Network, origin: Site, destination: Site) -> lis
         if source != target:
             ports = [f"{source}>{_label_router(origin.name)}", *wan, f"{_label_router(destination.name)}>{target}"]
             port = None if slowest is None else ports[slowest]
-            expectations.append(Expectation(source, target, rtt, jitter, loss, rate, port))
+            expectations.append(ExpectedPath(source, target, rtt, jitter, loss, rate, port))
     return expectations

@@ -13,7 +13,7 @@ from testbed.network.link_state import with_peak_links
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.plan import Sysctl
 
-STOCK_RECEIVE_BUFFER, STOCK_SEND_BUFFER = 6 * 2**20, 4 * 2**20
+DEFAULT_RMEM_MAX, DEFAULT_WMEM_MAX = 6 * 2**20, 4 * 2**20
 """Default maxima of `tcp_rmem` and `tcp_wmem` in Linux 6.1, in bytes."""
 TCP_MEMORY_FRACTION = 3 / 4
 """Fraction of a guest's memory that all TCP sockets together may use without memory pressure."""
@@ -50,7 +50,7 @@ def _compute_max_bdp(network: Network, changes: tuple[Change, ...]) -> float:
 def compute_buffer_size(tcp: Tcp, bdp: float) -> int:
     """Return the maximum size of a socket buffer, given the largest bandwidth-delay product; both in bytes."""
     # The window is half the buffer and must cover one BDP in flight plus one in the queue.
-    return min(_MAX_BUFFER, tcp.buffer or max(STOCK_RECEIVE_BUFFER, math.ceil(4 * bdp)))
+    return min(_MAX_BUFFER, tcp.buffer or max(DEFAULT_RMEM_MAX, math.ceil(4 * bdp)))
 
 
 def build_sysctls(tcp: Tcp, bdp: float) -> tuple[Sysctl, ...]:

@@ -19,7 +19,7 @@ from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.spec.run import AlgorithmChoice
 from testbed.spec.sections.algorithms import suggest_algorithm
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
               "max_length": "length <="}  # fmt: skip
@@ -100,7 +100,7 @@ def _describe_hyperparameters(hyper: Any) -> Iterable[HyperparameterInfo]:
             continue
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         required = default is dataclasses.MISSING
-        default = None if required else to_plain(default)
+        default = None if required else serialise(default)
         hint, doc = hints[field.name], field_docs.get(field.name, "")
         yield HyperparameterInfo(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc)
 

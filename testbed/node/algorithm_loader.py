@@ -17,11 +17,12 @@ from types import ModuleType
 from typing import Any
 
 from testbed.api import Algorithm
+from testbed.compat import CompatLoader
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.spec.catalogue import AlgorithmSchema, Catalogue
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from testbed.spec.user_code import UserCodeError, format_import_error, import_file
 
 _RESERVED_KEYS = ("label", "use")
@@ -49,7 +50,7 @@ def find_algorithm(choice: AlgorithmChoice) -> type[Algorithm[Any]]:
 def make_algorithm(choice: AlgorithmChoice) -> Algorithm[Any]:
     """Instantiate an algorithm. Its hyperparameters must already be validated."""
     cls = find_algorithm(choice)
-    return cls(from_plain(cls.Hyper, choice.hyper))
+    return cls(deserialise(cls.Hyper, choice.hyper))
 
 
 def build_catalogue() -> Catalogue:
@@ -106,7 +107,7 @@ def _import_builtin(file: Path) -> ModuleType:
         if loaded.__file__ and Path(loaded.__file__).resolve() == file:
             return loaded
         name = f"testbed.{name}"
-    spec = importlib.util.spec_from_file_location(name, file)
+    spec = importlib.util.spec_from_file_location(name, file, loader=CompatLoader(name, str(file)))
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)
     sys.modules[name] = module  # dataclasses resolve annotations through sys.modules

@@ -28,7 +28,7 @@ class _Timespec(ctypes.Structure):
     _fields_ = (("tv_sec", ctypes.c_long), ("tv_nsec", ctypes.c_long))
 
 
-class ExactSelector(selectors.EpollSelector):
+class HighResSelector(selectors.EpollSelector):
     """Epoll selector with nanosecond timeouts that caches the time after each wait."""
 
     def __init__(self) -> None:
@@ -72,11 +72,11 @@ class ExactSelector(selectors.EpollSelector):
             yield key, (readable | writable) & key.events
 
 
-class ExactLoop(asyncio.SelectorEventLoop):
+class HighResLoop(asyncio.SelectorEventLoop):
     """Event loop that uses the time cached by its selector."""
 
     def __init__(self) -> None:
-        self._high_res_selector = ExactSelector()
+        self._high_res_selector = HighResSelector()
         super().__init__(self._high_res_selector)
         self._clock_resolution = 1e-9
 
@@ -84,7 +84,7 @@ class ExactLoop(asyncio.SelectorEventLoop):
         return self._high_res_selector.now
 
 
-class RealTimeLoop(ExactLoop):
+class RealTimeLoop(HighResLoop):
     """Event loop for wall-clock time, which also advances during callbacks."""
 
     def time(self) -> float:

@@ -36,7 +36,7 @@ class Mailbox:
         """Messages indexed by (tag, sender) and by (tag, None), since a server may have thousands of senders."""
         self._seq = count()
         self._waiters: dict[str, list[_Waiter]] = defaultdict(list)
-        self.lost: dict[str, str] = {}
+        self.lost_peers: dict[str, str] = {}
         """Disconnect reason for each lost peer."""
         self._stale_versions: dict[tuple[str, str], int] = {}
         """Highest version to discard, by tag and sender."""
@@ -63,7 +63,7 @@ class Mailbox:
         for key, front in requeued.items():
             self._unread[key] = front | self._unread[key]
 
-    def close(self, tag: str, senders: Sequence[str], version: int) -> None:
+    def discard_up_to(self, tag: str, senders: Sequence[str], version: int) -> None:
         """Discard queued and future messages up to and including `version`."""
         for sender in senders:
             self._stale_versions[tag, sender] = max(version, self._stale_versions.get((tag, sender), version))
@@ -90,7 +90,7 @@ class Mailbox:
 
     def on_peer_lost(self, peer: str, reason: str) -> None:
         """Fail pending receives that depend on `peer`. Its queued messages remain readable."""
-        self.lost.setdefault(peer, reason)
+        self.lost_peers.setdefault(peer, reason)
         for tag, waiters in self._waiters.items():
             for waiter in waiters:
                 if not waiter.future.done() and self._is_unsatisfiable(tag, waiter, peer):
@@ -102,7 +102,7 @@ class Mailbox:
         queued = self._unread[tag, peer].values()
         return peer in waiter.required() and not any(_matches(message, peer, waiter.version) for message in queued)
 
-    def take(
+    def pop(
         self, tag: str, sender: str | None, version: int | None = None, allowed: Container[str] | None = None
     ) -> Message | None:
         """Pop the oldest matching message, or return None.
@@ -114,8 +114,8 @@ class Mailbox:
             if _matches(message, sender, version, allowed):
                 self._remove(seq, message)
                 return message
-        if sender is not None and sender in self.lost:
-            raise PeerLostError(sender, self.lost[sender])
+        if sender is not None and sender in self.lost_peers:
+            raise PeerLostError(sender, self.lost_peers[sender])
         return None
 
     async def wait(
@@ -129,9 +129,9 @@ class Mailbox:
         """
         future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
         waiter = _Waiter(sender, version, required, allowed, future)
-        for peer in required() if self.lost else ():
-            if peer in self.lost and self._is_unsatisfiable(tag, waiter, peer):
-                raise PeerLostError(peer, self.lost[peer])
+        for peer in required() if self.lost_peers else ():
+            if peer in self.lost_peers and self._is_unsatisfiable(tag, waiter, peer):
+                raise PeerLostError(peer, self.lost_peers[peer])
         self._waiters[tag].append(waiter)
         try:
             return await future

@@ -46,12 +46,12 @@ class NodeImpl(PointToPointMixin):
         self.workers: Sequence[str] = run.network.workers
         self.sites: Sequence[Sequence[str]] = nodes.sites
         self.server = next(iter(self.members("server")), "")
-        self.batch, self.tensors = run.workload.batch, backend.tensors
+        self.batch, self.tensors = run.workload.batch_size, backend.tensors
         self.rng = make_node_rng(run.seed, placement.index)
         self.mailbox = Mailbox()
         self.transport: FrameTransport
-        self.start = 0.0
-        self.waits: dict[int, str] = {}
+        self.start_time = 0.0
+        self.pending_ops: dict[int, str] = {}
         """Descriptions of pending operations, oldest first, for deadlock reports."""
         self.on_end: Callable[[], None] = lambda: None
         """Callback invoked when the run reaches its round or sample limit."""
@@ -69,11 +69,11 @@ class NodeImpl(PointToPointMixin):
         self._payload = Payload(run.workload, self.tensors, len(backend.initial))
         self.payload_tensors = self._payload.tensors
         slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
-        self._processor = MessageProcessor(run.compute, slowdown, self.activities, self._record_span)
+        self._processor = MessageProcessor(run.compute, slowdown, self.tasks, self._record_span)
 
     @property
     def lr(self) -> float:
-        return self._run.workload.lr_at(self._backend.processed, self.batch * len(self.workers))
+        return self._run.workload.get_lr(self._backend.processed, self.batch * len(self.workers))
 
     def optimiser(self) -> Optimiser:
         return Optimiser(self._run.workload)
@@ -91,13 +91,13 @@ class NodeImpl(PointToPointMixin):
     # Time
 
     def now(self) -> float:
-        return self._clock() - self.start
+        return self._clock() - self.start_time
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
     def spawn(self, activity: Coroutine[Any, Any, T]) -> TaskHandle[T]:
-        return self.activities.spawn(activity)
+        return self.tasks.spawn(activity)
 
     # Computation
 
@@ -155,11 +155,11 @@ class NodeImpl(PointToPointMixin):
                     duration = self._step_times.sample_duration(steps, size, start, cpu_time)
                     await asyncio.sleep(duration - (self.now() - start))  # in real time, part has already elapsed
                     if result is None:
-                        await self._backend.wait(self.start + start + duration)
+                        await self._backend.wait(self.start_time + start + duration)
             finally:
                 result = result or self._backend.collect()  # free the slot even on cancellation
             self._backend.add_samples(0 if reuse_batch else steps * size)
-            if self._run.last_sample is not None and self._backend.processed >= self._run.last_sample:
+            if self._run.max_samples is not None and self._backend.processed >= self._run.max_samples:
                 self.on_end()
             return result
 
@@ -176,7 +176,7 @@ class NodeImpl(PointToPointMixin):
 
     def snapshot(self, model: Vector, version: int) -> None:
         self._check_model(model)
-        if self._run.last_round is not None and version >= self._run.last_round:
+        if self._run.max_rounds is not None and version >= self._run.max_rounds:
             self.on_end()
         now = self.now()
         if self.role == "worker" and version:
@@ -251,7 +251,7 @@ class NodeImpl(PointToPointMixin):
             self._loop_back(frame)
             peers = [peer for peer in peers if peer != self.name]
         if peers:
-            size = frame.size - len(frame.head)
+            size = frame.size - len(frame.header)
             with self._record_span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
                 # Send concurrently so that backpressure from one peer does not block the others.
                 send = self._send_frame(peers[0], frame) if len(peers) == 1 else self._send_to_all(peers, frame)
@@ -286,14 +286,14 @@ class NodeImpl(PointToPointMixin):
     ) -> Message:
         if sender is not None:
             self._check_peers(sender)
-        if (message := self.mailbox.take(tag, sender, version)) is not None:
+        if (message := self.mailbox.pop(tag, sender, version)) is not None:
             return message
         with self._record_span("recv", sender or ""):
             description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
             return await self.wait_for(self.mailbox.wait(tag, sender, version, required), description, timeout)
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
-        return self.mailbox.take(tag, sender, version)
+        return self.mailbox.pop(tag, sender, version)
 
     async def gather(
         self, tag: str, senders: Sequence[str], *, version: int | None = None, deadline: float | None = None
@@ -348,7 +348,7 @@ class NodeImpl(PointToPointMixin):
             DeadlineExceededError: If it does not complete within `timeout` seconds.
         """
         wait_id = next(self._wait_ids)
-        self.waits[wait_id] = description
+        self.pending_ops[wait_id] = description
         try:
             if timeout is None:
                 return await coro
@@ -357,7 +357,7 @@ class NodeImpl(PointToPointMixin):
         except TimeoutError:
             raise DeadlineExceededError(f"{self.name} waited {timeout:g} s for {description}") from None
         finally:
-            del self.waits[wait_id]
+            del self.pending_ops[wait_id]
 
     # Records
 
@@ -365,7 +365,7 @@ class NodeImpl(PointToPointMixin):
         """Record an incoming frame and dispatch its message."""
         self._records.write(
             "messages", source=sender, target=self.name, tag=header.tag, version=header.version,
-            bytes=header.size, sent=header.sent, arrived=self.now(),
+            bytes=header.size, sent=header.send_time, arrived=self.now(),
         )  # fmt: skip
         message = Message(sender, header.tag, header.version, vector, header.meta)
         unscaled = round((header.payload + header.padding) / self._run.workload.scale)

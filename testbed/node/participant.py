@@ -22,7 +22,7 @@ from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.node.journal import Journal
-from testbed.node.loop import ExactLoop
+from testbed.node.loop import HighResLoop
 from testbed.node.node import NodeImpl
 from testbed.node.placement import NodePlacement, Participants
 from testbed.node.shutdown import ShutdownTimer
@@ -56,20 +56,20 @@ class RunContext:
     slots: list[Slot]
     make_backend: Callable[[NodePlacement], ComputeBackend]
     """Factory for a node's compute backend, called in the node's process."""
-    loop: type[ExactLoop]
-    records: Path
+    loop_class: type[HighResLoop]
+    records_dir: Path
 
 
-def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes, enter: Callable[[], None]) -> None:
+def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes, setns: Callable[[], None]) -> None:
     """Run a node in a forked process. `setns` switches to its host's network namespace.
 
     Exits with `os._exit` so that the parent's cleanup code does not run in the child.
     """
     code = 1
     try:
-        enter()
+        setns()
         gc.freeze()
-        loop = context.loop()
+        loop = context.loop_class()
         asyncio.set_event_loop(loop)
         loop.run_until_complete(_run_node(context, placement, pipes))
         code = 0
@@ -81,7 +81,7 @@ def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes,
 
 async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes) -> None:
     loop = asyncio.get_running_loop()
-    journal = Journal(context.records, placement.name)
+    journal = Journal(context.records_dir, placement.name)
     try:
         participants = Participants(context.run, context.participants)
         node = NodeImpl(context.run, placement, participants, context.make_backend(placement), journal)
@@ -93,10 +93,10 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes)
         for peer in participants.get_initial_peers(placement):
             await transport.connect(peer)
         _report(pipes, placement, "ready")
-        node.start = float(await _read_line(pipes.from_parent))
+        node.start_time = float(await _read_line(pipes.from_parent))
         node.on_end = lambda: _report(pipes, placement, LIMIT_REACHED)
         baseline = transport.get_stats()
-        await asyncio.sleep(node.start - loop.time())
+        await asyncio.sleep(node.start_time - loop.time())
         await _run_to_horizon(context.run, placement, node, pipes.from_parent)
         for peer, stats in transport.get_stats().items():
             delta = stats - baseline.get(peer, TcpStats())
@@ -124,7 +124,7 @@ async def _run_to_horizon(run: RunSpec, placement: NodePlacement, node: NodeImpl
 
     loop.set_exception_handler(on_error)
     crash_time = min((failure.time for failure in run.failures if failure.host == placement.host), default=math.inf)
-    timer = ShutdownTimer(node.start, run.horizon.time, crash_time, control_fd if run.ends_early else None)
+    timer = ShutdownTimer(node.start_time, run.horizon.time, crash_time, control_fd if run.can_stop_early else None)
     main = loop.create_task(getattr(algorithm, placement.role)(node))
     await asyncio.wait({main, error_future, timer.expired}, return_when=asyncio.FIRST_COMPLETED)
     if main.done():
@@ -132,13 +132,13 @@ async def _run_to_horizon(run: RunSpec, placement: NodePlacement, node: NodeImpl
     # Stay connected after the algorithm returns, or messages still in flight would be lost.
     await asyncio.wait({error_future, timer.expired}, return_when=asyncio.FIRST_COMPLETED)
     if not error_future.done() and not timer.is_crash:
-        on_error(loop, {"exception": node.activities.find_unawaited_error()})
+        on_error(loop, {"exception": node.tasks.find_unawaited_error()})
     if error_future.done():
         _check_error(error_future.exception(), timer.remaining)
     if timer.is_crash:
         node.transport.abort()
     main.cancel()  # records the interrupted span
-    await asyncio.wait({main, *node.activities.cancel()}, timeout=SHUTDOWN_GRACE)
+    await asyncio.wait({main, *node.tasks.cancel()}, timeout=SHUTDOWN_GRACE)
 
 
 def _check_error(error: BaseException | None, remaining: float) -> None:

@@ -35,7 +35,7 @@ class Payload:
         if payload_bytes is not None and payload_bytes < 0:
             raise ValueError(f"payload_bytes must be non-negative, got {payload_bytes}")
         if payload_bytes is None or not self.has_shapes:
-            return self._workload.padding(size, 4 * self._num_params)
+            return self._workload.get_padding(size, 4 * self._num_params)
         return round(payload_bytes * self._workload.scale) - size
 
     def track_excess(self, size: int, padding: int) -> float | None:

@@ -67,7 +67,7 @@ def place_nodes(run: RunSpec, algorithm: type[Algorithm[Any]]) -> list[NodePlace
     nodes: list[NodePlacement] = []
     used_names = set(run.network.workers)
     for role in algorithm.roles:
-        hosts = run.network.hosts_in_sites(role) if role in algorithm.site_roles else run.network.get_hosts(role)
+        hosts = run.network.get_hosts_per_site(role) if role in algorithm.site_roles else run.network.get_hosts(role)
         for rank, host in enumerate(hosts):
             name = host if host not in used_names else f"{role}@{host}"
             used_names.add(name)

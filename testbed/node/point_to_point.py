@@ -31,7 +31,7 @@ class PointToPointMixin(CollectivesMixin):
     indices: dict[str, int]
 
     def _init_point_to_point(self) -> None:
-        self.activities = TaskSet()
+        self.tasks = TaskSet()
         self._published: dict[str, tuple[int, Vector, int | None]] = {}
         self._pull_requests: list[Message] = []
         self._pulls: dict[int, tuple[str, asyncio.Future[Message]]] = {}
@@ -43,7 +43,7 @@ class PointToPointMixin(CollectivesMixin):
     ) -> None:
         """Send a message in the background, ignoring `PeerLostError`."""
         send = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=nbytes)
-        self.activities.spawn(self._try_send(send))
+        self.tasks.spawn(self._try_send(send))
 
     @staticmethod
     async def _try_send(send: Coroutine[Any, Any, None]) -> None:

@@ -26,7 +26,7 @@ class Quorum:
 
         def get_required() -> Iterable[str]:
             """Return the missing senders if the quorum has become unreachable, so that the wait fails."""
-            num_alive = sum(sender not in self._mailbox.lost for sender in self._missing)
+            num_alive = sum(sender not in self._mailbox.lost_peers for sender in self._missing)
             return self._missing if len(self._received) + num_alive < count else ()
 
         self._drain()
@@ -41,7 +41,7 @@ class Quorum:
                 await self.wait_for(len(self._received) + 1)
 
     def _drain(self) -> None:
-        while (message := self._mailbox.take(self._tag, None, self._version, self._missing)) is not None:
+        while (message := self._mailbox.pop(self._tag, None, self._version, self._missing)) is not None:
             self._add(message)
 
     def _add(self, message: Message) -> None:
@@ -51,7 +51,7 @@ class Quorum:
     def close(self, senders: Sequence[str]) -> list[Message]:
         """Return the received messages in the order of `senders`, and discard late arrivals."""
         self._drain()  # messages may have arrived exactly at the timeout
-        self._mailbox.close(self._tag, senders, self._version)
+        self._mailbox.discard_up_to(self._tag, senders, self._version)
         return [self._received[sender] for sender in senders if sender in self._received]
 
     def requeue(self) -> None:

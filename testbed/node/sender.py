@@ -57,7 +57,7 @@ class FrameSender:
                 self._limit_unsent(length)
                 if control is not None and length < self._predictor.length:
                     await control.send(pack(SHORT, self._predictor.count, 0.0, {"bulk": self.conn_id}))
-                await self._write_all([memoryview(frame.head), body, *_make_padding(frame.padding)])
+                await self._write_all([memoryview(frame.header), body, *_make_padding(frame.padding)])
             except OSError as error:
                 self.close()
                 raise PeerLostError(self.peer, error.strerror or str(error)) from error

@@ -40,7 +40,7 @@ class FrameError(Exception):
 class Frame:
     """An outgoing message."""
 
-    head: bytes
+    header: bytes
     """Encoded header, tag, metadata and alignment gap."""
     vector: Vector | None
     padding: int
@@ -53,7 +53,7 @@ class Frame:
     @property
     def size(self) -> int:
         """Total number of bytes."""
-        return len(self.head) + (0 if self.vector is None else self.vector.nbytes) + self.padding
+        return len(self.header) + (0 if self.vector is None else self.vector.nbytes) + self.padding
 
     def consume(self) -> tuple[FrameHeader, Vector]:
         """Decode the frame for in-process delivery.
@@ -67,7 +67,7 @@ class Frame:
         return header, self.vector.copy() if self.num_receivers else self.vector
 
     def _decode(self) -> FrameHeader:
-        unpacked = unpack(memoryview(self.head))
+        unpacked = unpack(memoryview(self.header))
         assert unpacked is not None
         return unpacked[0] if self.padding >= 0 else unpacked[0]._replace(padding=self.padding, size=self.size)
 
@@ -82,7 +82,7 @@ class FrameHeader(NamedTuple):
 
     tag: str
     version: int
-    sent: float
+    send_time: float
     """Send time on the sender's clock, in seconds since the start of training."""
     meta: dict[str, Any]
     payload: int
@@ -115,8 +115,8 @@ def pack(
 
 def replace_body(frame: Frame, vector: Vector, padding: int) -> Frame:
     """Return a copy of the frame with its vector and padding replaced."""
-    *fields, _, _ = HEADER.unpack_from(frame.head)
-    header = HEADER.pack(*fields, vector.nbytes, padding) + frame.head[HEADER.size :]
+    *fields, _, _ = HEADER.unpack_from(frame.header)
+    header = HEADER.pack(*fields, vector.nbytes, padding) + frame.header[HEADER.size :]
     return Frame(header, vector, padding, frame.has_meta)
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from testbed.record.legacy import omit_new_defaults, translate_digest
 from testbed.record.revisions import FLOW_MODEL
 from testbed.spec.run import AlgorithmChoice, RunSpec, Torch
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 
 FILE = "calibration.json"
 PROBES_DIR = "calibration"
@@ -67,14 +67,14 @@ class Calibration:
         """Labels of the calibrated algorithms."""
         return list(dict.fromkeys(row.label for row in self.rows if row.kind != "probe"))
 
-    def worst(self, kind: str, labels: Iterable[str] | None = None) -> EventTiming | None:
+    def find_max_error(self, kind: str, labels: Iterable[str] | None = None) -> EventTiming | None:
         """Return the row with the largest absolute error. An event missing on one engine has infinite error."""
         selected = set(self.labels if labels is None else labels)
         rows = [row for row in self.rows if row.kind == kind and (kind == "probe" or row.label in selected)]
         rows = [row for row in rows if (row.sim, row.virtual) != (None, None)]
         return max(rows, key=lambda row: float("inf") if row.error is None else abs(row.error), default=None)
 
-    def doubt(self, runs: Iterable[RunSpec], flow_models: Iterable[str]) -> str:
+    def find_mismatch(self, runs: Iterable[RunSpec], flow_models: Iterable[str]) -> str:
         """Return the reason why this calibration does not apply to `runs`, or an empty string if it applies."""
         if any(hash_settings(run) not in self.settings.split() for run in runs):
             return "the calibration used different settings"
@@ -94,7 +94,7 @@ def hash_settings(run: RunSpec) -> str:
 def write_calibration(root: Path, calibration: Calibration) -> Path:
     """Write a calibration to an experiment directory and return the file's path."""
     path = root / FILE
-    path.write_text(json.dumps(to_plain(calibration), indent=1) + "\n")
+    path.write_text(json.dumps(serialise(calibration), indent=1) + "\n")
     return path
 
 
@@ -108,7 +108,7 @@ def read_calibration(root: Path) -> Calibration | None:
     if not path.exists():
         return None
     try:
-        calibration: Calibration = from_plain(Calibration, json.loads(path.read_text()))
+        calibration: Calibration = deserialise(Calibration, json.loads(path.read_text()))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise ValueError(f"{path} is corrupt or incompatible ({error})") from None
     return calibration

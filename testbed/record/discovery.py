@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from testbed.record.provenance.pooling import FinishedRun, find_unpoolable, list_pooling_warnings
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import get_schema
 from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
@@ -23,23 +23,23 @@ class StoredRun:
     """Metadata of a stored run. `label` is changed if the run cannot be pooled with the latest runs."""
 
     def __init__(self, label: str, seed: int, path: Path) -> None:
-        self.label, self.seed, self.folder = label, seed, RunFolder(path)
+        self.label, self.seed, self.run_dir = label, seed, RunDir(path)
         self.spec: RunSpec | None = None
         self.state, self.reason, self.degraded = "damaged", "", ""
         try:
-            self.state, self.reason, self.degraded = _read_state(self.folder)
+            self.state, self.reason, self.degraded = _read_state(self.run_dir)
             if (spec := path / "spec.yaml").exists():
                 self.spec = read_spec_yaml(spec.read_text(), str(spec))
                 if self.spec.engine not in ENGINES:
                     raise ValueError(f"{spec}: unknown engine {self.spec.engine!r}")
         except (ValueError, OSError, SpecError) as error:
-            self.mark_damaged(error)
+            self.mark_corrupt(error)
 
     @property
     def done(self) -> bool:
         return self.state == "done"
 
-    def mark_damaged(self, error: Exception) -> None:
+    def mark_corrupt(self, error: Exception) -> None:
         """Mark the run as damaged after a read error."""
         self.spec, self.state, self.degraded = None, "damaged", ""
         self.reason = (str(error) or "corrupt file").splitlines()[0]
@@ -49,7 +49,7 @@ class StoredRun:
         """The run's row of `Results.runs`."""
         return {
             "algorithm": self.label, "seed": self.seed, "state": self.state, "reason": self.reason,
-            "degraded": self.degraded, "path": str(self.folder.path),
+            "degraded": self.degraded, "path": str(self.run_dir.path),
         }  # fmt: skip
 
 
@@ -60,7 +60,7 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
         One warning per label whose code or settings differ from those of the latest run.
     """
     finished = {
-        (run.label, run.seed): FinishedRun(run.spec, run.folder.read_provenance(run.spec), run.folder.end_time)
+        (run.label, run.seed): FinishedRun(run.spec, run.run_dir.read_provenance(run.spec), run.run_dir.end_time)
         for run in runs
         if run.done and run.spec is not None
     }
@@ -79,14 +79,14 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
     return list_pooling_warnings(finished, relabelled)
 
 
-def _read_state(run_dir: RunFolder) -> tuple[str, str, str]:
+def _read_state(run_dir: RunDir) -> tuple[str, str, str]:
     """Return the `state`, `reason` and `degraded` columns of a run."""
     if not run_dir.path.is_dir():
         return "missing", "no such run", ""
     if run_dir.done:
-        if not run_dir.table("metrics").exists():
+        if not run_dir.table_path("metrics").exists():
             return "failed", "marked as done, but metrics.parquet is missing", ""
-        if message := run_dir.find_damage():
+        if message := run_dir.find_corruption():
             raise ValueError(message)
         return "done", "", _read_degradation(run_dir.path / "fidelity.json")
     if run_dir.failure is not None:
@@ -108,7 +108,7 @@ def _read_degradation(path: Path) -> str:
     return "" if not degraded else degraded if isinstance(degraded, str) else "marked as degraded"
 
 
-def read_table(folder: RunFolder, name: str) -> pa.Table:
+def read_table(folder: RunDir, name: str) -> pa.Table:
     """Read one table of a run.
 
     Args:
@@ -121,7 +121,7 @@ def read_table(folder: RunFolder, name: str) -> pa.Table:
     Raises:
         ValueError: If the file is corrupt.
     """
-    path, columns = folder.table(name), get_schema(name)
+    path, columns = folder.table_path(name), get_schema(name)
     try:
         table = pq.read_table(path, schema=columns) if path.exists() else columns.empty_table()
         if invalid := [column.name for column in columns if not column.nullable and table[column.name].null_count]:

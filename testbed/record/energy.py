@@ -11,7 +11,7 @@ from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.spec.sections.power import Power
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 
 FILE = "energy.json"
 
@@ -19,7 +19,7 @@ FILE = "energy.json"
 def write_power(root: Path, power: Mapping[str, Power]) -> None:
     """Write per-host power parameters to an experiment directory, or remove the file if there are none."""
     path = root / FILE
-    text = json.dumps(to_plain(dict(power)), indent=1) + "\n"
+    text = json.dumps(serialise(dict(power)), indent=1) + "\n"
     if not power:
         path.unlink(missing_ok=True)
     elif not path.is_file() or path.read_text() != text:
@@ -36,6 +36,6 @@ def read_power(root: Path) -> dict[str, Power]:
     if not path.exists():
         return {}
     try:
-        return {str(host): from_plain(Power, power) for host, power in json.loads(path.read_text()).items()}
+        return {str(host): deserialise(Power, power) for host, power in json.loads(path.read_text()).items()}
     except (OSError, ValueError, TypeError, KeyError, AttributeError):
         raise UserError(f"{path} is corrupt or incompatible; remove it and run: testbed report FILE") from None

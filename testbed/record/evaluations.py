@@ -51,7 +51,7 @@ class Evaluations:
         """Latest value of the target metric; None before the first evaluation."""
         self.score_time = 0.0
         """Virtual time of `score`."""
-        self.reached = False
+        self.target_reached = False
         """Whether the target was sustained. Always False with several servers, which are scored by their mean."""
         self._trackers: defaultdict[str, _TargetTracker] = defaultdict(_TargetTracker)
         self._replica_scores: defaultdict[float, list[float]] = defaultdict(list)
@@ -85,7 +85,7 @@ class Evaluations:
         self._trackers[node].record(time, bool(self._metric.meets_target(score, self._horizon.target, 0.0)))
         # A fast worker's replica may have been evaluated before there was a mean.
         primary, *others = [self._trackers[MEAN]] if MEAN in self._trackers else self._trackers.values()
-        self.reached = not others and primary.is_sustained(self._horizon.sustain)
+        self.target_reached = not others and primary.is_sustained(self._horizon.sustain)
 
     @property
     def tables(self) -> dict[str, list[Row]]:

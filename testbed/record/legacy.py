@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.record.revisions import find_algorithm_component
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 _KEYS = {
     r"the testbed's own code( for programs)?": "core",
@@ -58,7 +58,7 @@ def omit_new_defaults(value: Any) -> Any:
     if isinstance(value, (list, tuple)):
         return [omit_new_defaults(item) for item in value]
     if not is_dataclass(value):
-        return to_plain(value)
+        return serialise(value)
     old = _load("legacy_fields.json").get(type(value).__name__, ())
     values = {field: getattr(value, field.name) for field in fields(value)}
     names = [field.name for field, item in values.items() if field.name in old or item != _get_default(field)]

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.atomic_write import write_atomically
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder, find_run_folders
+from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 
@@ -35,7 +35,7 @@ Curve: TypeAlias = list[tuple[float, float]]
 
 
 @dataclass(frozen=True)
-class Command:
+class BatchProcess:
     """The process that executes a batch of runs. Field names are part of the file format."""
 
     process: int
@@ -48,7 +48,7 @@ class Command:
     """Number of runs in the batch."""
 
     @classmethod
-    def from_pid(cls, pid: int, runs: int) -> Command:
+    def from_pid(cls, pid: int, runs: int) -> BatchProcess:
         """Create the record for a process that is starting a batch now."""
         return cls(pid, _read_start_ticks(pid), time.time(), runs)
 
@@ -77,7 +77,7 @@ class Report:
     """Maximum duration of the run in virtual seconds."""
     metric: str
     """Name of the target metric; see `testbed.spec.metric`."""
-    command: Command
+    command: BatchProcess
     written: float
     """Unix time of this report."""
     left: float | None = None
@@ -102,7 +102,7 @@ def read_report(path: Path) -> Report | None:
 
 def find_reports(root: Path) -> Iterator[tuple[Path, Report]]:
     """Yield the directory and report of every run under `root` that has a readable report."""
-    for path in find_run_folders(root, reruns=True):
+    for path in find_run_dirs(root, reruns=True):
         if (report := read_report(path / FILE)) is not None:
             yield path, report
 
@@ -118,12 +118,12 @@ class Reporter:
 
     def __init__(
         self,
-        work: Sequence[tuple[RunSpec, RunFolder]],
+        work: Sequence[tuple[RunSpec, RunDir]],
         clock: Callable[[], float] = time.monotonic,
         eta: Callable[[], float | None] = lambda: None,
     ) -> None:
         self._work = {(run.title, run.seed): (run, run_dir) for run, run_dir in work}
-        self._command, self._clock, self._lock = Command.from_pid(os.getpid(), len(work)), clock, Lock()
+        self._command, self._clock, self._lock = BatchProcess.from_pid(os.getpid(), len(work)), clock, Lock()
         self._eta = eta
         self._curves: dict[tuple[str, int], Curve] = {}
         self._last: dict[tuple[str, int], tuple[str, float]] = {}

@@ -20,7 +20,7 @@ from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.calibration import Calibration, read_calibration
 from testbed.record.discovery import StoredRun, read_table, relabel_unpoolable
 from testbed.record.energy import read_power
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.scale_error import ScaleEstimate, read_scale_errors
 from testbed.record.tables import TABLES, get_schema
 from testbed.spec.horizon import Horizon
@@ -110,7 +110,7 @@ class Results:
     @property
     def ends(self) -> dict[tuple[str, int], float]:
         """End times in seconds by (algorithm, seed), for runs that may end before their horizon."""
-        early = {run for run, spec in self.specs.items() if spec.ends_early}
+        early = {run for run, spec in self.specs.items() if spec.can_stop_early}
         if not early:
             return {}
         end_times = _find_last_times(self.links, "time")
@@ -191,9 +191,9 @@ def load_results(
     chunks: dict[str, list[Rows]] = {table: [] for table in TABLES}
     for run in stored_runs:
         try:
-            run_tables = {name: read_table(run.folder, name) for name in tables if run.done}
+            run_tables = {name: read_table(run.run_dir, name) for name in tables if run.done}
         except (ValueError, OSError) as error:  # Arrow raises subclasses of these two
-            run.mark_damaged(error)
+            run.mark_corrupt(error)
         else:
             for table, rows in run_tables.items():
                 chunks[table].append((run.label, run.seed, rows))
@@ -235,9 +235,9 @@ def _load_calibration(
     if calibration is None:
         return None, ""
     done = [row for row in runs.to_dict("records") if row["state"] == "done"]
-    models = [RunFolder(Path(row["path"])).read_flow_model() for row in done]
+    models = [RunDir(Path(row["path"])).read_flow_model() for row in done]
     done_specs = [specs.get((row["algorithm"], row["seed"])) for row in done]
-    return calibration, calibration.doubt([run for run in done_specs if run is not None], models)
+    return calibration, calibration.find_mismatch([run for run in done_specs if run is not None], models)
 
 
 def _list_runs(root: Path, expected: list[tuple[str, int]]) -> list[tuple[str, int, Path]]:

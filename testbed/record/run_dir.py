@@ -82,7 +82,7 @@ def lock_experiment(root: Path) -> Iterator[None]:
         yield
 
 
-def find_run_folders(root: Path, reruns: bool = False) -> Iterator[Path]:
+def find_run_dirs(root: Path, reruns: bool = False) -> Iterator[Path]:
     """Yield the non-hidden run directories at or under `root` in sorted order, optionally including reruns.
 
     Safe while runs are in progress: `os.walk` skips deleted directories, whereas `Path.rglob` raises on Python 3.11.
@@ -111,13 +111,13 @@ def _is_truncated(table: Path) -> bool:
 
 
 @dataclass(frozen=True)
-class RunFolder:
+class RunDir:
     """The directory of one run."""
 
     path: Path
 
     @classmethod
-    def for_run(cls, results: Path, run: RunSpec) -> RunFolder:
+    def for_run(cls, results: Path, run: RunSpec) -> RunDir:
         """Return the directory of `run` under `results`."""
         return cls(results / run.experiment / run.algorithm.label / f"seed={run.seed}")
 
@@ -126,17 +126,17 @@ class RunFolder:
         return (self.path / "DONE").exists()
 
     @property
-    def intact(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether the run is done and its files are complete."""
-        return self.done and not self.find_damage()
+        return self.done and not self.find_corruption()
 
-    def find_damage(self) -> str:
+    def find_corruption(self) -> str:
         """Describe the first truncated table or missing file; empty if there is none. Only `metrics` is required."""
-        for table in map(self.table, TABLES):
+        for table in map(self.table_path, TABLES):
             with suppress(FileNotFoundError):
                 if _is_truncated(table):
                     return f"{table} is corrupt: the file is truncated"
-        required = self.table("metrics"), self.path / "spec.yaml"
+        required = self.table_path("metrics"), self.path / "spec.yaml"
         return next((f"{file} is missing" for file in required if not file.exists()), "")
 
     @property
@@ -152,12 +152,12 @@ class RunFolder:
         marker = self.path / "FAILED"
         return marker.read_text() if marker.exists() else None
 
-    def table(self, name: str) -> Path:
+    def table_path(self, name: str) -> Path:
         """Return the path of a table's Parquet file."""
         return self.path / f"{name}.parquet"
 
     @property
-    def records(self) -> Path:
+    def records_dir(self) -> Path:
         """Directory of the JSONL files that nodes write during the run."""
         return self.path / "records"
 
@@ -205,7 +205,7 @@ class RunFolder:
         files = serialise_metadata(run, metadata)
         files |= {name: file.read_bytes() for name, file in find_user_files(run).items()}
         self.clear()
-        self.records.mkdir(parents=True)
+        self.records_dir.mkdir(parents=True)
         for name, content in files.items():
             (self.path / name).write_bytes(content)
 
@@ -222,4 +222,4 @@ class RunFolder:
 
     def remove_records(self) -> None:
         """Remove the JSONL files once they are converted to tables."""
-        shutil.rmtree(self.records)
+        shutil.rmtree(self.records_dir)

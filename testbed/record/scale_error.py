@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 
 FILE = "scale_error.json"
 TOLERANCE = 0.1
@@ -38,14 +38,14 @@ class ScaleEstimate:
 def read_scale_errors(root: Path) -> dict[str, ScaleEstimate]:
     """Return an experiment's estimates by algorithm label; empty if the file is missing or corrupt."""
     try:
-        return {label: from_plain(ScaleEstimate, error) for label, error in read_json(root / FILE).items()}
+        return {label: deserialise(ScaleEstimate, error) for label, error in read_json(root / FILE).items()}
     except (TypeError, ValueError, KeyError, AttributeError):
         return {}
 
 
 def write_scale_errors(root: Path, errors: Mapping[str, ScaleEstimate]) -> None:
     """Store estimates by algorithm label in an experiment's directory."""
-    write_atomically(root / FILE, json.dumps(to_plain(dict(errors)), indent=1) + "\n")
+    write_atomically(root / FILE, json.dumps(serialise(dict(errors)), indent=1) + "\n")
 
 
 def format_scale_warning(errors: Mapping[str, ScaleEstimate]) -> str:

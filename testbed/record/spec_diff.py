@@ -15,7 +15,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED
 from testbed.spec.run import Fidelity, FlowModel, RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 from testbed.spec.throughput import COMPRESSION_METHODS
 
 MAX_CHANGES = 3
@@ -66,7 +66,7 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     old, new = align_site_names(old, new), align_paths(new, old)
     if _is_no_stricter(new, old):
         new = replace(new, fidelity=old.fidelity)
-    before, after = (to_plain(_normalise(run)) for run in (old, new))
+    before, after = (serialise(_normalise(run)) for run in (old, new))
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
         del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]

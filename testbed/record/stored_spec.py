@@ -15,7 +15,7 @@ from testbed.record.spec_diff import diff_site_names, find_changes, is_data_chan
 from testbed.spec.horizon import Horizon
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 from testbed.spec.spec_yaml import read_spec_yaml
 
 _HORIZON = re.compile(r"^horizon:\n(?:  .*\n)+", re.MULTILINE)
@@ -25,7 +25,7 @@ _parse_spec = lru_cache(maxsize=1024)(read_spec_yaml)
 
 def hash_spec(text: str, run: RunSpec) -> str:
     """Return a digest that matches a stored spec to a run without parsing it."""
-    return hashlib.sha256(f"{text}{json.dumps(to_plain(run))}".encode()).hexdigest()
+    return hashlib.sha256(f"{text}{json.dumps(serialise(run))}".encode()).hexdigest()
 
 
 @dataclass(frozen=True)

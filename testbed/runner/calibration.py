@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 class CalibrationResult:
     """The outcome of a calibration."""
 
-    failed: int
+    num_failed: int
     """Number of failed runs."""
     calibration: Calibration | None
     """Event times on both engines; None if no simulated run finished."""
@@ -52,7 +52,7 @@ def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, liste
     run_smoke_tests(runs)
     workload = simulated.workload.to_workload()
     size = get_model_bytes(workload.model, workload.data)
-    size += workload.padding(size, size)
+    size += workload.get_padding(size, size)
     probe_dir = results / simulated.name / PROBES_DIR
     batches = []
     for experiment, runs in experiments.values():

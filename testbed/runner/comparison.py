@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
 
-    Parts: TypeAlias = Sequence[tuple[Mapping[str, str], Results]]
+    ConfigResults: TypeAlias = Sequence[tuple[Mapping[str, str], Results]]
     """Axis values and results of each matrix configuration."""
 
 log = logging.getLogger(__name__)
@@ -40,21 +40,21 @@ WRITE_HINT = "make the path writable, or copy the results"
 class ExperimentComparison:
     """Comparison of the algorithms in one experiment."""
 
-    folder: Path
+    path: Path
     results: Results
     summary: Summary
-    target: str = ""
+    subdir: str = ""
     """Report subdirectory if the target was overridden; empty otherwise."""
 
     @property
-    def answer(self) -> str:
+    def headline(self) -> str:
         """Headline result: the fastest algorithm, its speedup and the uncertainty."""
         from testbed.analysis.text.headline import format_headline
 
         return format_headline(self.summary)
 
     @property
-    def reason(self) -> str:
+    def explanation(self) -> str:
         """Explanation of the gap between the two fastest algorithms; empty unless both reach the target."""
         from testbed.analysis.text.explanation import explain_speedup
 
@@ -62,30 +62,30 @@ class ExperimentComparison:
         return explain_speedup(self.results, *labels[:2]) if len(labels) > 1 else ""
 
     @property
-    def parts(self) -> Parts:
+    def configs(self) -> ConfigResults:
         return [({}, self.results)]
 
     @property
-    def swept(self) -> SweepSummary:
+    def sweep(self) -> SweepSummary:
         """The comparison as a sweep without axes."""
         from testbed.analysis.measures.sweep import build_sweep_summary
 
-        return build_sweep_summary(self.folder.name, [({}, self.results, self.summary)])
+        return build_sweep_summary(self.path.name, [({}, self.results, self.summary)])
 
-    def figure(self) -> Figure:
+    def plot(self) -> Figure:
         """Plot accuracy against time and against bytes sent."""
         from testbed.analysis.figures.comparison import plot_time_to_accuracy
 
         return plot_time_to_accuracy(self.results, self.summary)
 
-    def files(self) -> Iterator[Path]:
+    def write_files(self) -> Iterator[Path]:
         """Write the figures and the HTML report, yielding each path."""
         from testbed.analysis.figures.class_distribution import save_class_distribution
         from testbed.analysis.figures.comparison import save_comparison
         from testbed.analysis.figures.energy import save_energy_figure
         from testbed.analysis.report.build import write_report
 
-        out_dir = self.folder / self.target
+        out_dir = self.path / self.subdir
         out_dir.mkdir(exist_ok=True)
         page = write_report(self.results, out_dir / "report.html", self.summary, _collect_descriptions(self.results))
         if not self.results.metrics.empty:
@@ -99,7 +99,7 @@ class ExperimentComparison:
         from testbed.analysis.exports import export
         from testbed.analysis.figures.render import render_figures
 
-        out_dir = self.folder / self.target / "paper"
+        out_dir = self.path / self.subdir / "paper"
         with convert_write_errors(WRITE_HINT):
             return out_dir, len([*export(self.results, out_dir), *render_figures(self.results, out_dir)])
 
@@ -108,63 +108,63 @@ class ExperimentComparison:
 class SweepComparison:
     """Comparison across all configurations of a matrix."""
 
-    folder: Path
-    swept: SweepSummary
-    parts: Parts
+    path: Path
+    sweep: SweepSummary
+    configs: ConfigResults
     """Configurations with at least one finished run."""
-    unlike: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
     """Warnings about runs whose code differs from that of the latest run."""
-    target: str = ""
+    subdir: str = ""
     """Report subdirectory if the target was overridden; empty otherwise."""
 
     @property
-    def answer(self) -> str:
+    def headline(self) -> str:
         """Headline result: the fastest algorithm and the number of configurations that it wins."""
         from testbed.analysis.text.sweep import format_sweep_headline
 
-        return format_sweep_headline(self.swept)
+        return format_sweep_headline(self.sweep)
 
     def _get_caption_data(self) -> Results:
         """Return the first configuration with the warnings of the entire sweep, for use in captions."""
         from testbed.record.scale_error import ScaleEstimate
 
-        first = self.parts[0][1]
+        first = self.configs[0][1]
         return replace(
-            first, runs=first.runs.assign(degraded=""), unlike=(*self.unlike, *self.swept.caveats),
+            first, runs=first.runs.assign(degraded=""), unlike=(*self.warnings, *self.sweep.caveats),
             scale_errors={run.algorithm.label: ScaleEstimate() for run in first.specs.values()},
         )  # fmt: skip
 
-    def figure(self) -> Figure:
+    def plot(self) -> Figure:
         """Plot the time to target across the matrix."""
         from testbed.analysis.figures.sweep import plot_sweep_screen
 
-        return plot_sweep_screen(self.swept, self._get_caption_data())
+        return plot_sweep_screen(self.sweep, self._get_caption_data())
 
-    def files(self) -> Iterator[Path]:
+    def write_files(self) -> Iterator[Path]:
         """Write the sweep's tables and figure, yielding each path. Per-configuration reports are not written."""
         from testbed.analysis.exports import escape_formulas
         from testbed.analysis.figures.comparison import save_figure
         from testbed.analysis.measures.link_speed import build_bandwidth_frame
         from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdown
 
-        out_dir = self.folder / self.target
+        out_dir = self.path / self.subdir
         out_dir.mkdir(exist_ok=True)
-        yield write_atomically(out_dir / "sweep.csv", escape_formulas(self.swept.to_frame()).to_csv(index=False))
-        if curves := self.swept.bandwidth_curves:
-            caveats = "".join(f"\n{line}.\n" for line in self.swept.caveats)
+        yield write_atomically(out_dir / "sweep.csv", escape_formulas(self.sweep.to_frame()).to_csv(index=False))
+        if curves := self.sweep.bandwidth_curves:
+            caveats = "".join(f"\n{line}.\n" for line in self.sweep.caveats)
             yield write_atomically(out_dir / TABLE_FILE, format_bandwidth_markdown(curves) + caveats)
             frame = escape_formulas(build_bandwidth_frame(curves))
             yield write_atomically(out_dir / "link_speed.csv", frame.to_csv(index=False))
-        yield from save_figure(self.figure(), out_dir, "sweep")
+        yield from save_figure(self.plot(), out_dir, "sweep")
 
     def write_paper(self) -> tuple[Path, int]:
         """Write the publication figure, and return its directory and the file count."""
         from testbed.analysis.figures.render import write_figures
         from testbed.analysis.figures.sweep import plot_sweep
 
-        out_dir, example = self.folder / self.target / "paper", self._get_caption_data()
+        out_dir, example = self.path / self.subdir / "paper", self._get_caption_data()
         with convert_write_errors(WRITE_HINT):
-            return out_dir, len(write_figures({"sweep": partial(plot_sweep, self.swept, example)}, out_dir))
+            return out_dir, len(write_figures({"sweep": partial(plot_sweep, self.sweep, example)}, out_dir))
 
 
 Comparison: TypeAlias = ExperimentComparison | SweepComparison
@@ -182,7 +182,7 @@ def retarget_comparison(comparison: Comparison, target: str) -> Comparison:
     from testbed.spec.metric import METRICS
     from testbed.spec.sections.target import parse_target_option
 
-    horizon = comparison.parts[0][1].horizon
+    horizon = comparison.configs[0][1].horizon
     try:
         metric, value = parse_target_option(target, horizon.metric)
     except ValueError as error:
@@ -190,12 +190,12 @@ def retarget_comparison(comparison: Comparison, target: str) -> Comparison:
     slug = re.sub(r"[^\w.]+", "-", METRICS[metric].format_target(value)).strip("-")  # a "%" begins a comment in LaTeX
     subdir = f"target={slug}"
     try:
-        configs = [(values, retarget(results, metric, value)) for values, results in comparison.parts]
+        configs = [(values, retarget(results, metric, value)) for values, results in comparison.configs]
         if isinstance(comparison, SweepComparison):
-            summary = summarise_sweep(comparison.swept.name, configs)
-            return SweepComparison(comparison.folder, summary, configs, comparison.unlike, subdir)
+            summary = summarise_sweep(comparison.sweep.name, configs)
+            return SweepComparison(comparison.path, summary, configs, comparison.warnings, subdir)
         results = configs[0][1]
-        return ExperimentComparison(comparison.folder, results, summarise(results), subdir)
+        return ExperimentComparison(comparison.path, results, summarise(results), subdir)
     except ValueError as error:
         raise UserError(str(error)) from None
 
@@ -240,7 +240,7 @@ def _load(results: Path, name: str, expected: Sequence[RunSpec] = ()) -> Results
     return add_stale_warnings(records, expected)
 
 
-def compare_folder(root: Path) -> Comparison | None:
+def compare_directory(root: Path) -> Comparison | None:
     """Compare the finished runs in an experiment or sweep directory, or return None if there are none."""
     if any(root.glob("*/seed=*")):
         return compare_experiment(root)
@@ -278,13 +278,13 @@ def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
     runs: dict[str, list[RunSpec]] = {}
     for run in sweep.runs:
         runs.setdefault(run.experiment, []).append(run)
-    for config in _log_progress(sweep.parts, "read"):
+    for config in _log_progress(sweep.configs, "read"):
         if (results / config.experiment.name).is_dir():
             configs.append((config.values, _load(results, config.experiment.name, runs[config.experiment.name])))
         else:
             missing.append(config.experiment.name)
     if missing:
-        log.warning("%d of %d combinations have no results, e.g. %s", len(missing), len(sweep.parts), missing[0])
+        log.warning("%d of %d combinations have no results, e.g. %s", len(missing), len(sweep.configs), missing[0])
     return _compare_configs(results / sweep.name, configs)
 
 
@@ -298,7 +298,7 @@ def _log_progress(items: Sequence[T], verb: str) -> Iterator[T]:
         yield item
 
 
-def _compare_configs(root: Path, configs: Parts) -> SweepComparison | None:
+def _compare_configs(root: Path, configs: ConfigResults) -> SweepComparison | None:
     from testbed.analysis.measures.sweep import summarise_sweep
 
     log_incomplete_runs(*(records for _, records in configs))
@@ -322,7 +322,7 @@ def write_report(comparison: Comparison) -> Iterator[Path]:
         UserError: If the directory cannot be written.
     """
     with convert_write_errors(WRITE_HINT):
-        for path in comparison.files():
+        for path in comparison.write_files():
             log.debug("wrote %s", path)
             yield path
 

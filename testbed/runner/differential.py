@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from testbed.calibration.differential import Case
 from testbed.engines.preflight import require_engines
 from testbed.engines.virtual.capacity import require_memory
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
 from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec, Torch
@@ -46,7 +46,7 @@ class Measurement:
 
 
 @contextmanager
-def run_temporarily(run: RunSpec) -> Iterator[RunFolder]:
+def run_in_temp_dir(run: RunSpec) -> Iterator[RunDir]:
     """Execute a run and yield its temporary directory.
 
     Raises:
@@ -55,7 +55,7 @@ def run_temporarily(run: RunSpec) -> Iterator[RunFolder]:
     run = replace(run, torch=Torch(processes=1))
     require_memory([run])
     with TemporaryDirectory() as results:
-        run_dir = RunFolder.for_run(Path(results), run)
+        run_dir = RunDir.for_run(Path(results), run)
         if LocalExecutor(require_engines([run]), 1, TIMEOUT).run([(run, run_dir)], lambda _: None, keep_going=False):
             raise RuntimeError(f"{run.experiment}: {run_dir.failure}")
         yield run_dir
@@ -72,9 +72,9 @@ def measure_case(case: Case) -> Measurement:
 
 
 def _time_transfers(case: Case, engine: str) -> tuple[float, int]:
-    with run_temporarily(case.build_run(engine)) as run_dir:
-        messages = [row for row in read_rows(run_dir.table("messages")) if row["tag"] == "data"]
-        drops = {row["port"]: row["drops"] for row in read_rows(run_dir.table("links"))}
+    with run_in_temp_dir(case.build_run(engine)) as run_dir:
+        messages = [row for row in read_rows(run_dir.table_path("messages")) if row["tag"] == "data"]
+        drops = {row["port"]: row["drops"] for row in read_rows(run_dir.table_path("links"))}
     if len(messages) != (expected := sum(map(len, case.route_messages()))):
         raise RuntimeError(f"case {case.seed}: {len(messages)} of {expected} messages arrived on the {engine} engine")
     return max(row["arrived"] for row in messages) - min(row["sent"] for row in messages), sum(drops.values())

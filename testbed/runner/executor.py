@@ -14,17 +14,17 @@ from testbed.engines.registry import create_engine
 from testbed.errors import UserError
 from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.events import Batch, Listener, ProgressCallback
-from testbed.runner.forecast import Countdown
-from testbed.runner.reruns import Reruns
+from testbed.runner.forecast import EtaEstimator
+from testbed.runner.reruns import RerunManager
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import Forecast
 
-    Work: TypeAlias = Sequence[tuple[RunSpec, RunFolder]]
+    Work: TypeAlias = Sequence[tuple[RunSpec, RunDir]]
     """Runs to execute and their directories."""
 
 event_log = logging.getLogger("testbed.events")
@@ -105,7 +105,7 @@ def execute_batch(
     forecast: Forecast | None = None,
     longest_first: bool = False,
     keep_going: bool = False,
-    has_result: Callable[[RunFolder], bool] = lambda run_dir: run_dir.done,
+    has_result: Callable[[RunDir], bool] = lambda run_dir: run_dir.done,
 ) -> int:
     """Execute a batch of runs and return the number that produced no result.
 
@@ -128,8 +128,8 @@ def execute_batch(
         work = sorted(work, key=lambda item: forecast.predict(item[0]), reverse=True)
     runs = tuple(run for run, _ in work)
     log.debug("executing %d runs on the %s engine", len(runs), runs[0].engine)
-    countdown = Countdown(runs, forecast, executor.count_slots(runs[0].engine))
-    reruns = Reruns(work, has_result)
+    countdown = EtaEstimator(runs, forecast, executor.count_slots(runs[0].engine))
+    reruns = RerunManager(work, has_result)
     reporter = Reporter(reruns.work, eta=countdown.estimate_remaining)
     with listener.running(Batch(runs, countdown.estimate_remaining)) as on_progress:
         callback = reruns.wrap(_add_logging(on_progress))

@@ -63,7 +63,7 @@ class Options:
 class Outcome:
     """The outcome of an experiment."""
 
-    failed: int
+    num_failed: int
     """Number of failed runs."""
     comparison: Comparison | None
     """Comparison of the finished runs; None if there are none."""
@@ -122,7 +122,7 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     from testbed.engines.preflight import require_engines
     from testbed.runner.scale_check import preview_scale_warning
 
-    for name in {sweep.name, sweep.trials or sweep.name}:
+    for name in {sweep.name, sweep.tuning_dir or sweep.name}:
         complete_swaps(results / name)
     plan = plan_experiment(sweep, results, options)
     kernel = require_engines(plan.specs)
@@ -130,7 +130,7 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     warn_about_ignored_settings(sweep)
     if plan.specs and (scale_warning := preview_scale_warning(sweep, results)):
         log.warning("%s.", scale_warning)
-    root, trials_dir = results / sweep.name, results / sweep.trials
+    root, trials_dir = results / sweep.name, results / sweep.tuning_dir
     with (
         restore_ownership(root, trials_dir, get_cache_dir()),
         open_executor(plan.specs, kernel, options.cluster, options.jobs, options.timeout) as executor,

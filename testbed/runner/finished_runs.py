@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
 from testbed.record.provenance.collect import diff_provenance, hash_user_files
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -28,7 +28,7 @@ def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
 def update_targets(sweep: Sweep, results: Path) -> None:
     """Store the current target in finished runs. It only affects the analysis, so no rerun is needed."""
     for run in sweep.runs:
-        run_dir = RunFolder.for_run(results, run)
+        run_dir = RunDir.for_run(results, run)
         # Damaged runs are reported when they are read.
         with convert_write_errors(), suppress(FileNotFoundError, UnicodeDecodeError):
             if run_dir.done:
@@ -39,7 +39,7 @@ def update_power(sweep: Sweep, results: Path) -> None:
     """Store the current power parameters with the results. They only affect the analysis."""
     from testbed.record.energy import write_power
 
-    for config in sweep.parts:
+    for config in sweep.configs:
         root = results / config.experiment.name
         if root.is_dir():
             with convert_write_errors():
@@ -54,7 +54,7 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
     from testbed.engines.inputs import collect_user_inputs
 
     requested = {run.algorithm.label: run for run in runs}
-    run_dirs = {str(run.algorithm): RunFolder(Path(str(run.path))) for run in records.done.itertuples()}
+    run_dirs = {str(run.algorithm): RunDir(Path(str(run.path))) for run in records.done.itertuples()}
     keys = records.done[["algorithm", "seed"]].values
     rates = {label: records.specs[label, seed].workload.lr for label, seed in keys}
     lines = []
@@ -74,7 +74,7 @@ def list_provenance_warnings(configs: Sequence[Results]) -> list[str]:
     latest = []
     for records in configs:
         done = records.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
-        runs = [(RunFolder(Path(path)), records.specs[label, seed]) for label, seed, path in done]
+        runs = [(RunDir(Path(path)), records.specs[label, seed]) for label, seed, path in done]
         if runs:
             latest.append(max(runs, key=lambda run: run[0].end_time))
     provenances = [run_dir.read_provenance(spec) for run_dir, spec in latest]

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.record.progress_file import FILE, read_report
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
@@ -24,7 +24,7 @@ def build_forecast(runs: Sequence[RunSpec], results: Path) -> Forecast:
 
     forecast = Forecast()
     for run in runs:
-        run_dir = RunFolder.for_run(results, run)
+        run_dir = RunDir.for_run(results, run)
         if run_dir.done and (report := read_report(run_dir.path / FILE)) is not None:
             forecast.update(run, report.progress.machine_seconds)
     return forecast
@@ -46,7 +46,7 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: Forecast, timeout:
     return f"{subject} may take up to {longest} but will time out after {format_duration(timeout)}; {hint}"
 
 
-class Countdown:
+class EtaEstimator:
     """Estimator of a batch's remaining wall-clock time, refined as runs finish.
 
     Until a run has finished, the progress so far is extrapolated linearly.
@@ -55,12 +55,12 @@ class Countdown:
     def __init__(
         self, runs: Sequence[RunSpec], forecast: Forecast, jobs: int, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        from testbed.engines.runtime_estimate import estimate
+        from testbed.engines.runtime_estimate import estimate_runtime
 
         self._clock, self._start_time = clock, clock()
         self._progress = {(run.title, run.seed): 0.0 for run in runs}
         self._unfinished = {(run.title, run.seed): run for run in runs}
-        self._estimates = {key: estimate(run) for key, run in self._unfinished.items()}
+        self._estimates = {key: estimate_runtime(run) for key, run in self._unfinished.items()}
         self._forecast, self._jobs = forecast, jobs
         self._elapsed: dict[tuple[str, int], float] = {}
 

@@ -41,7 +41,7 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
     if engine is not None and engine not in ENGINES:
         raise UserError(format_unknown(str(engine), "an engine", ENGINES))
     sweep = parse_sweep(document, file, build_catalogue(), [NETWORKS], None if engine is None else str(engine))
-    for config in sweep.parts:
+    for config in sweep.configs:
         _check_engine_limits(config.experiment, document.file)
     return sweep
 
@@ -50,7 +50,9 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
     """Log a warning for each container setting that the engine ignores."""
     from testbed.spec.expand import list_container_warnings
 
-    for warning in dict.fromkeys(text for config in sweep.parts for text in list_container_warnings(config.experiment)):
+    for warning in dict.fromkeys(
+        text for config in sweep.configs for text in list_container_warnings(config.experiment)
+    ):
         logging.getLogger(__name__).warning(warning)
 
 
@@ -66,7 +68,7 @@ def require_single(sweep: Sweep, file: Path) -> tuple[Experiment, list[RunSpec]]
         UserError: If the file has a matrix.
     """
     if sweep.has_matrix:
-        raise UserError(f"{file} has a matrix of {len(sweep.parts)} experiments; copy one of them to a separate file")
+        raise UserError(f"{file} has a matrix of {len(sweep.configs)} experiments; copy one of them to a separate file")
     return sweep.first, sweep.runs
 
 
@@ -84,8 +86,8 @@ def contains_runs(root: Path) -> bool:
 def build_no_results_error(sweep: Sweep, file: Path, engine: str | None, results: Path) -> UserError:
     """Build the error for an experiment without results, pointing to results on another engine if there are any."""
     root, command = results / sweep.name, format_run_command(file, engine, results)
-    candidates = {"omit --engine": sweep.trials}
-    candidates |= {f"use --engine {name}": f"{sweep.trials}-{name}" for name in ENGINES}
+    candidates = {"omit --engine": sweep.tuning_dir}
+    candidates |= {f"use --engine {name}": f"{sweep.tuning_dir}-{name}" for name in ENGINES}
     problem = "does not contain any runs" if root.is_dir() else "does not exist"
     for hint, name in candidates.items():
         if contains_runs(results / name):

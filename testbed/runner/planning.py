@@ -27,13 +27,13 @@ from testbed.record.provenance.collect import (
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.provenance.pooling import can_keep
 from testbed.record.revisions import list_components
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import summarise_changes
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    Work: TypeAlias = list[tuple[RunSpec, RunFolder]]
+    Work: TypeAlias = list[tuple[RunSpec, RunDir]]
 
 log = logging.getLogger(__name__)
 
@@ -50,7 +50,7 @@ def find_pending_runs(
     """
     check_conflicts(runs, results)
     if read_only:
-        return [(run, run_dir) for run, run_dir in _locate_runs(runs, results) if not run_dir.intact]
+        return [(run, run_dir) for run, run_dir in _locate_runs(runs, results) if not run_dir.is_intact]
     return find_missing_or_stale(runs, results, rerun_stale)
 
 
@@ -84,12 +84,12 @@ def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: b
     warnings: dict[tuple[bool, str], list[Path]] = {}
     checker = _StalenessChecker()
     for group in groups.values():
-        stored = {run_dir.path: run_dir.read_provenance(run) for run, run_dir in group if run_dir.intact}
+        stored = {run_dir.path: run_dir.read_provenance(run) for run, run_dir in group if run_dir.is_intact}
         keep = not rerun_stale and can_keep([*stored.values()], incomplete=len(stored) < len(group))
         for run, run_dir in group:
             if run_dir.path not in stored:
                 if run_dir.done:
-                    _warn_once(f"{run_dir.find_damage()}; the run will be repeated")
+                    _warn_once(f"{run_dir.find_corruption()}; the run will be repeated")
                 pending.add(run_dir.path)
                 continue
             cause, forced = checker.check(run, run_dir, stored[run_dir.path])
@@ -129,7 +129,7 @@ class _StalenessChecker:
             self._current[key] = compute_provenance(run, metadata | describe_inputs(run))
         return self._current[key]
 
-    def check(self, run: RunSpec, run_dir: RunFolder, stored: Provenance) -> tuple[str, bool]:
+    def check(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> tuple[str, bool]:
         """Return the reason why a run is stale (empty if it is not), and whether that reason forces a rerun."""
         if lr_changes := run_dir.spec.find_conflicts(run):
             return f"an earlier choice of learning rates ({summarise_changes(lr_changes)})", True
@@ -138,7 +138,7 @@ class _StalenessChecker:
             return f"an earlier version of {summarise_changes(user_changes)}", True
         return f"a different version ({summarise_changes(changed)})" if changed else "", False
 
-    def find_local_edits(self, run: RunSpec, run_dir: RunFolder) -> str:
+    def find_local_edits(self, run: RunSpec, run_dir: RunDir) -> str:
         """Return the names of built-in algorithms that were edited since the run without a change of version.
 
         Regression tests guard the revisions of released versions, but not local edits.
@@ -173,7 +173,7 @@ def _find_kernel() -> Path | None:
 
 
 def _locate_runs(runs: Sequence[RunSpec], results: Path) -> Work:
-    return [(run, RunFolder.for_run(results, run)) for run in runs]
+    return [(run, RunDir.for_run(results, run)) for run in runs]
 
 
 def _get_group_key(run: RunSpec) -> tuple[str, str]:

@@ -9,7 +9,7 @@ from pathlib import Path
 from testbed.engines.host.signals import defer_signals
 from testbed.errors import convert_write_errors
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder, find_run_folders, lock_experiment
+from testbed.record.run_dir import RunDir, find_run_dirs, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
 from testbed.runner.events import ProgressCallback
 from testbed.spec.run import RunSpec
@@ -17,7 +17,7 @@ from testbed.spec.run import RunSpec
 log = logging.getLogger(__name__)
 
 
-class Reruns:
+class RerunManager:
     """Redirection of the runs in a batch that would overwrite a result.
 
     Args:
@@ -28,14 +28,14 @@ class Reruns:
         work: The runs, each with the directory that the engine writes to.
     """
 
-    def __init__(self, work: Sequence[tuple[RunSpec, RunFolder]], has_result: Callable[[RunFolder], bool]) -> None:
-        self.work: list[tuple[RunSpec, RunFolder]] = []
+    def __init__(self, work: Sequence[tuple[RunSpec, RunDir]], has_result: Callable[[RunDir], bool]) -> None:
+        self.work: list[tuple[RunSpec, RunDir]] = []
         self._has_result = has_result
         self._final_dirs = {(run.title, run.seed): run_dir for run, run_dir in work}
-        self._pending: dict[tuple[str, int], RunFolder] = {}
+        self._pending: dict[tuple[str, int], RunDir] = {}
         self._num_swapped = 0
         for run, run_dir in work:
-            rerun = RunFolder(get_rerun_path(run_dir.path))
+            rerun = RunDir(get_rerun_path(run_dir.path))
             with convert_write_errors():
                 rerun.clear()
             if has_result(run_dir):
@@ -82,7 +82,7 @@ def complete_swaps(root: Path) -> None:
     """
 
     def find_finished() -> list[Path]:
-        return [path for path in find_run_folders(root, reruns=True) if is_rerun(path) and RunFolder(path).intact]
+        return [path for path in find_run_dirs(root, reruns=True) if is_rerun(path) and RunDir(path).is_intact]
 
     if find_finished():
         with lock_experiment(root), convert_write_errors(), defer_signals():

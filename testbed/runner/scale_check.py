@@ -59,7 +59,7 @@ def update_scale_errors(sweep: Sweep, results: Path) -> None:
 def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
     """Return the scaled and the full-size run of each communicating algorithm in each scaled configuration."""
     pairs: list[tuple[RunSpec, RunSpec]] = []
-    for config in sweep.parts:
+    for config in sweep.configs:
         if sweep.estimate_scaling and config.experiment.workload.scale != 1:
             scaled = config.experiment.model_copy(update={"seeds": config.experiment.seeds[:1]})
             full = scaled.model_copy(update={"workload": scaled.workload.model_copy(update={"scale": 1.0})})

@@ -40,12 +40,12 @@ class _CountingObjective(SyntheticObjective):
 
     num_gradients = 0
 
-    def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
+    def gradient(self, model: Vector, rank: int, first: int, batch_size: int | None = None) -> tuple[Vector, float]:
         self.num_gradients += 1
-        return super().gradient(model, rank, first, batch)
+        return super().gradient(model, rank, first, batch_size)
 
     def train(
-        self, model: Vector, rank: int, first: int, steps: int, batch: int | None = None,
+        self, model: Vector, rank: int, first: int, steps: int, batch_size: int | None = None,
         optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
     ) -> tuple[Vector, float]:  # fmt: skip
         gradient, loss = self.gradient(model, rank, first)

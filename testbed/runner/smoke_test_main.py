@@ -50,9 +50,9 @@ class SyntheticObjective(Objective):
         self.initial: Vector = rng.normal(size=self.dimension).astype(np.float32)
         self._optimum: Vector = rng.normal(size=self.dimension).astype(np.float32)
         workers = len(run.network.workers)
-        self.parts = np.array_split(np.arange(max(workers, get_dataset_info(run.workload.data).samples)), workers)
+        self.parts = np.array_split(np.arange(max(workers, get_dataset_info(run.workload.data).num_samples)), workers)
 
-    def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
+    def gradient(self, model: Vector, rank: int, first: int, batch_size: int | None = None) -> tuple[Vector, float]:
         """Return the gradient and loss for a mini-batch."""
         difference = model - np.roll(self._optimum, 7919 * rank + first)
         return CURVATURE * difference, float(np.mean(difference * difference)) / 2

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
 from testbed.record.learning_rates import RATES_FILE, TUNING_FILE
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.planning import check_conflicts
 from testbed.runner.tuning_trials import (
     DIVERGED_RESULT,
@@ -45,9 +45,9 @@ def check_sweep_conflicts(sweep: Sweep, results: Path) -> None:
 
 def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return all runs, giving each finished run of a tuned experiment its stored learning rate."""
-    runs, tuned_names = [], {config.experiment.name for config in sweep.parts if config.experiment.tune is not None}
+    runs, tuned_names = [], {config.experiment.name for config in sweep.configs if config.experiment.tune is not None}
     for run in sweep.runs:
-        run_dir = RunFolder.for_run(results, run)
+        run_dir = RunDir.for_run(results, run)
         if run.experiment in tuned_names and run_dir.done and not run_dir.matches_spec(run):
             with suppress(OSError, ValueError, SpecError):
                 stored = read_spec_yaml((run_dir.path / "spec.yaml").read_text())
@@ -64,24 +64,24 @@ def apply_tuning(sweep: Sweep, results: Path) -> Sweep:
     Raises:
         UserError: If trials are missing or corrupt.
     """
-    if all(config.experiment.tune is None for config in sweep.parts):
+    if all(config.experiment.tune is None for config in sweep.configs):
         return sweep
     fractions, outcomes, configs = {}, {}, []
-    for config in sweep.parts:
+    for config in sweep.configs:
         if config.experiment.tune is not None:
-            name, subsweep = config.experiment.name, replace(sweep, parts=(config,))
+            name, subsweep = config.experiment.name, replace(sweep, configs=(config,))
             fractions[name], cached = find_current_stage(subsweep, results)
             if pending := filter_pending_trials(build_trial_runs(subsweep, fractions), results):
                 for _, run_dir in pending:
-                    if run_dir.done and (message := run_dir.find_damage()):
+                    if run_dir.done and (message := run_dir.find_corruption()):
                         raise UserError(f"{message}; rerun the experiment to repeat that trial")
                 raise UserError(f"learning rate tuning of {sweep.name} is incomplete; run the experiment first")
             outcomes[name] = cached or load_trial_results(subsweep, results, fractions)[name]
-    is_legacy = any(is_legacy_trial(RunFolder.for_run(results, run)) for run in build_trial_runs(sweep, fractions))
+    is_legacy = any(is_legacy_trial(RunDir.for_run(results, run)) for run in build_trial_runs(sweep, fractions))
     if is_legacy:
         problem = f"{sweep.name}: an earlier version tuned these learning rates on the test set"
         log.warning("%s; to tune on a validation split, use another --results directory", problem)
-    for config in sweep.parts:
+    for config in sweep.configs:
         if (tune := config.experiment.tune) is None:
             configs.append(config)
             continue
@@ -93,25 +93,25 @@ def apply_tuning(sweep: Sweep, results: Path) -> Sweep:
         if is_legacy:
             changes["tune"] = tune.model_copy(update={"validation": 0.0})
         configs.append(replace(config, experiment=config.experiment.model_copy(update=changes)))
-    return replace(sweep, parts=tuple(configs))
+    return replace(sweep, configs=tuple(configs))
 
 
 def assume_finalists(sweep: Sweep) -> Sweep:
     """Return the sweep with only its first `tune.finalists` algorithms, as placeholders until tuning is complete."""
     configs = []
-    for config in sweep.parts:
+    for config in sweep.configs:
         tune, choices = config.experiment.tune, config.experiment.algorithms
         if tune is not None and tune.finalists is not None:
             first = [choice for choice in choices if not choice.programs and not choice.is_control][: tune.finalists]
             selected = tuple(choice for choice in choices if choice.programs or choice.is_control or choice in first)
             config = replace(config, experiment=config.experiment.model_copy(update={"algorithms": selected}))
         configs.append(config)
-    return replace(sweep, parts=tuple(configs))
+    return replace(sweep, configs=tuple(configs))
 
 
 def write_rates(sweep: Sweep, results: Path) -> None:
     """Write the selected learning rates and the tuning settings to the results directory."""
-    experiments = [config.experiment for config in sweep.parts if config.experiment.tune is not None]
+    experiments = [config.experiment for config in sweep.configs if config.experiment.tune is not None]
     if not experiments:
         return
     rates = {exp.name: {choice.label: choice.lr for choice in exp.algorithms if choice.lr} for exp in experiments}

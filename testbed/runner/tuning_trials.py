@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError
 from testbed.record.provenance.collect import diff_provenance
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.executor import Executor, execute_batch
 from testbed.runner.finished_runs import load_complete_results
 from testbed.runner.planning import find_pending_runs
@@ -48,7 +48,7 @@ class TrialResult:
 
     time: float
     """Median time to target in seconds; infinite if the target was not reached."""
-    reached: int
+    num_reached: int
     """Number of runs that reached the target."""
     score: float
     """Mean final score, signed so that higher is better."""
@@ -56,7 +56,7 @@ class TrialResult:
     @property
     def sort_key(self) -> tuple[float, int, float]:
         """Sort key, best first: time to target, then number of successful runs, then final score."""
-        return self.time, -self.reached, -self.score
+        return self.time, -self.num_reached, -self.score
 
 
 Outcomes: TypeAlias = dict[str, dict[float, TrialResult]]
@@ -74,7 +74,7 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
         UserError: If the training samples outside the validation split cannot be partitioned among the workers.
     """
     grid = []
-    for config in sweep.parts:
+    for config in sweep.configs:
         experiment = config.experiment
         if experiment.tune is None:
             continue
@@ -85,7 +85,7 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
         suffix = f",within={time:g}s" if fraction < 1 else ""
         horizon = experiment.horizon.model_copy(update={"until_target": True, "time": time})
         for rate in tune.lr:
-            name = f"{sweep.trials}/{TRIALS_DIR}/{cell + ',' if cell else ''}lr={rate:g}{suffix}"
+            name = f"{sweep.tuning_dir}/{TRIALS_DIR}/{cell + ',' if cell else ''}lr={rate:g}{suffix}"
             workload = experiment.workload.model_copy(update={"lr": rate})
             changes = {
                 "name": name, "workload": workload, "seeds": tune.seeds, "engine": tune.engine, "horizon": horizon,
@@ -111,8 +111,8 @@ def find_horizon_fractions(sweep: Sweep, results: Path) -> dict[str, float]:
     This is the shortest length whose trials are either incomplete or yield enough finalists.
     """
     return {
-        config.experiment.name: find_current_stage(replace(sweep, parts=(config,)), results)[0]
-        for config in sweep.parts
+        config.experiment.name: find_current_stage(replace(sweep, configs=(config,)), results)[0]
+        for config in sweep.configs
     }
 
 
@@ -147,11 +147,11 @@ def _iter_fractions(experiment: Experiment) -> Iterator[float]:
 def list_staged_trials(sweep: Sweep, results: Path) -> list[RunSpec]:
     """Return the trial runs of all stages up to and including the current one."""
     last, runs = find_horizon_fractions(sweep, results), []
-    for config in sweep.parts:
+    for config in sweep.configs:
         name = config.experiment.name
         for fraction in _iter_fractions(config.experiment):
             if fraction <= last[name]:
-                runs += build_trial_runs(replace(sweep, parts=(config,)), {name: fraction})
+                runs += build_trial_runs(replace(sweep, configs=(config,)), {name: fraction})
     return runs
 
 
@@ -177,31 +177,31 @@ def filter_pending_trials(
     runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = True
 ) -> Work:
     """Return the trials among `runs` that must be executed. An incomplete set of legacy trials is repeated."""
-    legacy = [run for run in runs if is_legacy_trial(RunFolder.for_run(results, run))]
+    legacy = [run for run in runs if is_legacy_trial(RunDir.for_run(results, run))]
     changed = find_pending_runs([_set_validation(run, 0.0) for run in legacy], results, rerun_stale, read_only)
     if legacy and len(legacy) == len(runs) and not changed:
         return []
-    skipped = {RunFolder.for_run(results, run) for run in legacy}
+    skipped = {RunDir.for_run(results, run) for run in legacy}
     if not rerun_stale:
         diverged = [run for run in runs if _has_diverged(run, results)]
-        skipped |= {RunFolder.for_run(results, run) for run in diverged if read_only or not _is_stale(run, results)}
-    remaining = [run for run in runs if RunFolder.for_run(results, run) not in skipped]
+        skipped |= {RunDir.for_run(results, run) for run in diverged if read_only or not _is_stale(run, results)}
+    remaining = [run for run in runs if RunDir.for_run(results, run) not in skipped]
     pending = find_pending_runs(remaining, results, rerun_stale, read_only)
-    return [*pending, *((run, RunFolder.for_run(results, run)) for run in legacy)]
+    return [*pending, *((run, RunDir.for_run(results, run)) for run in legacy)]
 
 
 def _has_diverged(run: RunSpec, results: Path) -> bool:
     """Return whether a stored trial with this spec failed by diverging."""
-    run_dir = RunFolder.for_run(results, run)
+    run_dir = RunDir.for_run(results, run)
     return _has_divergence_error(run_dir) and run_dir.matches_spec(run)
 
 
-def _has_result(run_dir: RunFolder) -> bool:
+def _has_result(run_dir: RunDir) -> bool:
     """Return whether a trial finished or diverged. Both are valid results for its learning rate."""
     return run_dir.done or _has_divergence_error(run_dir)
 
 
-def _has_divergence_error(run_dir: RunFolder) -> bool:
+def _has_divergence_error(run_dir: RunDir) -> bool:
     if (reason := run_dir.failure) is None:
         return False
     from testbed.workload.objective import DIVERGENCE_PATTERN  # slow import
@@ -213,10 +213,10 @@ def _is_stale(run: RunSpec, results: Path) -> bool:
     """Return whether the custom algorithm, model, data or image has changed since the trial ran."""
     from testbed.engines.inputs import collect_user_inputs
 
-    return bool(diff_provenance(RunFolder.for_run(results, run).read_provenance(run), collect_user_inputs(run)))
+    return bool(diff_provenance(RunDir.for_run(results, run).read_provenance(run), collect_user_inputs(run)))
 
 
-def is_legacy_trial(run_dir: RunFolder) -> bool:
+def is_legacy_trial(run_dir: RunDir) -> bool:
     """Return whether a directory contains a finished trial from version 0.1.0, which had no validation split."""
     try:
         return run_dir.done and "\n  validation: " not in (run_dir.path / "spec.yaml").read_text()

@@ -31,9 +31,9 @@ class Results:
     """
 
     def __init__(self, comparison: Comparison) -> None:
-        self.folder = comparison.folder
+        self.folder = comparison.path
         """Directory that contains the results and `report.html`."""
-        self._configs, self._comparison = comparison.parts, comparison
+        self._configs, self._comparison = comparison.configs, comparison
 
     def _get_table(self, name: str) -> pd.DataFrame:
         return self._concat(attrgetter(name))
@@ -63,7 +63,7 @@ class Results:
 
         Includes the energy to target if the experiment specifies power parameters.
         """
-        return self._comparison.swept.to_frame()
+        return self._comparison.sweep.to_frame()
 
     @cached_property
     def by_worker(self) -> pd.DataFrame:
@@ -128,12 +128,12 @@ class Results:
     @property
     def answer(self) -> str:
         """Headline result: the fastest algorithm, its speedup and the uncertainty."""
-        return self._comparison.answer
+        return self._comparison.headline
 
     @property
     def figure(self) -> Figure:
         """The comparison as a Matplotlib figure."""
-        return self._comparison.figure()
+        return self._comparison.plot()
 
     def __str__(self) -> str:
         return f"{render_plain(format_tables(self._comparison))}\n{self.answer}"

@@ -70,7 +70,7 @@ def run(
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"
         options = replace(options, command=f"testbed.run({document.value!r}, {settings})")
     outcome = run_experiment(sweep, Path(results), options, listener)
-    if outcome.comparison is None or outcome.failed == len(sweep.runs):
+    if outcome.comparison is None or outcome.num_failed == len(sweep.runs):
         raise RuntimeError(f"all runs of {sweep.name} failed; see the FAILED files in {Path(results) / sweep.name}")
     return Results(outcome.comparison)
 
@@ -87,12 +87,12 @@ def load(folder: Path | str) -> Results:
     Raises:
         UserError: If the directory does not exist, contains no finished run, or its runs are not comparable.
     """
-    from testbed.runner.comparison import compare_folder
+    from testbed.runner.comparison import compare_directory
 
     path = Path(folder).resolve()
     if not path.is_dir():
         raise UserError(f"no such directory: {path}; pass an experiment directory, e.g. results/quickstart")
-    if (comparison := compare_folder(path)) is None:
+    if (comparison := compare_directory(path)) is None:
         raise UserError(f"no finished runs in {folder}; pass an experiment directory, e.g. results/quickstart")
     return Results(comparison)
 

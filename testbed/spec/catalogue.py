@@ -20,7 +20,7 @@ if TYPE_CHECKING:  # guests import this module, and importing pydantic is slow i
 class AlgorithmSchema:
     """Algorithm metadata required for validation."""
 
-    hyper: type
+    hparams: type
     """Frozen hyperparameter dataclass, with bounds as `typing.Annotated` metadata."""
     roles: tuple[str, ...] = ()
     """Roles other than `worker`. The `server` role requires a network with a server."""
@@ -43,7 +43,7 @@ class Catalogue:
     """
 
     algorithms: Mapping[str, AlgorithmSchema]
-    data: Collection[str]
+    datasets: Collection[str]
     models: Collection[str]
     check_partition: Callable[[str, Partition, int, int], str] = lambda data, partition, num_parts, group_size: ""
     """Check that a dataset can be split into `num_parts` parts, each shared by up to `group_size` workers."""
@@ -70,9 +70,9 @@ class Context:
     """Validation context of an experiment file."""
 
     catalogue: Catalogue
-    networks: tuple[Path, ...] = ()
+    network_dirs: tuple[Path, ...] = ()
     """Directories to search for named networks."""
-    folder: Path = Path()
+    base_dir: Path = Path()
     """Base directory for relative paths."""
 
     @staticmethod

@@ -17,7 +17,7 @@ from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
 from pydantic import Field, PlainValidator, ValidationInfo, field_validator, model_validator
 
 from testbed.spec.catalogue import Catalogue, Context
-from testbed.spec.folder_names import is_valid_name
+from testbed.spec.directory_names import is_valid_name
 from testbed.spec.horizon import TIME_RTOL, Horizon
 from testbed.spec.matrix import KEY as MATRIX
 from testbed.spec.network.presets import LINK_EXAMPLE
@@ -99,7 +99,7 @@ class HorizonSection(Section):
 
 def _parse_network(value: Any, info: ValidationInfo) -> Topology:
     context = Context.get(info)
-    return parse_topology(value, context.networks, context.folder)
+    return parse_topology(value, context.network_dirs, context.base_dir)
 
 
 def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:

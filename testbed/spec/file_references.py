@@ -8,7 +8,7 @@ import shlex
 import warnings
 from pathlib import Path
 
-SYSTEM_FOLDERS = ("/proc/", "/sys/", "/dev/", "/etc/")
+SYSTEM_DIRS = ("/proc/", "/sys/", "/dev/", "/etc/")
 """System directories, which never contain input data."""
 
 
@@ -24,7 +24,7 @@ def list_literals(name: str, source: bytes) -> list[str]:
         return []
 
 
-def stamp_file(path: Path | str) -> str:
+def get_file_stamp(path: Path | str) -> str:
     """Return a string that changes whenever a file is written or replaced; empty if it does not exist."""
     try:
         status = os.stat(path)

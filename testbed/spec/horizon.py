@@ -37,7 +37,7 @@ class Horizon:
     sustain: int = 1
     """The number of consecutive evaluations that must meet the target. The first of them gives the time to target."""
 
-    def instants(self) -> Iterator[float]:
+    def iter_eval_times(self) -> Iterator[float]:
         """Yield the evaluation times: positive multiples of `evaluate_every`, up to and including `time`."""
         index = 1
         while (time := index * self.evaluate_every) <= self.time * (1 + TIME_RTOL):

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     import numpy as np
 
 
-class Purpose(IntEnum):
+class RngStream(IntEnum):
     """Stream identifiers. Results depend on these values, so only append new ones."""
 
     SPLIT = 0
@@ -22,7 +22,7 @@ class Purpose(IntEnum):
     VALIDATION = 7
 
 
-def make_rng(seed: int, stream: Purpose, *indices: int) -> np.random.Generator:
+def make_rng(seed: int, stream: RngStream, *indices: int) -> np.random.Generator:
     """Create the generator for `stream` and `indices`. Spawn keys avoid the collisions of seed arithmetic."""
     import numpy as np  # not every guest needs NumPy
 

@@ -19,7 +19,7 @@ from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, generate_transfers
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import WORKERS, Horizon
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.throughput import Compression
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ parameter, such as {"dirichlet": 0.1}.
 
 CONTROL = "local"
 """Name of the no-communication control algorithm."""
-ADAPTIVE = ("adam", "adamw")
+ADAPTIVE_OPTIMISERS = ("adam", "adamw")
 """Optimisers with per-parameter step sizes, configured by `betas` instead of `momentum`."""
 
 
@@ -79,22 +79,22 @@ class Workload:
         """Mini-batch size."""
         return self.batch
 
-    def padding(self, size: int, model_size: int) -> int:
+    def get_padding(self, size: int, model_size: int) -> int:
         """Return the number of padding bytes for a vector of `size` bytes, given a model of `model_size` bytes."""
         return 0 if self.payload is None else max(0, round(size * self.payload * self.scale / model_size) - size)
 
     @property
     def has_state(self) -> bool:
         """Whether the optimiser keeps state from one step to the next."""
-        return self.momentum > 0 or self.optimiser in ADAPTIVE
+        return self.momentum > 0 or self.optimiser in ADAPTIVE_OPTIMISERS
 
-    def lr_at(self, samples: int, together: int = 1) -> float:
+    def get_lr(self, samples: int, global_batch_size: int = 1) -> float:
         """Return the learning rate at the global sample count `samples`.
 
         The count is rounded down to a multiple of `global_batch_size`. Workers in the same synchronous step therefore
         get the same rate, even if some have already started the next step.
         """
-        samples -= samples % together
+        samples -= samples % global_batch_size
         rate = math.prod((factor for milestone, factor in self.lr_drops if samples >= milestone), start=self.lr)
         if samples < self.lr_warm_up:
             rate *= 0.1 + 0.9 * samples / self.lr_warm_up
@@ -103,7 +103,7 @@ class Workload:
             rate *= 0.01 + 0.99 * (1 + math.cos(math.pi * progress)) / 2
         return rate
 
-    def scheduled_lrs(self, steps: int, samples: int, samples_per_step: int) -> tuple[float, ...]:
+    def get_lrs(self, steps: int, samples: int, samples_per_step: int) -> tuple[float, ...]:
         """Return the learning rates of the next steps, or an empty tuple if the rate is constant.
 
         Args:
@@ -113,7 +113,7 @@ class Workload:
         """
         if not (self.lr_drops or self.lr_warm_up or self.lr_cosine):
             return ()
-        return tuple(self.lr_at(samples + index * samples_per_step) for index in range(steps))
+        return tuple(self.get_lr(samples + index * samples_per_step) for index in range(steps))
 
 
 @dataclass(frozen=True)
@@ -207,7 +207,7 @@ class OwnProgram:
     """Whether this is a background service, which is stopped when the other programs exit."""
 
     @property
-    def words(self) -> list[str]:
+    def argv(self) -> list[str]:
         """Argument vector of the command."""
         return shlex.split(self.run)
 
@@ -330,12 +330,12 @@ class RunSpec:
         return tuple(indices.get(worker, 0) for worker in self.network.workers)
 
     @property
-    def ends_early(self) -> bool:
+    def can_stop_early(self) -> bool:
         """Whether the run may stop before its time limit."""
-        return self.ends_at_target or self.last_round is not None or self.last_sample is not None
+        return self.stops_at_target or self.max_rounds is not None or self.max_samples is not None
 
     @property
-    def ends_at_target(self) -> bool:
+    def stops_at_target(self) -> bool:
         """Whether the run stops on reaching its target."""
         return self.horizon.until_target and not self._has_fixed_duration
 
@@ -348,12 +348,12 @@ class RunSpec:
         return horizon.score == WORKERS or (not self.workload.validation and horizon.evaluates_each_worker(time))
 
     @property
-    def last_round(self) -> int | None:
+    def max_rounds(self) -> int | None:
         """Effective round limit, or None."""
         return None if self._has_fixed_duration else self.horizon.rounds
 
     @property
-    def last_sample(self) -> int | None:
+    def max_samples(self) -> int | None:
         """Effective global sample limit, or None."""
         return None if self._has_fixed_duration else self.horizon.samples
 
@@ -362,20 +362,20 @@ class RunSpec:
         """Whether early stopping is disabled, as it is in emulations with background traffic or SDN."""
         return (bool(self.traffic) or self.network.forwarding == "sdn") and ENGINES[self.engine].emulated
 
-    def failed_hosts(self, time: float) -> set[str]:
+    def get_failed_hosts(self, time: float) -> set[str]:
         """Return the hosts that have failed by `time`."""
         return {failure.host for failure in self.failures if failure.time <= time}
 
     @cached_property
     def changes(self) -> tuple[Change, ...]:
         """All link changes up to the horizon, in chronological order."""
-        rngs = self._make_rngs(Purpose.EVENTS, len(self.events))
+        rngs = self._make_rngs(RngStream.EVENTS, len(self.events))
         return expand_events(self.network, self.events, rngs, self.horizon.time)
 
-    def transfers(self) -> list[Iterator[tuple[float, int]]]:
+    def generate_traffic(self) -> list[Iterator[tuple[float, int]]]:
         """Return an infinite iterator of (time, bytes) transfers for each background flow."""
-        streams = self._make_rngs(Purpose.TRAFFIC, len(self.traffic))
+        streams = self._make_rngs(RngStream.TRAFFIC, len(self.traffic))
         return [generate_transfers(sender, rng) for sender, rng in zip(self.traffic, streams, strict=True)]
 
-    def _make_rngs(self, stream: Purpose, count: int) -> list[np.random.Generator]:
+    def _make_rngs(self, stream: RngStream, count: int) -> list[np.random.Generator]:
         return [make_rng(self.seed, stream, index) for index in range(count)]

@@ -9,39 +9,39 @@ from functools import cache
 from typing import Any
 
 
-def to_plain(value: Any) -> Any:
+def serialise(value: Any) -> Any:
     """Recursively convert dataclasses and collections to dicts, lists and scalars for JSON or YAML."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {f.name: to_plain(getattr(value, f.name)) for f in dataclasses.fields(value)}
+        return {f.name: serialise(getattr(value, f.name)) for f in dataclasses.fields(value)}
     if isinstance(value, (list, tuple)):
-        return [to_plain(item) for item in value]
+        return [serialise(item) for item in value]
     if isinstance(value, (set, frozenset)):
-        return [to_plain(item) for item in sorted(value, key=repr)]  # set iteration order is not reproducible
+        return [serialise(item) for item in sorted(value, key=repr)]  # set iteration order is not reproducible
     if isinstance(value, dict):
-        return {key: to_plain(item) for key, item in value.items()}
+        return {key: serialise(item) for key, item in value.items()}
     return value
 
 
 _COLLECTIONS = (tuple, list, set, frozenset)
 
 
-def from_plain(hint: Any, value: Any) -> Any:
+def deserialise(hint: Any, value: Any) -> Any:
     """Invert `serialise` for a type built from dataclasses, collections, optionals and scalars.
 
     Values of an ambiguous union type are returned unchanged.
     """
     if dataclasses.is_dataclass(hint):
         hints = _get_hints(typing.cast(Any, hint))
-        return typing.cast(Any, hint)(**{name: from_plain(hints[name], v) for name, v in value.items()})
+        return typing.cast(Any, hint)(**{name: deserialise(hints[name], v) for name, v in value.items()})
     origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
     if origin is typing.Annotated:
-        return from_plain(args[0], value)
+        return deserialise(args[0], value)
     if origin in (typing.Union, types.UnionType):
         return None if value is None else _from_union([a for a in args if a is not type(None)], value)
     if origin in _COLLECTIONS:
-        return origin(from_plain(k, v) for k, v in zip(_get_item_types(origin, args, len(value)), value, strict=True))
+        return origin(deserialise(k, v) for k, v in zip(_get_item_types(origin, args, len(value)), value, strict=True))
     if origin is dict and args:
-        return {key: from_plain(args[1], item) for key, item in value.items()}
+        return {key: deserialise(args[1], item) for key, item in value.items()}
     return float(value) if hint is float and value is not None else value
 
 
@@ -54,7 +54,7 @@ def _get_hints(hint: Any) -> dict[str, Any]:
 def _from_union(hints: list[Any], value: Any) -> Any:
     if len(hints) > 1 and isinstance(value, list):
         hints = [hint for hint in hints if (typing.get_origin(hint) or hint) in _COLLECTIONS]
-    return from_plain(hints[0], value) if len(hints) == 1 else value
+    return deserialise(hints[0], value) if len(hints) == 1 else value
 
 
 def _get_item_types(origin: Any, args: tuple[Any, ...], length: int) -> tuple[Any, ...]:

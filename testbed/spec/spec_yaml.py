@@ -14,7 +14,7 @@ from ruamel.yaml.representer import SafeRepresenter
 from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, raise_diagnostics
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 
 _HEADER = "# One run, frozen. Times are seconds, sizes bytes, rates bit/s; delays are one-way.\n"
 
@@ -43,8 +43,8 @@ def write_spec_yaml(run: RunSpec) -> str:
     yaml.allow_unicode = True
     yaml.width = 10_000
     text = StringIO()
-    typed = from_plain(RunSpec, to_plain(run))  # coerce ints in float fields, so that the text is stable
-    yaml.dump(to_plain(typed), text)
+    typed = deserialise(RunSpec, serialise(run))  # coerce ints in float fields, so that the text is stable
+    yaml.dump(serialise(typed), text)
     return _HEADER + text.getvalue()
 
 
@@ -73,7 +73,7 @@ def _read(text: str, file: str) -> RunSpec:
     document = parse_yaml(text, file)
     raise_diagnostics(document.diagnostics, file)
     try:
-        return cast(RunSpec, from_plain(RunSpec, document.value))
+        return cast(RunSpec, deserialise(RunSpec, document.value))
     except (TypeError, KeyError, AttributeError, ValueError) as error:
         message = f"incompatible run spec ({error}); rerun the experiment with another results directory."
         raise SpecError([Diagnostic(file, 1, (), message)]) from None

@@ -17,7 +17,7 @@ from testbed.spec.run import RunSpec
 
 
 @dataclass(frozen=True)
-class Part:
+class SweepConfig:
     """Experiment of one matrix cell, with axis labels such as {"rate": "5 Mbit/s"}."""
 
     values: Mapping[str, str]
@@ -30,8 +30,8 @@ class Sweep:
 
     name: str
     """Name of the result directory, which has one subdirectory per matrix cell."""
-    parts: tuple[Part, ...]
-    trials: str = ""
+    configs: tuple[SweepConfig, ...]
+    tuning_dir: str = ""
     """Name of the tuning directory. Trials have their own engine, so an engine override does not change it."""
     arguments: tuple[str, ...] = field(default=(), compare=False)
     """The file and engine as arguments of `testbed run`; empty if the experiment was not read from a file."""
@@ -41,17 +41,17 @@ class Sweep:
     @property
     def first(self) -> Experiment:
         """First experiment. The others differ only in the swept fields and in their tuning finalists."""
-        return self.parts[0].experiment
+        return self.configs[0].experiment
 
     @property
     def has_matrix(self) -> bool:
         """Whether the file has a matrix."""
-        return bool(self.parts[0].values)
+        return bool(self.configs[0].values)
 
     @cached_property
     def runs(self) -> list[RunSpec]:
         """Runs of all configurations."""
-        return [run for config in self.parts for run in expand(config.experiment)]
+        return [run for config in self.configs for run in expand(config.experiment)]
 
 
 def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None) -> Sweep:
@@ -73,7 +73,7 @@ def parse_sweep(
         tuning_dir, experiment = original.name, with_engine(original, engine)
         _check_tunable(experiment, cell.document)
         name = f"{experiment.name}/{cell.name}" if cell.values else experiment.name
-        configs.append(Part(cell.values, experiment.model_copy(update={"name": name})))
+        configs.append(SweepConfig(cell.values, experiment.model_copy(update={"name": name})))
     return Sweep(configs[0].experiment.name.partition("/")[0], tuple(configs), tuning_dir)
 
 

@@ -90,7 +90,7 @@ def create_experiment(file: Path, template: str) -> Path:
         raise TemplateError("expected a file name such as first.yaml")
     file = file if file.suffix else file.with_suffix(".yaml")
     text = paths[template].read_text(encoding="utf-8").replace(f"experiments/{template}.yaml", str(file))
-    error = get_dataset_info("fashion-mnist").missing() if "fashion-mnist" in text else ""
+    error = get_dataset_info("fashion-mnist").check() if "fashion-mnist" in text else ""
     if error:
         text = text.replace("fashion-mnist #", "digits        #").replace("fashion-mnist", "digits")
     _write({file: text})

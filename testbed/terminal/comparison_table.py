@@ -80,18 +80,18 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     metric, final, phases = summary.metric, row.final, row.phase_fractions
     scores = [MISSING]
     if final:
-        scores = [metric.format_value(final.value, 1), *format_score_range(metric, final, row.seeds)]
+        scores = [metric.format_value(final.value, 1), *format_score_range(metric, final, row.num_seeds)]
     if replicas := row.replicas:
         scores += [f"worst {metric.format_value(replicas.worst, 1).rstrip(' %')}", f"dist. {replicas.distance:.2g}"]
-    costs = ["" if row.control else f"of {format_megabytes(row.payload)}"]
+    costs = ["" if row.is_control else f"of {format_megabytes(row.total_bytes)}"]
     if row.energy:
         costs += [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]
     return [
-        _stack(Text(row.algorithm, style="bold"), f"{row.seeds} seed{'s' if row.seeds != 1 else ''}"),
+        _stack(Text(row.algorithm, style="bold"), f"{row.num_seeds} seed{'s' if row.num_seeds != 1 else ''}"),
         _stack(Text(format_seconds(row.time.value, row.limit), style="bold"), *format_time_range(row)),
         *[_stack(Text(MISSING if row.epoch is None else format_number(row.epoch.value)))] * _has_epochs(summary),
-        _stack(Text("control" if row.control else format_short_speedup(row.speedup))),
-        _stack(Text(format_megabytes(row.payload_to_target)), *costs),
+        _stack(Text("control" if row.is_control else format_short_speedup(row.speedup))),
+        _stack(Text(format_megabytes(row.bytes_to_target)), *costs),
         _stack(Text(_format_integer(row.rounds)), _format_integer(row.samples)),
         _stack(Text(scores[0]), *scores[1:]),
         _stack(Text(MISSING if phases is None else "/".join(f"{100 * s:.0f}" for s in phases.values()) + "%")),
@@ -111,7 +111,7 @@ def _format_integer(value: float | None) -> str:
 
 def _format_legend(summary: Summary) -> str:
     """Explain the parts of the table that its headings do not."""
-    num_seeds = max((row.seeds for row in summary.algorithms), default=1)
+    num_seeds = max((row.num_seeds for row in summary.algorithms), default=1)
     has_interval = any(row.speedup and row.speedup.interval for row in summary.algorithms)
     has_replicas = any(row.replicas for row in summary.algorithms)
     notes = {

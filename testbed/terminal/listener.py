@@ -29,7 +29,7 @@ def build_result_table(comparison: Comparison) -> Table:
     if isinstance(comparison, SweepComparison):
         from testbed.terminal.sweep_table import build_sweep_table
 
-        return build_sweep_table(comparison.swept)
+        return build_sweep_table(comparison.sweep)
     from testbed.terminal.comparison_table import build_comparison_table
 
     return build_comparison_table(comparison.summary)
@@ -60,12 +60,12 @@ class TerminalListener(ProgressListener):
 
     def compared(self, comparison: Comparison) -> None:
         show(format_tables(comparison))
-        echo(comparison.answer)
-        if isinstance(comparison, ExperimentComparison) and comparison.reason:
-            echo(comparison.reason)
+        echo(comparison.headline)
+        if isinstance(comparison, ExperimentComparison) and comparison.explanation:
+            echo(comparison.explanation)
 
     def reported(self, comparison: Comparison, files: Sequence[Path]) -> None:
         for file in files:
             echo_unwrapped(str(file))
         if isinstance(comparison, SweepComparison):
-            echo_unwrapped(f"report on a single combination: testbed report {comparison.folder}/...")
+            echo_unwrapped(f"report on a single combination: testbed report {comparison.path}/...")

@@ -27,7 +27,7 @@ def render_network(topology: Topology, width: int) -> RenderableType:
     parts: list[RenderableType] = [Text(describe_topology(topology), style="bold")]
     if topology.source:
         parts.append(Text(f"Source: {topology.source}"))
-    if topology.lacks_rates:
+    if topology.has_missing_rates:
         parts.append(Text("No link bandwidth is set; add one to the experiment (bandwidth: 100 Mbit/s)."))
     if topology.events:
         parts.append(Text("Links change during a run; the values below are the initial ones."))
@@ -91,7 +91,7 @@ def _render_matrices(network: Network, width: int) -> list[RenderableType]:
         sites = sites[:MAX_ROWS]
     parts += _render_matrix("RTT in ms", sites, lambda a, b: 1e3 * routes.compute_rtt(network, a, b), width)
     rates = [rate for a, b in endpoints if (rate := routes.get_bottleneck_rate(network, a, b)) is not None]
-    if any(link.lacks_rate for link in network.links):
+    if any(link.is_unshaped for link in network.links):
         return parts
     if len(set(rates)) == 1 and len(rates) == len(endpoints):
         parts += [Text(), Text(f"Bottleneck bandwidth: {format_rate(rates[0])} for all pairs.", style="bold")]

@@ -19,7 +19,7 @@ def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
 
     def show(line: OutputLine) -> None:
         prefix = f"{line.name:{width}} | " if width else ""
-        print(prefix + line.text, file=sys.stderr if line.error else sys.stdout, flush=True)
+        print(prefix + line.text, file=sys.stderr if line.is_stderr else sys.stdout, flush=True)
 
     return show
 

@@ -9,7 +9,7 @@ BARS = "▁▂▃▄▅▆▇█"
 
 
 def render_sparkline(
-    curves: Sequence[Sequence[tuple[float, float]]], until: float, width: int, low: float, high: float
+    curves: Sequence[Sequence[tuple[float, float]]], duration: float, width: int, low: float, high: float
 ) -> str:
     """Render the mean of several (time, value) step functions from 0 to `duration`, in `width` columns.
 
@@ -19,7 +19,7 @@ def render_sparkline(
     finite = [[(time, value) for time, value in curve if math.isfinite(value)] for curve in curves]
     bars = []
     for column in range(width):
-        begin, end = until * column / width, until * (column + 1) / width
+        begin, end = duration * column / width, duration * (column + 1) / width
         overlapping = [curve for curve in finite if curve and curve[0][0] <= end and curve[-1][0] >= begin]
         values = [max((time, value) for time, value in curve if time <= end)[1] for curve in overlapping]
         if not values:

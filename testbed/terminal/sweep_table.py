@@ -31,13 +31,13 @@ def build_sweep_table(sweep: SweepSummary) -> Table:
     if sweep.winners_only:
         for heading in ("fastest", "time", ""):
             table.add_column(Text(heading), overflow="fold")
-        for values, summary in sweep.parts:
+        for values, summary in sweep.configs:
             time = format_seconds(summary.algorithms[0].time.value, summary.algorithms[0].limit)
             table.add_row(*map(Text, [*values.values(), format_fastest(summary), time, describe_lead(summary)]))
         return table
     for label in sweep.algorithms:
         table.add_column(Text(label), justify="right", overflow="fold")
-    for values, summary in sweep.parts:
+    for values, summary in sweep.configs:
         times = {row.algorithm: format_seconds(row.time.value, row.limit) for row in summary.algorithms}
         fastest = find_winner(summary)
         epochs = {row.algorithm: f"\n{format_number(row.epoch.value)} s" for row in summary.algorithms if row.epoch}
@@ -72,7 +72,7 @@ def _build_bandwidth_table(sweep: SweepSummary) -> Table:
 
 def _list_notes(sweep: SweepSummary) -> list[str]:
     """Return the notes below the table."""
-    has_epochs = not sweep.winners_only and any(row.epoch for _, summary in sweep.parts for row in summary.algorithms)
+    has_epochs = not sweep.winners_only and any(row.epoch for _, summary in sweep.configs for row in summary.algorithms)
     return ["Second line: time per epoch."] * has_epochs + _list_caveats(sweep)
 
 

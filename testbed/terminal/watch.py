@@ -17,8 +17,8 @@ from rich.text import Text
 
 from testbed.analysis.durations import format_duration
 from testbed.record.progress import Progress
-from testbed.record.progress_file import Command, Report, find_reports
-from testbed.record.run_dir import RunFolder
+from testbed.record.progress_file import BatchProcess, Report, find_reports
+from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS
 from testbed.terminal.activity import NUM_LINES, render_activity
 from testbed.terminal.progress import COLOURS, FINAL_STATES, RESERVED_LINES, LiveView
@@ -35,11 +35,11 @@ class CommandStatus:
     """Progress of one command on one experiment."""
 
     experiment: str
-    command: Command
+    command: BatchProcess
     reports: tuple[Report, ...]
     """Latest report of each started run."""
     alive: bool
-    seconds: float
+    elapsed: float
     """Elapsed wall-clock time."""
     killed: bool = False
     """Whether the process exited without recording the final state of all its runs."""
@@ -67,7 +67,7 @@ class CommandStatus:
     def describe(self) -> str:
         """Format the status without the experiment name."""
         num_ended = sum(run.state in FINAL_STATES for run in self.progress)
-        text = f"{num_ended} of {self.command.runs} runs ended after {format_duration(self.seconds)}"
+        text = f"{num_ended} of {self.command.runs} runs ended after {format_duration(self.elapsed)}"
         if not self.alive and num_ended < self.command.runs:
             return f"{text}; the process has exited"
         remaining = self.remaining if self.active else None
@@ -121,7 +121,7 @@ def scan_commands(root: Path) -> list[CommandStatus]:
     """Return the status of every command that has written progress files under `root`."""
     by_command = defaultdict(list)
     for path, report in find_reports(root.resolve()):
-        by_command[report.command].append((report, RunFolder(path)))
+        by_command[report.command].append((report, RunDir(path)))
     statuses = []
     for command, runs in by_command.items():
         # The configurations of a sweep are subdirectories of the experiment directory.

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
     """Write runs to `out_dir`, replacing earlier exports of the same runs."""
     for run in runs:
-        root = out_dir / run.experiment / run.combination.replace("/", "-")
+        root = out_dir / run.experiment / run.configuration.replace("/", "-")
         _write_run(run, root / run.algorithm / f"seed={run.seed}")
     figures = {run.experiment: file for run in runs for file in run.files if file.suffix == ".png"}
     for experiment, figure in figures.items():

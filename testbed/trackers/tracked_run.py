@@ -14,10 +14,10 @@ from testbed.analysis.measures.curves import RUN_KEY, add_bytes_sent, add_progre
 from testbed.analysis.measures.milestones import EPOCH, QUANTITIES, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 CURVES = ("accuracy", "loss")
 AXES = ("time", "samples", "rounds", "sent")
@@ -31,7 +31,7 @@ class TrackedRun:
     """A run of one algorithm with one seed."""
 
     experiment: str
-    combination: str
+    configuration: str
     """Matrix configuration, e.g. "rate=10 Mbit/s"; empty if there is no matrix."""
     algorithm: str
     seed: int
@@ -49,7 +49,7 @@ class TrackedRun:
     @property
     def name(self) -> str:
         """Run name, unique within the experiment."""
-        return " ".join(filter(None, [self.combination, self.algorithm, f"seed={self.seed}"]))
+        return " ".join(filter(None, [self.configuration, self.algorithm, f"seed={self.seed}"]))
 
     @property
     def start_time(self) -> float:
@@ -64,7 +64,7 @@ def build_tracked_runs(
     curves = _build_curves(records)
     target_costs = milestones(records).set_index(["algorithm", "seed"])
     for run in records.done.to_dict("records"):
-        label, seed, run_dir = run["algorithm"], run["seed"], RunFolder(Path(run["path"]))
+        label, seed, run_dir = run["algorithm"], run["seed"], RunDir(Path(run["path"]))
         rows = curves[(curves["algorithm"] == label) & (curves["seed"] == seed)]
         curve = rows.drop(columns=["algorithm", "seed"]).dropna(axis="columns", how="all").reset_index(drop=True)
         costs = target_costs.loc[(label, seed)]
@@ -98,7 +98,7 @@ def _build_curves(records: Results) -> pd.DataFrame:
 
 def flatten_spec(run: RunSpec) -> dict[str, Value]:
     """Flatten a run spec into dotted keys, omitting sites, links and events."""
-    spec = {**to_plain(run), "workers": len(run.network.workers)}
+    spec = {**serialise(run), "workers": len(run.network.workers)}
     del spec["experiment"]
     if run.algorithm.programs:  # programs supply their own model and data
         del spec["workload"], spec["horizon"]["evaluate_every"]

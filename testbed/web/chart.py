@@ -19,7 +19,7 @@ DASHES = {"-": "", "--": "6 4", "-.": "9 3 2 3", ":": "2 3"}
 
 
 @dataclass(frozen=True)
-class Stroke:
+class LineStyle:
     """Line style and legend label."""
 
     name: str
@@ -31,7 +31,7 @@ class Stroke:
 class Line:
     """A curve in the plot."""
 
-    stroke: Stroke
+    style: LineStyle
     path: str
     band: str
     """SVG path of the range over seeds; empty for a single seed."""
@@ -53,23 +53,23 @@ class Chart:
     title: str
     lines: tuple[Line, ...]
     targets: tuple[Tick, ...]
-    times: tuple[Tick, ...]
-    scores: tuple[Tick, ...]
+    x_ticks: tuple[Tick, ...]
+    y_ticks: tuple[Tick, ...]
 
     @property
-    def legend(self) -> list[Stroke]:
+    def legend(self) -> list[LineStyle]:
         """Distinct line styles."""
-        return list(dict.fromkeys(line.stroke for line in self.lines))
+        return list(dict.fromkeys(line.style for line in self.lines))
 
 
-def assign_strokes(labels: Iterable[str], controls: Collection[str] = ()) -> dict[str, Stroke]:
+def assign_line_styles(labels: Iterable[str], controls: Collection[str] = ()) -> dict[str, LineStyle]:
     """Assign each algorithm the line style that it has in the Matplotlib figures."""
     styles = assign_styles(sorted(set(labels)), controls)
-    return {label: Stroke(label, style.colour, DASHES[style.dash]) for label, style in styles.items()}
+    return {label: LineStyle(label, style.colour, DASHES[style.dash]) for label, style in styles.items()}
 
 
 def plot_curves(
-    title: str, curves: Sequence[tuple[Stroke, Curve]], metric: Metric, targets: Iterable[float], horizon: float
+    title: str, curves: Sequence[tuple[LineStyle, Curve]], metric: Metric, targets: Iterable[float], horizon: float
 ) -> Chart:
     """Plot curves on shared axes, clipping outliers such as the initial scores."""
     goals = sorted(set(targets))
@@ -135,6 +135,6 @@ def _format_path(corners: Sequence[tuple[int, int]]) -> str:
     return "M" + "L".join(f"{x} {y}" for x, y in corners) if corners else ""
 
 
-def merge_legends(charts: Iterable[Chart]) -> Mapping[str, Stroke]:
+def merge_legends(charts: Iterable[Chart]) -> Mapping[str, LineStyle]:
     """Merge the legends of several charts, keyed by label."""
     return {style.name: style for chart in charts for style in chart.legend}

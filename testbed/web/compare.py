@@ -12,14 +12,14 @@ from testbed.analysis.figures.styles import COLOURS
 from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.text.headline import MISSING, format_number, format_score_range, format_seconds, format_time_range
 from testbed.record.provenance.collect import diff_provenance
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes, summarise_changes
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
-from testbed.web.chart import Chart, Stroke, assign_strokes, plot_curves
+from testbed.web.chart import Chart, LineStyle, assign_line_styles, plot_curves
 from testbed.web.link_diff import diff_links
 from testbed.web.runs import Run
-from testbed.web.summary import Curve, Digest
+from testbed.web.summary import Curve, PageData
 
 DASHES = ("", "6 4", "2 3", "12 3 2 3", "14 5", "6 3 2 3 2 3", "1 5", "3 8")
 """SVG dash arrays in pixels, assigned to experiments in order."""
@@ -38,7 +38,7 @@ class Experiment:
     """Directory relative to the served root; empty for the root itself."""
     name: str
     runs: tuple[Run, ...]
-    digest: Digest
+    data: PageData
     curves: tuple[Curve, ...]
     """Curves from the recorded metrics, or from progress files while runs are active."""
     spec: RunSpec | None
@@ -51,8 +51,8 @@ class Experiment:
     @property
     def algorithms(self) -> list[str]:
         """Algorithm labels, fastest first, followed by those without a finished run."""
-        ranked = [result.algorithm for result in self.digest.summary.algorithms] if self.digest.summary else []
-        return list(dict.fromkeys([*ranked, *(run.folder.parent.name for run in self.runs)]))
+        ranked = [result.algorithm for result in self.data.summary.algorithms] if self.data.summary else []
+        return list(dict.fromkeys([*ranked, *(run.path.parent.name for run in self.runs)]))
 
 
 Cell: TypeAlias = tuple[str, str]
@@ -65,10 +65,10 @@ def build_charts(experiments: Sequence[Experiment], algorithm: str = "") -> list
     Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify
     experiments only if these have a single algorithm, or if one is selected and the dash patterns run out.
     """
-    by_label, by_experiment = _merge_styles(experiments), assign_strokes(entry.name for entry in experiments)
+    by_label, by_experiment = _merge_styles(experiments), assign_line_styles(entry.name for entry in experiments)
     labels = {label for label in by_label if algorithm in ("", label)}
     colour_experiments = len(by_label) == 1 or (len(labels) == 1 and len(experiments) > len(DASHES))
-    by_metric: dict[str, list[tuple[Stroke, Curve]]] = defaultdict(list)
+    by_metric: dict[str, list[tuple[LineStyle, Curve]]] = defaultdict(list)
     targets: dict[str, set[float]] = defaultdict(set)
     for entry, dashes in zip(experiments, cycle(DASHES), strict=False):
         for curve in entry.curves:
@@ -86,12 +86,12 @@ def build_charts(experiments: Sequence[Experiment], algorithm: str = "") -> list
     return charts
 
 
-def _merge_styles(experiments: Sequence[Experiment]) -> dict[str, Stroke]:
+def _merge_styles(experiments: Sequence[Experiment]) -> dict[str, LineStyle]:
     """Give each algorithm its colour from the first experiment that has it, or a free one if that is taken."""
-    assigned: dict[str, Stroke] = {}
+    assigned: dict[str, LineStyle] = {}
     for experiment in experiments:
         taken = {style.colour for style in assigned.values()}
-        styles = assign_strokes(experiment.algorithms, experiment.digest.controls)
+        styles = assign_line_styles(experiment.algorithms, experiment.data.controls)
         added = {label: style for label, style in styles.items() if label not in assigned}
         reserved = taken | {style.colour for style in added.values()}
         free = (colour for colour in COLOURS if colour not in reserved)
@@ -107,37 +107,37 @@ def describe_workload(spec: RunSpec) -> str:
 
 def format_headings(experiment: Experiment) -> tuple[str, ...]:
     """Return the column headings of one experiment."""
-    if experiment.digest.summary is None:
+    if experiment.data.summary is None:
         return ("time to target", "time per epoch", "final score", "runs")
-    goal, metric = experiment.digest.summary.goal, experiment.digest.summary.metric
+    goal, metric = experiment.data.summary.goal, experiment.data.summary.metric
     return (f"time to {goal}", "time per epoch", f"final {metric.name}", "runs reaching target")
 
 
 def build_table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
     """Return the cells of all experiments for each algorithm, ordered as in the first experiment."""
     labels = dict.fromkeys(label for entry in experiments for label in entry.algorithms)
-    return {label: [cell for entry in experiments for cell in _format_cells(entry.digest, label)] for label in labels}
+    return {label: [cell for entry in experiments for cell in _format_cells(entry.data, label)] for label in labels}
 
 
 def describe_intervals(experiments: Sequence[Experiment]) -> str:
     """Return the note that explains the second lines of the table; empty if no algorithm has several seeds."""
-    summaries = [entry.digest.summary for entry in experiments if entry.digest.summary]
-    num_seeds = max((entry.seeds for summary in summaries for entry in summary.algorithms), default=0)
+    summaries = [entry.data.summary for entry in experiments if entry.data.summary]
+    num_seeds = max((entry.num_seeds for summary in summaries for entry in summary.algorithms), default=0)
     return f"Median times and mean scores, with {describe_interval(num_seeds)}." if num_seeds > 1 else ""
 
 
-def _format_cells(data: Digest, label: str) -> list[Cell]:
+def _format_cells(data: PageData, label: str) -> list[Cell]:
     summary = data.summary
     matches = [result for result in summary.algorithms if result.algorithm == label] if summary is not None else []
     if summary is None or not matches:
         return [(MISSING, "")] * 4
     result, metric, final = matches[0], summary.metric, matches[0].final
-    score_range = "".join(format_score_range(metric, final, result.seeds)) if final else ""
+    score_range = "".join(format_score_range(metric, final, result.num_seeds)) if final else ""
     return [
         (format_seconds(result.time.value, result.limit), "; ".join(format_time_range(result))),
         (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
         (metric.format_value(final.value, 1) if final else MISSING, score_range),
-        (f"{result.reached} of {result.seeds}", ""),
+        (f"{result.num_reached} of {result.num_seeds}", ""),
     ]
 
 
@@ -162,7 +162,7 @@ def _diff_experiments(first: Experiment, other: Experiment) -> dict[str, tuple[s
     """Return both values of each setting that differs between two experiments."""
     before, after = _describe_scope(first), _describe_scope(other)
     changes = {name: (before[name], after[name]) for name in before if before[name] != after[name]}
-    specs, other_specs = first.digest.specs, other.digest.specs
+    specs, other_specs = first.data.specs, other.data.specs
     shared = [label for label in specs if label in other_specs]
     pairs = [(label, specs[label], other_specs[label]) for label in shared]
     if not pairs and first.spec is not None and other.spec is not None:
@@ -180,7 +180,7 @@ def _diff_experiments(first: Experiment, other: Experiment) -> dict[str, tuple[s
 
 
 def _runs_only_programs(experiment: Experiment) -> bool:
-    return all(spec.algorithm.programs for spec in (experiment.spec, *experiment.digest.specs.values()) if spec)
+    return all(spec.algorithm.programs for spec in (experiment.spec, *experiment.data.specs.values()) if spec)
 
 
 def _diff_specs(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, str]]]:
@@ -200,7 +200,7 @@ def _join_values(values: Sequence[str]) -> str:
 def _describe_scope(experiment: Experiment) -> dict[str, str]:
     """Format the algorithms, seeds and target, which the diff of run specs does not cover."""
     spec, labels = experiment.spec, sorted(experiment.algorithms)
-    seeds = sorted({int(run.folder.name.partition("=")[2]) for run in experiment.runs})
+    seeds = sorted({int(run.path.name.partition("=")[2]) for run in experiment.runs})
     target = METRICS[spec.horizon.metric].format_target(spec.horizon.target) if spec else ""
     return {"algorithms": ", ".join(labels), "seeds": ", ".join(map(str, seeds)), "target": target}
 
@@ -212,7 +212,7 @@ def list_version_warnings(experiments: Sequence[Experiment]) -> list[str]:
         done = [run for run in entry.runs if run.ended]
         if done and entry.spec is not None:
             latest = max(done, key=lambda run: run.mtime_ns)
-            provenances[entry.name] = RunFolder(latest.folder).read_provenance(entry.spec)
+            provenances[entry.name] = RunDir(latest.path).read_provenance(entry.spec)
     lines = []
     for path, provenance in list(provenances.items())[1:]:
         first = next(iter(provenances))

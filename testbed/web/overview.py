@@ -20,10 +20,10 @@ from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import CONTROL, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
-from testbed.web.chart import Chart, Stroke, assign_strokes, merge_legends, plot_curves
+from testbed.web.chart import Chart, LineStyle, assign_line_styles, merge_legends, plot_curves
 from testbed.web.compare import Experiment, describe_workload
 from testbed.web.runs import ExperimentRuns, Run, RunScanner, describe_active_commands
-from testbed.web.summary import Curve, Digest, SummaryLoader
+from testbed.web.summary import Curve, PageData, SummaryLoader
 
 REPORT_FILES = ("report.html", "sweep.png")
 MAX_PANELS = 12
@@ -58,7 +58,7 @@ class Card:
     loaded: bool
 
     @property
-    def legend(self) -> list[Stroke]:
+    def legend(self) -> list[LineStyle]:
         """Line styles used in the card's charts."""
         return list(merge_legends(self.charts).values())
 
@@ -99,16 +99,16 @@ class ResultIndex:
         self._loader.wait([future for futures in summaries.values() for future in futures.values()], LOAD_TIMEOUT)
         return [self._get_card(entry, groups[entry], futures) for entry, futures in summaries.items()]
 
-    def _start_loading(self, groups: _RunsByDir) -> dict[Path, Future[Digest]]:
+    def _start_loading(self, groups: _RunsByDir) -> dict[Path, Future[PageData]]:
         """Start loading the finished experiments. Active experiments are shown from their progress files."""
         finished = {path: group.runs for path, group in groups.items() if group.runs and not _any_active(group.runs)}
         return {path: self._loader.submit(path, runs) for path, runs in finished.items()}
 
-    def _get_card(self, entry: Path, groups: _RunsByDir, futures: Mapping[Path, Future[Digest]]) -> Card:
+    def _get_card(self, entry: Path, groups: _RunsByDir, futures: Mapping[Path, Future[PageData]]) -> Card:
         """Return the cached card, rebuilding it if any run has changed. The report link is always refreshed."""
         summaries = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
         complete = len(summaries) == sum(bool(group.runs) for group in groups.values())
-        key = tuple((run.folder, run.mtime_ns) for group in groups.values() for run in [*group.runs, *group.trials])
+        key = tuple((run.path, run.mtime_ns) for group in groups.values() for run in [*group.runs, *group.trials])
         cached_key, card = self._cards.get(entry, (None, None))
         if card is None or cached_key != key or not complete:
             card = _build_card(entry, groups, summaries, len(summaries) == len(futures))
@@ -126,7 +126,7 @@ class ResultIndex:
                     "" if experiment == self.root else name,
                     experiment.name if experiment == self.root else name,
                     tuple(group.runs),
-                    data or Digest(""),
+                    data or PageData(""),
                     (data.curves if data else ()) or build_live_curves(group.runs),
                     next(iter(data.specs.values()), None) if data else read_first_spec(group.runs),
                     tuple(describe_active_commands([*group.runs, *group.trials])) if active else (),
@@ -138,13 +138,13 @@ def _find_report(path: Path) -> str:
     return next((name for name in REPORT_FILES if (path / name).exists()), "")
 
 
-def _build_card(entry: Path, groups: _RunsByDir, summaries: Mapping[Path, Digest], loaded: bool) -> Card:
+def _build_card(entry: Path, groups: _RunsByDir, summaries: Mapping[Path, PageData], loaded: bool) -> Card:
     runs = [run for group in groups.values() for run in group.runs]
     trials = [run for group in groups.values() for run in group.trials]
     status_lines = tuple(describe_active_commands([*runs, *trials]))
     specs = [spec for item in summaries.values() for spec in item.specs.values()]
     specs += filter(None, (read_first_spec(group.runs) for group in groups.values() if _any_active(group.runs)))
-    labels = {run.folder.parent.name for run in runs}
+    labels = {run.path.parent.name for run in runs}
     outcomes = [run.outcome for run in runs]
     panels = [plot_thumbnail(path.name, group.runs, summaries.get(path), labels) for path, group in groups.items()]
     return Card(
@@ -171,7 +171,7 @@ def _any_active(runs: Iterable[Run]) -> bool:
     return any(run.active for run in runs)
 
 
-def _format_headline(entry: Path, summaries: Mapping[Path, Digest]) -> str:
+def _format_headline(entry: Path, summaries: Mapping[Path, PageData]) -> str:
     if entry in summaries and len(summaries) == 1:
         return summaries[entry].headline
     groups: list[tuple[AxisValues, Summary]] = [({}, item.summary) for item in summaries.values() if item.summary]
@@ -195,7 +195,7 @@ def read_first_spec(runs: Iterable[Run]) -> RunSpec | None:
     """Return the first readable spec. All runs of an experiment share the network and workload."""
     for run in runs:
         with suppress(OSError, ValueError, SpecError):
-            return _read_spec(run.folder / "spec.yaml")
+            return _read_spec(run.path / "spec.yaml")
     return None
 
 
@@ -209,19 +209,19 @@ def build_live_curves(runs: Iterable[Run]) -> tuple[Curve, ...]:
     curves = []
     for run in runs:
         if run.report is not None and run.report.curve:
-            label, spec = run.folder.parent.name, read_first_spec([run])
+            label, spec = run.path.parent.name, read_first_spec([run])
             builtin = spec and spec.algorithm.name == label and not (spec.algorithm.file or spec.algorithm.programs)
             times, scores = zip(*run.report.curve, strict=True)
             curves.append(Curve(label, times, scores, name=PUBLISHED_NAMES.get(label, "") if builtin else ""))
     return tuple(curves)
 
 
-def plot_thumbnail(title: str, runs: list[Run], data: Digest | None, labels: Iterable[str]) -> Chart | None:
+def plot_thumbnail(title: str, runs: list[Run], data: PageData | None, labels: Iterable[str]) -> Chart | None:
     """Plot the recorded or partial curves of an experiment, or return None if there are none yet."""
     curves = (data.curves if data is not None else ()) or build_live_curves(runs)
     if not curves:
         return None
-    style = assign_strokes([*labels, *(curve.label for curve in curves)], data.controls if data else [CONTROL])
+    style = assign_line_styles([*labels, *(curve.label for curve in curves)], data.controls if data else [CONTROL])
     lines = [(replace(style[curve.label], name=curve.name or curve.label), curve) for curve in curves]
     if data is not None and data.summary is not None:
         summary = data.summary

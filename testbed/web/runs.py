@@ -10,8 +10,8 @@ from pathlib import Path
 
 from testbed.analysis.durations import format_duration
 from testbed.analysis.measures.run_status import get_display_status
-from testbed.record.progress_file import FILE, Command, Report, read_report
-from testbed.record.run_dir import RunFolder, find_run_folders
+from testbed.record.progress_file import FILE, BatchProcess, Report, read_report
+from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.record.superseded import get_rerun_path
 from testbed.runner.tuning_trials import TRIALS_DIR
 from testbed.spec.metric import METRICS
@@ -28,7 +28,7 @@ DEAD_AFTER = 180.0
 class Run:
     """Snapshot of a run directory."""
 
-    folder: Path
+    path: Path
     mtime_ns: int
     """Modification time of the directory, in nanoseconds since the epoch."""
     ended: bool
@@ -52,7 +52,7 @@ class Run:
     def describe(self) -> str:
         """Format the status of the run on one line."""
         if self.report is None:
-            return f"{self.folder.parent.name} {self.folder.name.replace('=', ' ')}: {'ended' if self.ended else '-'}"
+            return f"{self.path.parent.name} {self.path.name.replace('=', ' ')}: {'ended' if self.ended else '-'}"
         line = format_progress(self.report.progress, self.report.horizon, METRICS[self.report.metric])
         if self.report_age >= DEAD_AFTER:
             return f"{line} - not responding"
@@ -63,10 +63,10 @@ class Run:
         """One of "done", "failed", "stopped", "running" or "unfinished" (not started, or killed)."""
         if not self.ended:
             return "running" if self.active else "unfinished"
-        if RunFolder(self.folder).done and not RunFolder(self.folder).intact:
+        if RunDir(self.path).done and not RunDir(self.path).is_intact:
             return "failed"
         if self.report is None or self.report.progress.state not in FINAL_STATES:
-            return "done" if RunFolder(self.folder).done else "failed"
+            return "done" if RunDir(self.path).done else "failed"
         return get_display_status(self.report.progress.state, self.report.progress.detail)[0]
 
 
@@ -97,7 +97,7 @@ class RunScanner:
     def scan(self, root: Path) -> dict[Path, ExperimentRuns]:
         """Find the runs and trials under `root`, grouped by experiment directory."""
         experiments: dict[Path, ExperimentRuns] = defaultdict(ExperimentRuns)
-        for path in find_run_folders(root):
+        for path in find_run_dirs(root):
             experiment = path.parents[1]
             if not experiment.is_relative_to(root) or not is_addressable(experiment.relative_to(root)):
                 continue
@@ -130,7 +130,7 @@ class RunScanner:
 
 def describe_active_commands(runs: Collection[Run]) -> Iterator[str]:
     """Yield a status line per active command, such as "3 of 6 runs ended after 41 s, about 40 s left"."""
-    reports: dict[Command, list[Report]] = defaultdict(list)
+    reports: dict[BatchProcess, list[Report]] = defaultdict(list)
     for run in runs:
         if run.report is not None:
             reports[run.report.command].append(run.report)

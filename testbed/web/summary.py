@@ -52,7 +52,7 @@ class Curve:
 
 
 @dataclass(frozen=True)
-class Digest:
+class PageData:
     """Summary of the finished runs of an experiment."""
 
     headline: str
@@ -71,7 +71,7 @@ class Digest:
         return [label for label, spec in self.specs.items() if spec.algorithm.is_control]
 
 
-def load_summary(path: Path, state: CacheKey, version: str) -> Digest:
+def load_summary(path: Path, state: CacheKey, version: str) -> PageData:
     """Summarise the finished runs in `path`. `state` and `version` serve only as cache keys.
 
     Raises:
@@ -85,16 +85,16 @@ def load_summary(path: Path, state: CacheKey, version: str) -> Digest:
         specs.setdefault(label, spec)
     if results.done.empty:
         excluded = tuple(describe_excluded_runs(results))
-        return Digest(f"No run of {path.name} has finished.", warnings=excluded, specs=specs)
+        return PageData(f"No run of {path.name} has finished.", warnings=excluded, specs=specs)
     summary = summarise(results)
     caveats, curves = tuple(list_warnings(results)), _compute_curves(results, summary)
-    return Digest(format_headline(summary), tuple(format_subtitle(results)), caveats, summary, curves, specs)
+    return PageData(format_headline(summary), tuple(format_subtitle(results)), caveats, summary, curves, specs)
 
 
 def _compute_curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
     """Compute each algorithm's curve up to the horizon or, if runs stop early, the last evaluation."""
     steps = compute_target_scores(results)
-    ends_early = any(spec.ends_early for spec in results.specs.values())
+    ends_early = any(spec.can_stop_early for spec in results.specs.values())
     curves = []
     for label, runs in steps.groupby("algorithm", sort=False):
         last = float(runs["time"].max()) if ends_early else summary.horizon
@@ -114,14 +114,14 @@ def _stat(file: Path) -> tuple[str, int]:
     return str(file), file.stat().st_mtime_ns if file.exists() else 0
 
 
-def _create_cached_loader() -> Callable[[Path, CacheKey, str], Digest]:
+def _create_cached_loader() -> Callable[[Path, CacheKey, str], PageData]:
     """Wrap `load_summary` in a disk cache that persists across restarts."""
     try:
         memory = Memory(get_cache_dir() / "digests", verbose=0)
         memory.reduce_size(bytes_limit=MAX_CACHE_BYTES)
     except OSError:  # the cache is optional
         return load_summary
-    cached: Callable[[Path, CacheKey, str], Digest] = memory.cache(load_summary)
+    cached: Callable[[Path, CacheKey, str], PageData] = memory.cache(load_summary)
     return cached
 
 
@@ -131,17 +131,17 @@ class SummaryLoader:
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(1, "summary-loader")
         self._loader = _create_cached_loader()
-        self._futures: dict[Path, tuple[CacheKey, Future[Digest]]] = {}
+        self._futures: dict[Path, tuple[CacheKey, Future[PageData]]] = {}
 
-    def submit(self, path: Path, runs: Sequence[Run]) -> Future[Digest]:
+    def submit(self, path: Path, runs: Sequence[Run]) -> Future[PageData]:
         """Return a future for the summary of an experiment, scheduling it if necessary."""
-        state = (*((str(run.folder), run.mtime_ns) for run in runs), _stat(path / CALIBRATION))
+        state = (*((str(run.path), run.mtime_ns) for run in runs), _stat(path / CALIBRATION))
         entry = self._futures.get(path)
         if entry is None or entry[0] != state:
             entry = self._futures[path] = state, self._pool.submit(self._load, path, state)
         return entry[1]
 
-    def load_now(self, path: Path, runs: Sequence[Run]) -> Digest:
+    def load_now(self, path: Path, runs: Sequence[Run]) -> PageData:
         """Return the summary of an experiment, bypassing the queue."""
         future = self.submit(path, runs)
         if future.cancel():
@@ -151,17 +151,17 @@ class SummaryLoader:
             future.set_result(self._load(path, state))
         return future.result()
 
-    def _load(self, path: Path, state: CacheKey) -> Digest:
+    def _load(self, path: Path, state: CacheKey) -> PageData:
         """Load a summary, reporting any error in its headline. Errors are not cached on disk."""
         try:
             return self._loader(path, state, version())
         except (UserError, ValueError, OSError) as error:
-            return Digest(f"{(str(error) or 'The results cannot be read').splitlines()[0]}.")
+            return PageData(f"{(str(error) or 'The results cannot be read').splitlines()[0]}.")
         except Exception as error:  # one corrupt directory must not break the overview
             log.exception("%s cannot be read", path)
-            return Digest(f"{path.name} cannot be read: {type(error).__name__}.")
+            return PageData(f"{path.name} cannot be read: {type(error).__name__}.")
 
-    def wait(self, futures: Sequence[Future[Digest]], timeout: float) -> None:
+    def wait(self, futures: Sequence[Future[PageData]], timeout: float) -> None:
         """Wait briefly for pending summaries, so that the page is usually complete on the first request."""
         wait(futures, timeout)
 

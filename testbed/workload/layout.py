@@ -90,7 +90,7 @@ def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
 def get_layout_path(model: str, data: str) -> Path:
     """Return the layout's cache path, keyed by the model's source and the dataset's metadata."""
     info = get_dataset_info(data)
-    key = repr((model, info.kind, info.shape, info.num_classes, info.samples, info.groups)).encode()
+    key = repr((model, info.kind, info.shape, info.num_classes, info.num_samples, info.num_groups)).encode()
     name = model.rpartition(":")[2]
     digest = hashlib.sha256(key + read_sources(_list_sources(model))).hexdigest()[:16]
     return get_cache_dir() / "layouts" / f"{name}-{digest}.json"

@@ -68,11 +68,11 @@ class Objective:
         self._batches = [BatchSampler(shard, workload.batch_size, seed, i) for i, shard in enumerate(self.parts)]
         self.strata = Strata(workload.partition, self._info, self.data, self.parts)
         self._mean = np.array(self.data.mean, np.float32).reshape(-1, 1, 1)
-        self._std = np.array(self.data.deviation, np.float32).reshape(-1, 1, 1)
+        self._std = np.array(self.data.std, np.float32).reshape(-1, 1, 1)
         self._test_cache: Array | None = None
 
     @classmethod
-    def of(cls, run: RunSpec) -> Objective:
+    def from_run(cls, run: RunSpec) -> Objective:
         """Create the objective of a run."""
         return cls(run.workload, len(run.network.workers), run.seed, run.sites, run.torch.device)
 
@@ -99,7 +99,9 @@ class Objective:
 
     # Training
 
-    def gradient_of(self, model: Vector, indices: npt.NDArray[np.int64], *, raw: bool = False) -> tuple[Vector, float]:
+    def compute_gradient(
+        self, model: Vector, indices: npt.NDArray[np.int64], *, raw: bool = False
+    ) -> tuple[Vector, float]:
         """Compute the mean gradient and loss of the given training samples.
 
         Args:
@@ -125,9 +127,9 @@ class Objective:
 
     def raw_gradient(self, model: Vector, rank: int, start: int, batch_size: int) -> tuple[Vector, float]:
         """Compute `gradient` without clipping or the L2 penalty."""
-        return self.gradient_of(model, self._batches[rank].take(start, batch_size), raw=True)
+        return self.compute_gradient(model, self._batches[rank].take(start, batch_size), raw=True)
 
-    def gradient(self, model: Vector, rank: int, start: int, batch: int | None = None) -> tuple[Vector, float]:
+    def gradient(self, model: Vector, rank: int, start: int, batch_size: int | None = None) -> tuple[Vector, float]:
         """Compute the mean gradient and loss of one of a worker's mini-batches.
 
         Args:
@@ -139,10 +141,10 @@ class Objective:
         Returns:
             The gradient, which is valid until the next call, and the loss.
         """
-        return self.gradient_of(model, self._batches[rank].take(start, batch or self.workload.batch_size))
+        return self.compute_gradient(model, self._batches[rank].take(start, batch_size or self.workload.batch_size))
 
     def train(
-        self, model: Vector, rank: int, start: int, steps: int, batch: int | None = None,
+        self, model: Vector, rank: int, start: int, steps: int, batch_size: int | None = None,
         optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
     ) -> tuple[Vector, float]:  # fmt: skip
         """Run local training steps on a copy of the model.
@@ -159,7 +161,7 @@ class Objective:
         Returns:
             The updated model and the mean loss of the last step.
         """
-        size, rate = batch or self.workload.batch_size, self.workload.lr if lr is None else lr
+        size, rate = batch_size or self.workload.batch_size, self.workload.lr if lr is None else lr
         rates = [rate] * steps if isinstance(rate, float) else rate
         optimiser = optimiser or Optimiser(self.workload)
         updated, loss = model.copy(), 0.0
@@ -193,4 +195,4 @@ class Objective:
         """
         labels = self.data.test_labels[start:stop]
         losses, correct = self._net.evaluate(model, self._get_test_inputs(start, stop), labels, statistics)
-        return self.strata.sums(losses.astype(np.float64), correct.astype(np.float64), start)
+        return self.strata.accumulate(losses.astype(np.float64), correct.astype(np.float64), start)

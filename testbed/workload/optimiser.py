@@ -15,7 +15,7 @@ from __future__ import annotations
 import numpy as np
 
 from testbed.api import Vector
-from testbed.spec.run import ADAPTIVE, Workload
+from testbed.spec.run import ADAPTIVE_OPTIMISERS, Workload
 
 EPSILON = 1e-8
 
@@ -68,7 +68,7 @@ class Optimiser:
             gradient = self.regularise(model, self.clip(gradient))
         workload = self._workload
         self.steps += 1
-        if workload.optimiser in ADAPTIVE:
+        if workload.optimiser in ADAPTIVE_OPTIMISERS:
             if workload.optimiser == "adamw":
                 model *= self.decay_factor(lr)
             direction = self._compute_adam_update(model, gradient)

@@ -24,11 +24,11 @@ class ScoreSums:
     """Per-stratum sums that can be accumulated over chunks of the test set."""
 
     losses: FloatArray
-    hits: FloatArray
+    correct: FloatArray
     """Number of correct predictions. A text sample contributes its fraction of correct characters."""
 
     def __add__(self, other: ScoreSums) -> ScoreSums:
-        return ScoreSums(self.losses + other.losses, self.hits + other.hits)
+        return ScoreSums(self.losses + other.losses, self.correct + other.correct)
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ class Scores:
     """Loss and accuracy on each worker's local distribution, in rank order."""
 
     @property
-    def worst(self) -> float | None:
+    def min_accuracy(self) -> float | None:
         """Lowest per-worker accuracy, or None for regression."""
         return min((accuracy for _, accuracy in self.by_worker if accuracy is not None), default=None)
 
@@ -68,18 +68,18 @@ class Strata:
         counts = np.where(counts.sum(axis=1, keepdims=True) > 0, counts, self._sizes)
         self._weights: FloatArray = counts / counts.sum(axis=1, keepdims=True)
 
-    def sums(self, losses: FloatArray, correct: FloatArray, start: int) -> ScoreSums:
+    def accumulate(self, losses: FloatArray, correct: FloatArray, start: int) -> ScoreSums:
         """Sum per-sample results by stratum, for the test samples beginning at index `start`."""
         ids, count = self.test_ids[start : start + len(losses)], len(self._sizes)
         return ScoreSums(*(np.bincount(ids, values, count).astype(np.float64) for values in (losses, correct)))
 
-    def scores(self, sums: ScoreSums) -> Scores:
+    def compute_scores(self, sums: ScoreSums) -> Scores:
         """Compute the scores from the sums over the whole test set."""
         sizes = np.maximum(self._sizes, 1)
         losses = self._weights @ (sums.losses / sizes)
-        accuracies = self._weights @ (sums.hits / sizes)
+        accuracies = self._weights @ (sums.correct / sizes)
         total = self._sizes.sum()
         if not self._num_classes:
             return Scores(float(sums.losses.sum() / total), None, tuple((float(loss), None) for loss in losses))
         by_worker = tuple((float(loss), float(accuracy)) for loss, accuracy in zip(losses, accuracies, strict=True))
-        return Scores(float(sums.losses.sum() / total), float(sums.hits.sum() / total), by_worker)
+        return Scores(float(sums.losses.sum() / total), float(sums.correct.sum() / total), by_worker)

@@ -8,7 +8,7 @@ from itertools import cycle
 
 import numpy as np
 
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Compute, Jitter, Stragglers
 from testbed.workload.partition.iid_sampling import make_jitter_rng
 
@@ -26,7 +26,7 @@ class StepTimes:
         self._changes = [change for change in compute.changes if change.rank == rank]
         self._phases: StragglerPhases | None = None
         if compute.stragglers:
-            self._phases = StragglerPhases(compute.stragglers, make_rng(seed, Purpose.STRAGGLERS, rank))
+            self._phases = StragglerPhases(compute.stragglers, make_rng(seed, RngStream.STRAGGLERS, rank))
 
     def sample_duration(self, steps: int, size: int, start: float, measured: float | None = None) -> float:
         """Sample the total duration in seconds of the next `steps` steps of `size` samples, from time `start`.

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Partition, Workload
 from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality, get_class_labels
 from testbed.workload.partition.iid_sampling import Indices
@@ -31,7 +31,7 @@ def select_validation(workload: Workload, data: Dataset, seed: int) -> Indices:
         return np.empty(0, np.int64)
     groups = data.train_groups if workload.partition == "natural" else None
     strata = get_class_labels(data) if groups is None else groups
-    rng = make_rng(seed, Purpose.VALIDATION)
+    rng = make_rng(seed, RngStream.VALIDATION)
     count = _get_split_size(len(strata), workload.validation)
     if data.train_labels.ndim == 2 and data.train_groups is None:
         return int(rng.integers(len(strata) - count + 1)) + np.arange(count)
@@ -68,12 +68,12 @@ def subsample_test_set(data: Dataset) -> Dataset:
 def subtract_validation(info: DatasetInfo, partition: Partition, fraction: float) -> DatasetInfo:
     """Return the metadata of the remaining training set, with `num_samples` set to 0 if the split is infeasible."""
     num_classes = 1 if info.kind is Modality.TEXT else max(1, info.num_classes)
-    eligible = info.samples - (info.groups if partition == "natural" else num_classes)
-    count = _get_split_size(info.samples, fraction)
+    eligible = info.num_samples - (info.num_groups if partition == "natural" else num_classes)
+    count = _get_split_size(info.num_samples, fraction)
     if count > eligible:
-        return replace(info, samples=0)
-    removed = math.ceil((info.rarest - 1) * count / eligible) if info.rarest else 0
-    return replace(info, samples=info.samples - count, rarest=info.rarest - removed)
+        return replace(info, num_samples=0)
+    removed = math.ceil((info.min_class_size - 1) * count / eligible) if info.min_class_size else 0
+    return replace(info, num_samples=info.num_samples - count, min_class_size=info.min_class_size - removed)
 
 
 def _get_split_size(samples: int, fraction: float) -> int:

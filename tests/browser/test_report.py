@@ -15,7 +15,7 @@ import pytest
 
 from testbed.analysis.report.build import write_report
 from testbed.record import load_results
-from tests.support.result_factory import three_against_three
+from tests.support.result_factory import write_demo_results
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the path")
@@ -59,7 +59,7 @@ PHONE_FRAME = """<pre id="state"></pre>
 @pytest.fixture
 def state(tmp_path: Path) -> dict[str, Any]:
     """State reported by the probe script. An iframe is used because a window cannot be as narrow as a phone."""
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     page = write_report(load_results(tmp_path, "demo"), tmp_path / "report.html")
     text = page.read_text("utf-8").replace("<style>", ERROR_HOOKS + "<style>", 1)
     page.write_text(text.replace("</body>", PROBE_SCRIPT + "</body>"), encoding="utf-8")

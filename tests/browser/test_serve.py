@@ -12,9 +12,9 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
-from testbed.record.run_dir import RunFolder
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
-from tests.support.web_server import served
+from testbed.record.run_dir import RunDir
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
+from tests.support.web_server import serve_results
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium on the path")
@@ -36,9 +36,9 @@ def browser() -> Iterator[Browser]:
 @pytest.fixture(scope="module")
 def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("results")
-    three_against_three(directory)
+    write_demo_results(directory)
     (directory / "demo" / "report.html").write_text("<title>the report</title>")
-    MadeUp(HTML_LABEL, 1, [(10.0, 0.4), (50.0, 0.81)], experiment="other").write(directory)
+    FakeRun(HTML_LABEL, 1, [(10.0, 0.4), (50.0, 0.81)], experiment="other").write(directory)
     return directory
 
 
@@ -46,7 +46,7 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def address(results: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
-        with served(results) as address:
+        with serve_results(results) as address:
             yield address
 
 
@@ -106,8 +106,8 @@ def test_curve_crosses_target_at_expected_time(browser: Browser, address: str) -
 
 
 def test_refresh_updates_runs_and_keeps_selection(browser: Browser, tmp_path: Path) -> None:
-    MadeUp("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(tmp_path)
-    with served(tmp_path) as address:
+    FakeRun("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(tmp_path)
+    with serve_results(tmp_path) as address:
         tab = MonitoredPage(browser, LAPTOP)
         tab.page.goto(address)
         _check_live_updates(tab.page, tmp_path)
@@ -117,8 +117,8 @@ def test_refresh_updates_runs_and_keeps_selection(browser: Browser, tmp_path: Pa
 
 def _check_live_updates(page: Page, results: Path) -> None:
     page.get_by_label("Compare demo").check()
-    spec = run_spec("ssgd", 1, "active")
-    directory = RunFolder.for_run(results, spec)
+    spec = make_run_spec("ssgd", 1, "active")
+    directory = RunDir.for_run(results, spec)
     directory.begin(spec, {})
     reporter = Reporter([(spec, directory)], clock=iter(range(0, 1000, 10)).__next__)
     card = page.locator("article", has_text="active")

@@ -17,7 +17,7 @@ import pytest
 from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.live.containers import LABEL
 from tests.containers.daemon import Daemon, start_daemon
-from tests.support.orphans import Command, clean, nothing_left, processes_of, wait_until
+from tests.support.orphans import Command, assert_no_leaks, clean, find_processes, wait_until
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 0 ms}}
@@ -37,7 +37,7 @@ def temp_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]
     folder = tmp_path / "temporary"
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
-    with nothing_left(folder):
+    with assert_no_leaks(folder):
         yield folder
 
 
@@ -55,12 +55,12 @@ def test_containers_exit_when_command_is_killed(
     experiment = tmp_path / "x.yaml"
     experiment.write_text(EXPERIMENT.replace("wan-testbed", image))
     command = Command(experiment, temp_root, "--keep-going")
-    command.until("training")
+    command.wait_for_state("training")
     assert len(list_workers(daemon, temp_root)) == 2
     assert clean(temp_root) == (0, [])  # the run is still active
     command.kill()
     assert wait_until(lambda: not list_workers(daemon, temp_root))
-    assert wait_until(lambda: not processes_of(temp_root))
+    assert wait_until(lambda: not find_processes(temp_root))
     (folder,) = temp_root.iterdir()
     assert clean(temp_root) == (0, [f"removed directory {folder}"])
 

@@ -10,7 +10,7 @@ from testbed.images.docker_export import import_image
 from testbed.images.errors import ImageError
 from testbed.images.image import prepare_image
 from tests.containers.daemon import Daemon
-from tests.support.image_archive import layer, write_archive
+from tests.support.image_archive import build_layer, write_archive
 
 NAME = "test:latest"
 
@@ -18,7 +18,7 @@ NAME = "test:latest"
 def test_archive_and_daemon_give_same_image(daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if daemon.host:
         monkeypatch.setenv("DOCKER_HOST", daemon.host)
-    layers = [layer({"old": b"", "both": b"lower"}), layer({"old": None, "both": b"upper"})]
+    layers = [build_layer({"old": b"", "both": b"lower"}), build_layer({"old": None, "both": b"upper"})]
     archive = write_archive(tmp_path / "image.tar", layers, ["GREETING=hello"])
     try:
         image_id = import_image(str(archive))

@@ -86,7 +86,7 @@ def test_workers_train_in_isolated_containers(daemon: Daemon, image: str, tmp_pa
     assert {round(flow["expected"]) for flow in flows} == {round(rate * 1448 / 1514) for rate in RATES}
     for flow in flows:
         assert flow["measured"] == pytest.approx(flow["expected"], rel=0.1)
-    assert set(pd.read_parquet(folder.table("spans"))["node"]) == {"server", "w1", "w2", "w3", "w4"}
+    assert set(pd.read_parquet(folder.table_path("spans"))["node"]) == {"server", "w1", "w2", "w3", "w4"}
 
 
 def test_enforces_cpu_quota(image: str, tmp_path: Path) -> None:
@@ -119,5 +119,5 @@ def test_built_in_docker_experiment(daemon: Daemon, image: str, tmp_path: Path, 
     assert folder.done, folder.failure
     assert json.loads((folder.path / "env.json").read_text())["image"]["name"] == image
     (result,) = summarise(load(folder.path.parents[1])).algorithms
-    assert result.reached == (algorithm != "local")
+    assert result.num_reached == (algorithm != "local")
     assert inspect_workers(daemon) == []

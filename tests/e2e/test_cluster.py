@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.orphans import ROOT, wait_until
 
@@ -108,18 +108,18 @@ def test_sweep_survives_killed_worker(project: Path, tmp_path: Path) -> None:
         client = ClusterCommand(project, cluster.address)
         assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
         victim = list_blocked_pids(project)[0]
-        cluster.worker_of(victim).kill()
-        assert "lost Dask worker tcp://127.0.0.1:" in client.complaint()
+        cluster.find_worker(victim).kill()
+        assert "lost Dask worker tcp://127.0.0.1:" in client.read_stderr_line()
         assert wait_until(lambda: not Path(f"/proc/{victim}").exists())
         (project / "gate").unlink()
-        code, stdout, stderr = client.end()
+        code, stdout, stderr = client.wait()
     assert (code, stderr) == (0, "")
     assert stdout.count(": done, ") == 12  # 2 algorithms x 2 seeds x 3 learning rates, each reported once
     assert len(list((project / "results").glob("**/seed=*/DONE"))) == 12
 
     cluster_outputs = read_outputs(project / "results")
     shutil.rmtree(project / "results")
-    local = command(project, "run", "x.yaml")
+    local = run_cli(project, "run", "x.yaml")
     assert (local.returncode, local.stderr) == (0, "")
     assert read_outputs(project / "results") == cluster_outputs
 
@@ -128,23 +128,23 @@ def test_interrupt_stops_remote_runs(project: Path, cluster: DaskCluster) -> Non
     first = ClusterCommand(project, cluster.address)
     assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     first.interrupt()
-    code, _, stderr = first.end()
+    code, _, stderr = first.wait()
     assert (code, stderr) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
-    assert wait_until(lambda: not cluster.errands() and not cluster.left, 30)
+    assert wait_until(lambda: not cluster.list_tasks() and not cluster.workdirs, 30)
     assert not any(Path(f"/proc/{pid}").exists() for pid in list_blocked_pids(project))
     failed = [path.read_text() for path in (project / "results").glob("**/FAILED")]
     assert failed == ["interrupted: KeyboardInterrupt\n"]
 
     (project / "gate").unlink()
-    code, _, stderr = ClusterCommand(project, cluster.address).end()
+    code, _, stderr = ClusterCommand(project, cluster.address).wait()
     assert (code, stderr) == (0, "")
     assert len(list((project / "results").glob("**/seed=*/DONE"))) == 4
 
 
 def test_rejects_mismatched_worker_before_dispatch(project: Path, cluster: DaskCluster, modified_source: Path) -> None:
-    cluster.join(modified_source)
-    assert wait_until(lambda: cluster.count() == 2, 30)
-    result = command(project, "run", "x.yaml", TESTBED_CLUSTER=cluster.address)
+    cluster.add_worker(modified_source)
+    assert wait_until(lambda: cluster.count_workers() == 2, 30)
+    result = run_cli(project, "run", "x.yaml", TESTBED_CLUSTER=cluster.address)
     assert (result.returncode, result.stdout) == (2, "")
     machine, _, error = result.stderr.partition(" (tcp://127.0.0.1:")
     assert machine == os.uname().nodename
@@ -157,8 +157,8 @@ def test_excludes_mismatched_worker_that_joins_later(
 ) -> None:
     client = ClusterCommand(project, cluster.address)
     assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
-    cluster.join(modified_source)
-    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.complaint()
+    cluster.add_worker(modified_source)
+    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.read_stderr_line()
     (project / "gate").unlink()
-    code, stdout, stderr = client.end()
+    code, stdout, stderr = client.wait()
     assert (code, stderr, stdout.count(": done, ")) == (0, "", 4)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load_results
-from tests.support.cli import ACTIVATED, command
+from tests.support.cli import VENV_PATH, run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {rate: 20 Mbit/s, rtt: 60 ms}}
@@ -42,11 +42,11 @@ dist.destroy_process_group()
 def test_ring_all_reduce_time_matches_gloo(tmp_path: Path) -> None:
     (tmp_path / "ring.yaml").write_text(EXPERIMENT)
     (tmp_path / "ring.py").write_text(RING)
-    result = command(tmp_path, "exec", "ring.yaml", "--step", "0 s", "--", "python", "ring.py", PATH=ACTIVATED)
+    result = run_cli(tmp_path, "exec", "ring.yaml", "--step", "0 s", "--", "python", "ring.py", PATH=VENV_PATH)
     gloo_times = [float(seconds) for seconds in re.findall(r"^w1 \| elapsed (\S+)$", result.stdout, re.MULTILINE)]
     assert len(gloo_times) == 4, result.stderr
 
-    assert command(tmp_path, "run", "ring.yaml").returncode == 0
+    assert run_cli(tmp_path, "run", "ring.yaml").returncode == 0
     spans = load_results(tmp_path / "results", "ring").spans
     steps = spans[(spans.node == "w1") & (spans.phase == "compute")]
     testbed_time = steps.start.diff().iloc[-1] - 0.04

@@ -19,7 +19,7 @@ import pytest
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.sim.engine import SimEngine
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder, lock_experiment
+from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.support.small_runs import make_small_run
@@ -66,10 +66,10 @@ def project(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def make_blocking_run(project: Path, seed: int = 1) -> tuple[RunSpec, RunFolder]:
+def make_blocking_run(project: Path, seed: int = 1) -> tuple[RunSpec, RunDir]:
     choice = AlgorithmChoice("stuck", "stuck", {}, str(project / "stuck.py"))
     run = dataclasses.replace(make_small_run(seed=seed, engine="sim"), algorithm=choice)
-    return run, RunFolder.for_run(project / "results", run)
+    return run, RunDir.for_run(project / "results", run)
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
@@ -87,12 +87,12 @@ def has_exited(pid: int) -> bool:
 
 def test_timeout_keeps_partial_results(tmp_path: Path) -> None:
     run = dataclasses.replace(make_small_run(engine="sim"), horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
-    run_dir = RunFolder.for_run(tmp_path, run)
+    run_dir = RunDir.for_run(tmp_path, run)
     assert SimEngine(lambda progress: None, timeout=15.0).run([(run, run_dir)]) == 1
     assert run_dir.failure == "timed out after 15 s of wall-clock time; increase --timeout\n"
-    times = pd.read_parquet(run_dir.table("metrics"))["time"]
+    times = pd.read_parquet(run_dir.table_path("metrics"))["time"]
     assert times.is_monotonic_increasing and 1 < times.max() < 100_000
-    assert pd.read_parquet(run_dir.table("messages"))["arrived"].max() > 1
+    assert pd.read_parquet(run_dir.table_path("messages"))["arrived"].max() > 1
 
 
 def test_timeout_kills_blocked_run(project: Path) -> None:
@@ -182,7 +182,7 @@ class Command:
     ],
 )
 def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group: bool, reason: str) -> None:
-    run_dirs = {(label, seed): RunFolder(project / "results" / "x" / label / f"seed={seed}")
+    run_dirs = {(label, seed): RunDir(project / "results" / "x" / label / f"seed={seed}")
               for label in ("ssgd", "stuck") for seed in (1, 2)}  # fmt: skip
     first = Command(project)
     wait_for((project / "entered").exists)
@@ -206,7 +206,7 @@ def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group
 
 def test_interrupt_during_startup_exits_cleanly(project: Path) -> None:
     command = Command(project)
-    run_dir = RunFolder(project / "results" / "x" / "ssgd" / "seed=1")
+    run_dir = RunDir(project / "results" / "x" / "ssgd" / "seed=1")
     wait_for((run_dir.path / "spec.yaml").exists)  # the run's process is starting
     command.interrupt(signal.SIGINT, to_group=True)
     assert command.wait() == (130, INTERRUPTED)

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import ACTIVATED, command
-from tests.support.manual import PAGES, blocks
+from tests.support.cli import VENV_PATH, run_cli
+from tests.support.manual import PAGES, iter_blocks
 from tests.support.orphans import ROOT
 
 RUNNABLE_PAGES = [
-    page for page in PAGES if any(block.runs and block.language in ("sh", "python") for block in blocks(page))
+    page for page in PAGES if any(block.runnable and block.language in ("sh", "python") for block in iter_blocks(page))
 ]
 
 
@@ -23,15 +23,15 @@ RUNNABLE_PAGES = [
 def test_page_examples_run(page: Path, tmp_path: Path) -> None:
     """Block quotes on the page must appear in the output of its commands."""
     output = ""
-    for block in blocks(page):
+    for block in iter_blocks(page):
         if block.file:
             (tmp_path / block.file).write_text(block.text, encoding="utf-8")
-        elif block.runs and block.language == "sh":
+        elif block.runnable and block.language == "sh":
             for argv in block.commands:
                 result = run(argv, tmp_path)
                 assert result.returncode == 0, f"{block}: {' '.join(argv)}\n{result.stdout}\n{result.stderr}"
                 output += result.stdout
-        elif block.runs and block.language == "python":
+        elif block.runnable and block.language == "python":
             (tmp_path / "script.py").write_text(block.text, encoding="utf-8")
             result = run(["python", "script.py"], tmp_path)
             assert result.returncode == 0, f"{block}\n{result.stdout}\n{result.stderr}"
@@ -42,7 +42,7 @@ def test_page_examples_run(page: Path, tmp_path: Path) -> None:
 def run(argv: list[str], cwd: Path) -> subprocess.CompletedProcess[str]:
     """Run a command in `cwd`, using the current virtual environment."""
     if argv[0] == "testbed":
-        return command(cwd, *argv[1:], PATH=ACTIVATED)
+        return run_cli(cwd, *argv[1:], PATH=VENV_PATH)
     programs = {"python": [sys.executable], "pytest": [sys.executable, "-m", "pytest"]}
     env = {**os.environ, "PYTHONPATH": str(ROOT), "MPLBACKEND": "agg"}
     return subprocess.run(

@@ -13,7 +13,7 @@ from testbed.analysis.text.headline import format_headline
 from testbed.engines.sim.engine import SimEngine
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record import load
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 
@@ -36,7 +36,7 @@ def results_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     results = tmp_path_factory.mktemp("results")
     (results / "x.yaml").write_text(EXPERIMENT)
     runs = expand(load_experiment(results / "x.yaml", build_catalogue()))
-    assert SimEngine(lambda progress: None).run([(run, RunFolder.for_run(results, run)) for run in runs]) == 0
+    assert SimEngine(lambda progress: None).run([(run, RunDir.for_run(results, run)) for run in runs]) == 0
     return results
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import ACTIVATED, command
+from tests.support.cli import VENV_PATH, run_cli
 
 NETWORK = """
 network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}
@@ -37,8 +37,8 @@ def test_steps_take_configured_time(tmp_path: Path, launcher: list[str]) -> None
     # The guest's clock starts at boot, and programs start about 11 s later.
     (tmp_path / "net.yaml").write_text(NETWORK)
     (tmp_path / "steps.py").write_text(SCRIPT.replace("FIRST", "11.1"))
-    result = command(
-        tmp_path, "exec", "net.yaml", "--hosts", "server,w1,w3", "--", *launcher, "steps.py", PATH=ACTIVATED
+    result = run_cli(
+        tmp_path, "exec", "net.yaml", "--hosts", "server,w1,w3", "--", *launcher, "steps.py", PATH=VENV_PATH
     )
     assert result.returncode == 0, result.stderr
     durations = {

@@ -18,8 +18,8 @@ import yaml
 
 import testbed
 from testbed.record import load
-from testbed.record.run_dir import RunFolder, lock_experiment
-from tests.support.cli import command
+from testbed.record.run_dir import RunDir, lock_experiment
+from tests.support.cli import run_cli
 from tests.support.dask_cluster import dask_cluster
 from tests.support.orphans import ROOT
 from tests.virtual.conftest import kernel  # noqa: F401
@@ -73,7 +73,7 @@ def read_editions(root: Path) -> set[float]:
 
 
 def run(root: Path, *options: str, code: int = 0) -> str:
-    result = command(root, "run", "x.yaml", *options)
+    result = run_cli(root, "run", "x.yaml", *options)
     assert result.returncode == code and "Traceback" not in result.stderr, result.stdout + result.stderr
     return result.stdout + result.stderr
 
@@ -166,7 +166,7 @@ def test_diverged_trial_replaces_finished_trial(tmp_path: Path) -> None:
     original = read_runs(tmp_path)
     write_algorithm(tmp_path, 2, "model = model * float('nan' if node.lr == 0.1 else 1)")
     run_until_signal(tmp_path, "SIGKILL", "os.mkdir", "x/idea/rerun-seed1")
-    assert "ran with learning rate 0.1; tuning now selects 0.05" in command(tmp_path, "report", "x.yaml").stdout
+    assert "ran with learning rate 0.1; tuning now selects 0.05" in run_cli(tmp_path, "report", "x.yaml").stdout
     run(tmp_path)
     assert load(tmp_path / "results/x").specs["idea", 1].workload.lr == 0.05
     assert read_runs(tmp_path, "superseded/*") == original
@@ -224,7 +224,7 @@ def read_reported_command(experiment: Path) -> str:
 def test_report_contains_reproduction_command(project: Path) -> None:
     (project / "my study.yml").write_text(EXPERIMENT.replace("engine: sim", "").replace("name: x", "name: quickstart"))
     arguments = ["run", "my study.yml", "--engine", "sim", "--timeout", "99", "--results"]
-    assert command(project, *arguments, "again").returncode == 0
+    assert run_cli(project, *arguments, "again").returncode == 0
     assert shlex.split(read_reported_command(project / "again/quickstart-sim")) == ["testbed", *arguments, "again-2"]
 
 
@@ -233,9 +233,9 @@ def test_truncated_table_is_reported_and_rerun(project: Path) -> None:
         content = table.read_bytes()
         for size in (0, 4, len(content) // 2, len(content) - 1):
             table.write_bytes(content[:size])
-            assert not RunFolder(project / RUN).intact
+            assert not RunDir(project / RUN).is_intact
         table.write_bytes(content)
-        assert RunFolder(project / RUN).intact
+        assert RunDir(project / RUN).is_intact
     table.write_bytes(content[:100])
     damaged = read_runs(project)
     assert list(load(project / "results/x").runs["state"]) == ["damaged"]
@@ -249,11 +249,11 @@ def test_clean_deletes_only_superseded_runs_and_failed_reruns(project: Path) -> 
     for name in deleted + kept:
         shutil.copytree(project / RUN, root / name)
     (root / "rerun-seed2/DONE").unlink()
-    assert command(project, "clean", "--superseded", "--dry-run").stdout.count("would remove") == 2
+    assert run_cli(project, "clean", "--superseded", "--dry-run").stdout.count("would remove") == 2
     with lock_experiment(project / "results/x"):
-        assert "its experiment is running" in command(project, "clean", "--superseded").stderr
-    assert command(project, "clean", "--results", "results").returncode == 2
-    assert command(project, "clean", "--superseded", "--results", "nowhere").returncode == 2
+        assert "its experiment is running" in run_cli(project, "clean", "--superseded").stderr
+    assert run_cli(project, "clean", "--results", "results").returncode == 2
+    assert run_cli(project, "clean", "--superseded", "--results", "nowhere").returncode == 2
     assert all((root / name).exists() for name in deleted)
-    assert command(project, "clean", "--superseded").returncode == 0
+    assert run_cli(project, "clean", "--superseded").returncode == 0
     assert [name for name in deleted + kept if (root / name).exists()] == kept and read_editions(project) == {1}

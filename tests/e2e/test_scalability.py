@@ -13,11 +13,11 @@ import pytest
 
 from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.record.results import load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.loading import read_experiment
 from tests.support.orphans import ROOT
-from tests.support.result_factory import MadeUp
+from tests.support.result_factory import FakeRun
 
 GB = 2**30
 COMMON_SECTIONS = """
@@ -73,12 +73,12 @@ def test_report_with_1000_configurations(tmp_path: Path) -> None:
         "horizon: {time: 120 s, evaluate_every: 2 s, target: 80%}\nengine: sim\n"
         f"matrix: {{network.links.rate: [{rates}]}}\n"
     )
-    rows = MadeUp("fedavg", 1, [(float(t), t / 100) for t in range(0, 90, 2)], [(1.0, 1000)]).rows()
+    rows = FakeRun("fedavg", 1, [(float(t), t / 100) for t in range(0, 90, 2)], [(1.0, 1000)]).build_rows()
     for run in read_experiment(tmp_path / "x.yaml").runs:
-        run_dir = RunFolder.for_run(tmp_path / "results", run)
+        run_dir = RunDir.for_run(tmp_path / "results", run)
         run_dir.begin(run, {})
         for table, content in rows.items():
-            write_rows(run_dir.table(table), table, content)
+            write_rows(run_dir.table_path(table), table, content)
         run_dir.finish()
     result = run_with_limits(tmp_path, "report", "x.yaml", seconds=700, memory=4 * GB)
     assert (result.code, result.output.count(" 80.0 s")) == (0, 1000), result.output[-2000:]

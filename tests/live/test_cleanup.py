@@ -9,7 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.orphans import Command, children, clean, control_group, kill, nothing_left, processes_of, wait_until
+from tests.support.orphans import (
+    Command,
+    assert_no_leaks,
+    clean,
+    find_processes,
+    kill,
+    list_children,
+    read_cgroup,
+    wait_until,
+)
 
 # No delays, so that kernels without netem can run it.
 EXPERIMENT = """
@@ -29,7 +38,7 @@ def temp_root(tmp_path: Path) -> Iterator[Path]:
     """A temporary directory that must be empty after the test."""
     folder = tmp_path / "temporary"
     folder.mkdir()
-    with nothing_left(folder):
+    with assert_no_leaks(folder):
         yield folder
 
 
@@ -38,7 +47,7 @@ def start_training(tmp_path: Path, temp_root: Path, experiment: str = EXPERIMENT
     file = tmp_path / "x.yaml"
     file.write_text(experiment)
     command = Command(file, temp_root, "--keep-going")  # network fidelity is tested elsewhere
-    command.until("training")
+    command.wait_for_state("training")
     return command
 
 
@@ -51,23 +60,23 @@ def read_outcome(tmp_path: Path, seed: int) -> str:
 
 def find_session(command: Command) -> int:
     """Return the PID of the active session, which is the parent of the participants."""
-    return next(pid for pid in command.descendants(SESSION_MODULE) if len(children(pid)) > 1)
+    return next(pid for pid in command.find_descendants(SESSION_MODULE) if len(list_children(pid)) > 1)
 
 
 def find_worker(command: Command) -> int:
     """Return the PID of a worker. Unlike the server, a worker has a training subprocess."""
-    return next(pid for pid in children(find_session(command)) if children(pid))
+    return next(pid for pid in list_children(find_session(command)) if list_children(pid))
 
 
 def test_cleans_up_after_killed_command(tmp_path: Path, temp_root: Path) -> None:
     command = start_training(tmp_path, temp_root)
-    pids = command.descendants()
+    pids = command.find_descendants()
     assert os.readlink(f"/proc/{find_session(command)}/ns/net") != os.readlink("/proc/self/ns/net")
-    assert {control_group(pid) for pid in pids} == {control_group("self")}  # no cgroups to remove
+    assert {read_cgroup(pid) for pid in pids} == {read_cgroup("self")}  # no cgroups to remove
     assert clean(temp_root) == (0, [])  # the run is still active
     command.kill()
     (folder,) = temp_root.iterdir()
-    assert wait_until(lambda: not processes_of(temp_root), seconds=5)
+    assert wait_until(lambda: not find_processes(temp_root), seconds=5)
     assert clean(temp_root, "--dry-run") == (0, [f"would remove directory {folder}"])
     assert clean(temp_root) == (0, [f"removed directory {folder}"])
     assert clean(temp_root) == (0, [])
@@ -78,13 +87,13 @@ def test_killed_process_fails_only_its_run(tmp_path: Path, temp_root: Path) -> N
     command = start_training(tmp_path, temp_root)
     assert not (temp_root / "wan-testbed-run-before").exists()
     kill(find_worker(command))
-    command.until("failed")
-    command.until("training")
-    kill(children(find_worker(command))[0])
-    command.until("failed")
-    command.until("training")
+    command.wait_for_state("failed")
+    command.wait_for_state("training")
+    kill(list_children(find_worker(command))[0])
+    command.wait_for_state("failed")
+    command.wait_for_state("training")
     kill(find_session(command))
-    assert command.end() == 1
+    assert command.wait() == 1
     assert re.fullmatch(r"RunError: w[12] exited unexpectedly \(SIGKILL\)", read_outcome(tmp_path, 1))
     assert re.search(r"w[12]: .*the worker's training process exited", read_outcome(tmp_path, 2))
     assert read_outcome(tmp_path, 3) == "the session exited without reporting a result"
@@ -93,8 +102,8 @@ def test_killed_process_fails_only_its_run(tmp_path: Path, temp_root: Path) -> N
 
 def test_killed_compute_process_fails_all_runs(tmp_path: Path, temp_root: Path) -> None:
     command = start_training(tmp_path, temp_root)
-    (compute_pid,) = command.descendants(COMPUTE_MODULE)
+    (compute_pid,) = command.find_descendants(COMPUTE_MODULE)
     kill(compute_pid)
-    assert command.end() == 1
+    assert command.wait() == 1
     reason = f"the compute service died: compute process {compute_pid} terminated with signal 9"
     assert [read_outcome(tmp_path, seed) for seed in (1, 2, 3, 4)] == [reason, *[f"not started: {reason}"] * 3]

@@ -18,5 +18,5 @@ def test_compressed_messages_round_trip(tmp_path: Path) -> None:
     choice = AlgorithmChoice("compressed_messages", "compressed_messages", {}, str(ALGORITHM_FILE))
     folder = execute_run(tmp_path, dataclasses.replace(make_run(horizon=Horizon(8, 8, 0.8)), algorithm=choice))
     assert folder.failure is None, folder.failure
-    notes = pd.read_parquet(folder.table("notes"))
+    notes = pd.read_parquet(folder.table_path("notes"))
     assert sorted(notes[notes["name"] == "done"]["node"]) == ["w1", "w2"]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load_results
-from tests.support.cli import ACTIVATED, command
+from tests.support.cli import VENV_PATH, run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}
@@ -37,7 +37,7 @@ def test_step_time_matches_virtual_engine(tmp_path: Path) -> None:
     (tmp_path / "train.py").write_text(TRAIN)
     seconds = {}
     for engine, name in (("virtual", "x"), ("live", "x-live")):
-        result = command(tmp_path, "run", "x.yaml", "--engine", engine, PATH=ACTIVATED)
+        result = run_cli(tmp_path, "run", "x.yaml", "--engine", engine, PATH=VENV_PATH)
         assert result.returncode == 0, result.stderr
         notes = load_results(tmp_path / "results", name).notes
         durations = notes[notes["name"] == "step_time"].groupby("algorithm")["value"]

@@ -12,7 +12,7 @@ import pytest
 
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.live.engine import LiveEngine
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import AlgorithmChoice, Compute
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
@@ -20,18 +20,18 @@ from tests.support.live_run import RATE, execute_run, make_run
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> RunFolder:
+def folder(tmp_path_factory: pytest.TempPathFactory) -> RunDir:
     """A completed SSGD run."""
     result = execute_run(tmp_path_factory.mktemp("results"), make_run())
     assert result.done, result.failure
     return result
 
 
-def read_table(folder: RunFolder, name: str) -> pd.DataFrame:
-    return pd.read_parquet(folder.table(name))
+def read_table(folder: RunDir, name: str) -> pd.DataFrame:
+    return pd.read_parquet(folder.table_path(name))
 
 
-def test_ssgd_matches_single_process_training(folder: RunFolder) -> None:
+def test_ssgd_matches_single_process_training(folder: RunDir) -> None:
     run = make_run()
     objective = Objective(run.workload, workers=2, seed=run.seed)
     model, optimiser = objective.initial.copy(), Optimiser(run.workload)
@@ -39,12 +39,12 @@ def test_ssgd_matches_single_process_training(folder: RunFolder) -> None:
     for version in range(int(metrics["version"].max()) + 1):
         losses[version] = objective.evaluate(model, 0, 359).losses.sum() / 359
         indices = np.concatenate([objective._batches[rank][version] for rank in range(2)])
-        optimiser.step(model, objective.gradient_of(model, indices)[0], run.workload.lr)
+        optimiser.step(model, objective.compute_gradient(model, indices)[0], run.workload.lr)
     assert len(metrics) >= 3 and metrics["version"].max() > 5
     assert list(metrics["loss"]) == pytest.approx([losses[version] for version in metrics["version"]], abs=1e-4)
 
 
-def test_steps_take_modelled_time(folder: RunFolder) -> None:
+def test_steps_take_modelled_time(folder: RunDir) -> None:
     spans = read_table(folder, "spans").query("phase == 'compute'")
     for node, modelled in {"w1": 0.040, "w2": 0.080}.items():
         durations = (spans["end"] - spans["start"])[spans["node"] == node].iloc[:-1]  # the horizon may cut the last
@@ -52,14 +52,14 @@ def test_steps_take_modelled_time(folder: RunFolder) -> None:
         assert durations.median() < 1.25 * modelled
 
 
-def test_shared_resources_are_monitored(folder: RunFolder) -> None:
+def test_shared_resources_are_monitored(folder: RunDir) -> None:
     resources = json.loads((folder.path / "fidelity.json").read_text())["resources"]
     assert resources["samples"] > 40  # one per reading of the ports, and a final one
     for name in ("tcp_memory_pressure", "backlog_drops", "neighbour_table_overflows", "oom_kills"):
         assert resources["counters"][name] is not None
 
 
-def test_records_network_fidelity(folder: RunFolder) -> None:
+def test_records_network_fidelity(folder: RunDir) -> None:
     fidelity = json.loads((folder.path / "fidelity.json").read_text())
     assert len(fidelity["round_trips"]) == 3 * 2
     assert {flow["expected"] for flow in fidelity["goodputs"]} == {RATE * 1448 / 1514}
@@ -105,7 +105,7 @@ def test_failed_run_does_not_affect_next(tmp_path: Path) -> None:
     horizon = dataclasses.replace(make_run().horizon, evaluate_every=0.02)
     workload = dataclasses.replace(make_run().workload, data="fashion-mnist", model="lenet")
     runs = [dataclasses.replace(make_run(horizon=horizon, workload=workload), algorithm=choice), make_run()]
-    folders = [RunFolder.for_run(tmp_path, run) for run in runs]
+    folders = [RunDir.for_run(tmp_path, run) for run in runs]
     engine = LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True)
     failed = engine.run(list(zip(runs, folders, strict=True)))
     assert failed == 1

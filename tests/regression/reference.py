@@ -12,7 +12,7 @@ from typing import Any
 from testbed.engines.preflight import require_engines, require_workload
 from testbed.errors import UserError
 from testbed.record.revisions import PARSER, get_revision, list_components
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import MEAN, read_rows
 from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec
@@ -48,15 +48,15 @@ def find_missing_requirement(name: str) -> str:
 def run_case(name: str, results: Path) -> Output:
     """Run a case on its engine and summarise the tables that it writes."""
     run = build_run(name)
-    run_dir = RunFolder.for_run(results, run)
+    run_dir = RunDir.for_run(results, run)
     LocalExecutor(require_engines([run]), jobs=1, timeout=200).run([(run, run_dir)], lambda _: None, keep_going=False)
     assert run_dir.done, f"{name}: {run_dir.failure}"
     return summarise(run, run_dir)
 
 
-def summarise(run: RunSpec, run_dir: RunFolder) -> Output:
+def summarise(run: RunSpec, run_dir: RunDir) -> Output:
     """Reduce a run to a few numbers. Additional columns, notes and evaluations at its end do not change them."""
-    messages, spans, metrics = (read_rows(run_dir.table(name)) for name in ("messages", "spans", "metrics"))
+    messages, spans, metrics = (read_rows(run_dir.table_path(name)) for name in ("messages", "spans", "metrics"))
     if run.engine != "sim":  # which messages precede the horizon depends on the kernel build
         messages, spans = [row for row in messages if row["version"] < 3], []
         evaluations = [row for row in metrics if row["version"] <= 3]

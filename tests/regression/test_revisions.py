@@ -15,7 +15,7 @@ import pytest
 from testbed.record import load, revisions
 from testbed.record.calibration import hash_settings
 from testbed.record.provenance.collect import compute_provenance, diff_provenance
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.planning import find_pending_runs
 from testbed.spec.run import AlgorithmChoice
 from tests.regression.cases import build_run
@@ -42,7 +42,7 @@ def revision_one(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_only_known_legacy_digests_are_pooled_with_revision_one(altered: str | None, tmp_path: Path) -> None:
     run_case("algorithm.fedavg", tmp_path)
     run = build_run("algorithm.fedavg")
-    new, old = RunFolder.for_run(tmp_path, run), RunFolder.for_run(tmp_path, replace(run, seed=2))
+    new, old = RunDir.for_run(tmp_path, run), RunDir.for_run(tmp_path, replace(run, seed=2))
     shutil.copytree(new.path, old.path)
     code = {key: "0" * 16 if key == altered else digest for key, digest in LEGACY_CODE.items()}
     legacy = {"code": code, "flow_model": "5f9236b486ef15cb", "reading": "a2021cd272c6fe19"}
@@ -102,7 +102,7 @@ def test_new_spec_fields_keep_stored_calibrations_valid() -> None:
 def test_subclass_inherits_components_of_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine.py").write_text("import algorithms.ssgd")
     run = replace(build_run("algorithm.ssgd"), algorithm=AlgorithmChoice("mine", "mine", {}, str(tmp_path / "mine.py")))
-    run_dir = RunFolder.for_run(tmp_path, run)
+    run_dir = RunDir.for_run(tmp_path, run)
     run_dir.begin(run, {})
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.algorithm.name == "ssgd")
     revisions.INCREMENTS.append(("workload.new", "a fix"))

@@ -19,13 +19,13 @@ from typing import Any
 
 from tests.support.orphans import ROOT
 
-ACTIVATED = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+VENV_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 """PATH with the current virtual environment activated."""
 TIMEOUT = 240
 """Timeout per command, in seconds."""
 
 
-def command(cwd: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
+def run_cli(cwd: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
     """Run `testbed` in `cwd`. Keyword arguments are added to the environment."""
     server = _get_server()
     assert server.stdin and server.stdout

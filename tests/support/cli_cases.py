@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -17,7 +17,7 @@ horizon: {time: 10 s, evaluate_every: 1 s, target: 90%}
 def expect_error(cwd: Path, *arguments: str, **environment: str) -> str:
     """Run a command, assert that it exits with 2 and changes no files, and return its stderr with relative paths."""
     before = {path: path.is_file() and path.read_bytes() for path in cwd.rglob("*")}
-    result = command(cwd, *arguments, **environment)
+    result = run_cli(cwd, *arguments, **environment)
     assert (result.returncode, result.stdout) == (2, "")
     assert {path: path.is_file() and path.read_bytes() for path in cwd.rglob("*")} == before
     return result.stderr.replace(f"{cwd}/", "")

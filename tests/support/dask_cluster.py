@@ -15,7 +15,7 @@ from pathlib import Path
 
 from distributed import Client
 
-from tests.support.orphans import ROOT, command_line, wait_until
+from tests.support.orphans import ROOT, read_cmdline, wait_until
 
 QUIET_ENV = {"DASK_DISTRIBUTED__DASHBOARD__LINK": "", "DASK_DISTRIBUTED__LOGGING__DISTRIBUTED": "warning"}
 
@@ -37,31 +37,31 @@ class DaskCluster:
         assert wait_until(lambda: bool(self._file.exists() and self._file.read_text()), 30)
         self.address: str = json.loads(self._file.read_text())["address"]
 
-    def join(self, project: Path = ROOT) -> subprocess.Popen[bytes]:
+    def add_worker(self, project: Path = ROOT) -> subprocess.Popen[bytes]:
         """Start a worker that imports the testbed from `project`. It has no nanny, so it is never restarted."""
         self.workers.append(
             self._start("worker", "--host", "127.0.0.1", "--nthreads", "1", "--no-nanny", project=project)
         )
         return self.workers[-1]
 
-    def worker_of(self, pid: int) -> subprocess.Popen[bytes]:
+    def find_worker(self, pid: int) -> subprocess.Popen[bytes]:
         """Return the worker that is an ancestor of a process."""
         by_pid = {worker.pid: worker for worker in self.workers}
         while pid not in by_pid:
             pid = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
         return by_pid[pid]
 
-    def errands(self) -> list[int]:
+    def list_tasks(self) -> list[int]:
         """Return the PIDs of the running task processes."""
         alive = [worker.pid for worker in self.workers if worker.poll() is None]
         return [
             child
             for pid in alive
             for child in _list_all_children(pid)
-            if "testbed.cluster.task_main" in command_line(child)
+            if "testbed.cluster.task_main" in read_cmdline(child)
         ]
 
-    def count(self) -> int:
+    def count_workers(self) -> int:
         """Return the number of workers registered with the scheduler."""
         with Client(self.address, set_as_default=False) as client:
             return len(client.nthreads())
@@ -80,7 +80,7 @@ class DaskCluster:
         )  # fmt: skip
 
     @property
-    def left(self) -> list[Path]:
+    def workdirs(self) -> list[Path]:
         """Working directories of runs that have not been cleaned up."""
         return list(self._temp_dir.glob("*wan-testbed-run-*"))
 
@@ -92,8 +92,8 @@ def dask_cluster(root: Path, workers: int) -> Iterator[DaskCluster]:
     cluster = DaskCluster(root)
     try:
         for _ in range(workers):
-            cluster.join()
-        assert wait_until(lambda: cluster.count() == workers, 60)
+            cluster.add_worker()
+        assert wait_until(lambda: cluster.count_workers() == workers, 60)
         yield cluster
     finally:
         cluster.close()
@@ -109,7 +109,7 @@ class ClusterCommand:
             env={**os.environ, "PYTHONPATH": str(ROOT)},
         )  # fmt: skip
 
-    def complaint(self) -> str:
+    def read_stderr_line(self) -> str:
         """Read the next line from stderr."""
         assert self._process.stderr is not None
         return self._process.stderr.readline()
@@ -117,7 +117,7 @@ class ClusterCommand:
     def interrupt(self) -> None:
         self._process.send_signal(signal.SIGINT)
 
-    def end(self) -> tuple[int, str, str]:
+    def wait(self) -> tuple[int, str, str]:
         """Wait for the process and return its exit code and its remaining stdout and stderr."""
         stdout, stderr = self._process.communicate(timeout=240)
         return self._process.returncode, stdout, stderr

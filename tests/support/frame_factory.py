@@ -12,7 +12,7 @@ from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 
 
-def recorded(run: RunSpec, **tables: Sequence[tuple[Any, ...]]) -> Results:
+def make_run_results(run: RunSpec, **tables: Sequence[tuple[Any, ...]]) -> Results:
     """Build the results of one finished run from the given table rows.
 
     Each row lists its values in the column order of `TABLES`. Omitted trailing columns are null.

@@ -20,7 +20,7 @@ class ConstantGradient(Quadratic):
         super().__init__(workers)
         self.direction = strength * np.random.default_rng(7).normal(size=(workers, self.dimension))
 
-    def slope(self, model: Reference, rank: int) -> Reference:
+    def exact_grad(self, model: Reference, rank: int) -> Reference:
         return self.direction[rank]
 
 

@@ -15,9 +15,9 @@ import pytest
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 SCRIPTS = Path(__file__).parents[1] / "virtual" / "guest_scripts"
 RunInGuest = Callable[..., Any]
@@ -34,7 +34,7 @@ def boot(kernel: Path, directory: Path, script: Path, *arguments: str, timeout: 
             exited = bool(select.select([pidfd], [], [], timeout)[0])
         finally:
             os.close(pidfd)
-        lines = [line for line in guest.console.read_text().splitlines() if line[:1] in ("{", "[")]
+        lines = [line for line in guest.console_log.read_text().splitlines() if line[:1] in ("{", "[")]
         if not exited or not lines or any(status["state"] == "failed" for status in guest.read_status()):
             pytest.fail(f"the guest {'failed' if exited else 'hung'}\n{guest.tail(40)}", pytrace=False)
         return json.loads(lines[-1])
@@ -44,15 +44,15 @@ def boot(kernel: Path, directory: Path, script: Path, *arguments: str, timeout: 
 
 def write_plan(directory: Path, network: Network) -> str:
     file = directory / "plan.json"
-    file.write_text(json.dumps(to_plain(plan_network(network, Tcp()))))
+    file.write_text(json.dumps(serialise(plan_network(network, Tcp()))))
     return str(file)
 
 
-def assert_equal_records(actual: RunFolder, expected: RunFolder) -> None:
+def assert_equal_records(actual: RunDir, expected: RunDir) -> None:
     for run_dir in (actual, expected):
         assert run_dir.failure is None, run_dir.failure
     for name in TABLES:
-        first, second = pd.read_parquet(actual.table(name)), pd.read_parquet(expected.table(name))
+        first, second = pd.read_parquet(actual.table_path(name)), pd.read_parquet(expected.table_path(name))
         assert len(first) > 5 or name in ("notes", "changes")  # empty in these runs
         pd.testing.assert_frame_equal(first, second, check_exact=True, obj=name)
-        assert actual.table(name).read_bytes() == expected.table(name).read_bytes()
+        assert actual.table_path(name).read_bytes() == expected.table_path(name).read_bytes()

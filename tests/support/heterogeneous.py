@@ -13,7 +13,7 @@ from testbed.network.model import Channel, Network
 from testbed.network.presets import star
 from testbed.node.algorithm_loader import find_algorithm, list_algorithm_names
 from testbed.spec.run import AlgorithmChoice, Jitter
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from tests.support.quadratic import WORKLOAD, Quadratic, solve
 
 NAMES = list_algorithm_names()
@@ -61,7 +61,7 @@ def run(name: str, seconds: float, speeds: Sequence[float] = SPEEDS, **overrides
     name, settings = VARIANTS.get(name, (name, SETTINGS.get(name, {})))
     cls = find_algorithm(AlgorithmChoice(name, name))
     return solve(
-        cls, from_plain(cls.Hyper, settings), workers=len(speeds), speeds=tuple(speeds),
+        cls, deserialise(cls.Hyper, settings), workers=len(speeds), speeds=tuple(speeds),
         jitter=Jitter("lognormal", 0.5), network=build_random_star(len(speeds)), horizon=seconds, **overrides,
     )[0]  # fmt: skip
 

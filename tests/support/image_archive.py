@@ -14,14 +14,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 Layer = bytes
-DIGEST = "sha256:"
+DIGEST_PREFIX = "sha256:"
 
 
-def layer(files: Mapping[str, bytes | str | None], folders: Sequence[str] = ()) -> Layer:
+def build_layer(files: Mapping[str, bytes | str | None], directories: Sequence[str] = ()) -> Layer:
     """Build a layer tarball. A bytes value creates a file, a string a symlink, and None a whiteout."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for name in folders:
+        for name in directories:
             entry = tarfile.TarInfo(name)
             entry.type, entry.mode = tarfile.DIRTYPE, 0o555
             archive.addfile(entry)
@@ -36,19 +36,19 @@ def layer(files: Mapping[str, bytes | str | None], folders: Sequence[str] = ()) 
     return buffer.getvalue()
 
 
-def programs(*names: str) -> dict[str, bytes]:
+def read_executables(*names: str) -> dict[str, bytes]:
     """Read host executables and their shared libraries, keyed by path in the image."""
     paths = {name: Path(shutil.which(name) or "") for name in names}
-    return {f"/bin/{name}": file.read_bytes() for name, file in paths.items()} | libraries(*paths.values())
+    return {f"/bin/{name}": file.read_bytes() for name, file in paths.items()} | read_libraries(*paths.values())
 
 
-def libraries(*files: Path) -> dict[str, bytes]:
+def read_libraries(*files: Path) -> dict[str, bytes]:
     """Read the shared libraries that `files` depend on, keyed by path."""
     output = subprocess.run(["ldd", *map(str, files)], capture_output=True, text=True, check=True).stdout
     return {path: Path(path).read_bytes() for path in re.findall(r"(/\S+) \(0x", output)}
 
 
-def folders(sources: Mapping[str, Path]) -> Layer:
+def build_host_layer(sources: Mapping[str, Path]) -> Layer:
     """Build a layer from a mapping of image paths to host paths, excluding `tests` directories."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
@@ -64,7 +64,7 @@ def write_oci(directory: Path, layers: Sequence[Layer], environment: Sequence[st
         digest = hashlib.sha256(content).hexdigest()
         (directory / "blobs/sha256").mkdir(parents=True, exist_ok=True)
         (directory / "blobs/sha256" / digest).write_bytes(content)
-        return {"digest": DIGEST + digest, "size": len(content)}
+        return {"digest": DIGEST_PREFIX + digest, "size": len(content)}
 
     descriptors = [write_blob(gzip.compress(tarball, 1, mtime=0)) for tarball in layers]
     manifest = {"config": write_blob(_build_config(layers, environment)), "layers": descriptors}
@@ -77,11 +77,11 @@ def write_archive(path: Path, layers: Sequence[Layer], environment: Sequence[str
     files = {f"{index}/layer.tar": content for index, content in enumerate(layers)}
     manifest = [{"Config": "about.json", "Layers": list(files), "RepoTags": ["test:latest"]}]
     files |= {"about.json": _build_config(layers, environment), "manifest.json": json.dumps(manifest).encode()}
-    path.write_bytes(layer(files))
+    path.write_bytes(build_layer(files))
     return path
 
 
 def _build_config(layers: Sequence[Layer], environment: Sequence[str]) -> bytes:
-    digests = [DIGEST + hashlib.sha256(tarball).hexdigest() for tarball in layers]
+    digests = [DIGEST_PREFIX + hashlib.sha256(tarball).hexdigest() for tarball in layers]
     config = {"os": "linux", "architecture": "amd64", "config": {"Env": list(environment)}}
     return json.dumps({**config, "rootfs": {"type": "layers", "diff_ids": digests}}).encode()

@@ -9,7 +9,7 @@ from typing import Any
 from testbed.engines.emulated.engine import Limits
 from testbed.engines.live.engine import LiveEngine
 from testbed.network.model import Channel, Link, Network, Site, Tcp
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import REAL_TIME, AlgorithmChoice, Compute, RunSpec, Workload
 
@@ -29,8 +29,8 @@ def make_run(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
     return dataclasses.replace(run, **changes)
 
 
-def execute_run(results: Path, run: RunSpec) -> RunFolder:
+def execute_run(results: Path, run: RunSpec) -> RunDir:
     """Execute a run, even if the measured network is out of tolerance."""
-    run_dir = RunFolder.for_run(results, run)
+    run_dir = RunDir.for_run(results, run)
     LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True).run([(run, run_dir)])
     return run_dir

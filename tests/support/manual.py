@@ -30,7 +30,7 @@ class Block:
     page: Path
     line: int
     language: str
-    remark: str
+    directive: str
     text: str
 
     @property
@@ -40,9 +40,9 @@ class Block:
         return match[1] if match else ""
 
     @property
-    def runs(self) -> bool:
+    def runnable(self) -> bool:
         """Whether tests may run the block."""
-        return not self.remark.startswith("not run")
+        return not self.directive.startswith("not run")
 
     @property
     def commands(self) -> list[list[str]]:
@@ -53,7 +53,7 @@ class Block:
         return f"{self.page.name}:{self.line}"
 
 
-def blocks(page: Path) -> Iterator[Block]:
+def iter_blocks(page: Path) -> Iterator[Block]:
     """Yield the code blocks of a page."""
     text = page.read_text(encoding="utf-8")
     for match in _BLOCK.finditer(text):
@@ -63,6 +63,6 @@ def blocks(page: Path) -> Iterator[Block]:
 
 def write_files(page: Path, directory: Path) -> None:
     """Write all files defined on a page to `directory`."""
-    for block in blocks(page):
+    for block in iter_blocks(page):
         if block.file:
             (directory / block.file).write_text(block.text, encoding="utf-8")

@@ -15,7 +15,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def processes_of(temp_dir: Path) -> list[int]:
+def find_processes(temp_dir: Path) -> list[int]:
     """Return the PIDs of processes whose command line or environment contains `temp_dir`."""
     pids = []
     for entry in Path("/proc").glob("[0-9]*"):
@@ -37,7 +37,7 @@ def _list_kernel_resources(temp_dir: Path) -> set[str]:
     return {*links, *namespaces, *mounts}
 
 
-def control_group(pid: int | str) -> str:
+def read_cgroup(pid: int | str) -> str:
     return Path(f"/proc/{pid}/cgroup").read_text()
 
 
@@ -52,12 +52,12 @@ def wait_until(condition: Callable[[], bool], seconds: float = 10.0) -> bool:
 
 
 @contextmanager
-def nothing_left(temp_dir: Path) -> Iterator[None]:
+def assert_no_leaks(temp_dir: Path) -> Iterator[None]:
     """Assert that commands with `temp_dir` as their TMPDIR leak no files, processes or kernel resources."""
     before = _list_kernel_resources(temp_dir)
     yield
     assert list(temp_dir.iterdir()) == []
-    assert wait_until(lambda: not processes_of(temp_dir)), processes_of(temp_dir)
+    assert wait_until(lambda: not find_processes(temp_dir)), find_processes(temp_dir)
     assert wait_until(lambda: _list_kernel_resources(temp_dir) <= before), _list_kernel_resources(temp_dir) - before
 
 
@@ -68,12 +68,12 @@ class Command:
         self.temp_dir = temp_dir
         self._process = subprocess.Popen(
             [sys.executable, "-m", "testbed", "run", file.name, "--results", "results", "--log-level=debug", *options],
-            env=environment(temp_dir), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
+            env=build_env(temp_dir), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
             cwd=file.parent, stderr=subprocess.STDOUT, start_new_session=True,
         )  # fmt: skip
         self.output = ""
 
-    def until(self, state: str) -> None:
+    def wait_for_state(self, state: str) -> None:
         """Read output until a run enters `state`."""
         assert self._process.stdout is not None
         for line in self._process.stdout:
@@ -87,37 +87,37 @@ class Command:
         self._process.kill()
         self._process.communicate()
 
-    def disturb(self, signum: signal.Signals, times: int) -> None:
+    def signal_group(self, signum: signal.Signals, times: int) -> None:
         """Signal the process group repeatedly, like a user pressing Ctrl-C several times."""
         for _ in range(times):
             os.killpg(self._process.pid, signum)
             time.sleep(0.05)
 
-    def end(self) -> int:
+    def wait(self) -> int:
         """Wait for the process and return its exit code."""
         self.output += self._process.communicate(timeout=240)[0]
         return self._process.returncode
 
-    def descendants(self, *args: str) -> list[int]:
+    def find_descendants(self, *args: str) -> list[int]:
         """Return the PIDs of descendants whose command line contains all of `args`."""
-        return [pid for pid in _iter_descendants(self._process.pid) if set(args) <= set(command_line(pid))]
+        return [pid for pid in _iter_descendants(self._process.pid) if set(args) <= set(read_cmdline(pid))]
 
 
-def environment(temp_dir: Path) -> dict[str, str]:
+def build_env(temp_dir: Path) -> dict[str, str]:
     """Return the environment for a command with `temp_dir` as its TMPDIR."""
     return {**os.environ, "TMPDIR": str(temp_dir), "PYTHONPATH": str(ROOT)}
 
 
-def command_line(pid: int) -> list[str]:
+def read_cmdline(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/cmdline").read_text().split("\0")
 
 
-def children(pid: int) -> list[int]:
+def list_children(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
 def _iter_descendants(pid: int) -> Iterator[int]:
-    for child in children(pid):
+    for child in list_children(pid):
         yield child
         yield from _iter_descendants(child)
 
@@ -125,7 +125,7 @@ def _iter_descendants(pid: int) -> Iterator[int]:
 def clean(temp_dir: Path, *options: str) -> tuple[int, list[str]]:
     """Run `testbed clean` with `temp_dir` as TMPDIR, and return the exit code and the output lines that mention it."""
     result = subprocess.run(
-        [sys.executable, "-m", "testbed", "clean", *options], env=environment(temp_dir), capture_output=True, text=True,
+        [sys.executable, "-m", "testbed", "clean", *options], env=build_env(temp_dir), capture_output=True, text=True,
         timeout=60, check=False,
     )  # fmt: skip
     return result.returncode, [line for line in result.stdout.splitlines() if str(temp_dir) in line]

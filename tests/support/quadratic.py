@@ -32,21 +32,21 @@ class Quadratic:
         self.curvature = rng.uniform(*curvature, size=(workers, self.dimension))
         self.optimum = rng.normal(size=(workers, self.dimension))
 
-    def slope(self, model: Reference, rank: int) -> Reference:
+    def exact_grad(self, model: Reference, rank: int) -> Reference:
         """Return a worker's gradient in double precision."""
         return self.curvature[rank] * (model - self.optimum[rank])
 
-    def mean_slope(self, model: Reference) -> Reference:
-        return np.mean([self.slope(model, rank) for rank in range(len(self.parts))], axis=0)
+    def mean_grad(self, model: Reference) -> Reference:
+        return np.mean([self.exact_grad(model, rank) for rank in range(len(self.parts))], axis=0)
 
-    def after(self, model: Reference, rank: int, steps: int) -> Reference:
+    def run_local_sgd(self, model: Reference, rank: int, steps: int) -> Reference:
         """Return the model after `steps` local SGD steps without momentum."""
         for _ in range(steps):
-            model = model - self.workload.lr * self.slope(model, rank)
+            model = model - self.workload.lr * self.exact_grad(model, rank)
         return model
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
-        grad = self.slope(model.astype(np.float64), rank)
+        grad = self.exact_grad(model.astype(np.float64), rank)
         return grad.astype(np.float32), float(grad @ (model - self.optimum[rank]) / 2)
 
     def train(
@@ -62,7 +62,7 @@ class Quadratic:
         params = model.astype(np.float64)
         rates = [self.workload.lr if lr is None else lr] * steps if lr is None or isinstance(lr, float) else lr
         for rate in rates:
-            (optimiser or Optimiser(self.workload)).step(params, self.slope(params, rank), rate)
+            (optimiser or Optimiser(self.workload)).step(params, self.exact_grad(params, rank), rate)
         return params.astype(np.float32), 0.0
 
 
@@ -79,11 +79,11 @@ def solve(
     return result, problem
 
 
-def models(result: Trial, node: str) -> dict[int, Vector]:
+def get_models(result: Trial, node: str) -> dict[int, Vector]:
     """Return a node's model snapshots, keyed by version."""
     return {snapshot.version: snapshot.model for snapshot in result.snapshots if snapshot.node == node}
 
 
-def notes(result: Trial, name: str, node: str | None = None) -> list[float]:
+def get_notes(result: Trial, name: str, node: str | None = None) -> list[float]:
     """Return the values that an algorithm recorded under `name`, in chronological order."""
     return [row["value"] for row in result.notes if row["name"] == name and node in (None, row["node"])]

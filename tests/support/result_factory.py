@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.spec.horizon import Horizon
 from testbed.spec.network.topology import Topology
@@ -17,7 +17,7 @@ HORIZON = 120.0
 TARGET = 0.8
 
 
-def star(rates: tuple[float, ...] = (10e6, 100e6)) -> Network:
+def build_star(rates: tuple[float, ...] = (10e6, 100e6)) -> Network:
     """Build a star with a central server, one worker per bandwidth, and RTTs of 20 ms, 40 ms and so on."""
     names = [f"s{i}" for i in range(len(rates))]
     sites = tuple(Site(name, (f"w{i}",)) for i, name in enumerate(names))
@@ -29,13 +29,13 @@ def star(rates: tuple[float, ...] = (10e6, 100e6)) -> Network:
     return Network("star", (*sites, Site("centre", ("ps",))), links, workers, "ps")
 
 
-def run_spec(label: str, seed: int, experiment: str = "demo", network: Network | None = None) -> RunSpec:
+def make_run_spec(label: str, seed: int, experiment: str = "demo", network: Network | None = None) -> RunSpec:
     """Build a run spec with a 120 s horizon, an 80% target and an evaluation every 2 s."""
     return RunSpec(
         experiment=experiment,
         algorithm=AlgorithmChoice(label, label),
         seed=seed,
-        network=network or star(),
+        network=network or build_star(),
         tcp=Tcp(),
         workload=Workload("mnist", "mlp", batch=32, lr=0.1),
         compute=Compute(step=0.04, slowdown=(1.0, 3.0)),
@@ -43,14 +43,14 @@ def run_spec(label: str, seed: int, experiment: str = "demo", network: Network |
     )
 
 
-def changes(topology: Topology, seed: int, horizon: float) -> tuple[Change, ...]:
+def list_link_changes(topology: Topology, seed: int, horizon: float) -> tuple[Change, ...]:
     """Return the link changes that a topology's events generate during a run."""
-    run = run_spec("any", seed, network=topology.network)
+    run = make_run_spec("any", seed, network=topology.network)
     return replace(run, events=topology.events, horizon=Horizon(horizon, 1.0, TARGET)).changes
 
 
 @dataclass
-class MadeUp:
+class FakeRun:
     """A synthetic run.
 
     Attributes:
@@ -70,17 +70,17 @@ class MadeUp:
     engine: str = "virtual"
     flow_model: str = ""
 
-    def write(self, results: Path, network: Network | None = None) -> RunFolder:
+    def write(self, results: Path, network: Network | None = None) -> RunDir:
         """Write a finished run directory. Model versions start at 1, with 320 samples per version."""
-        spec = replace(run_spec(self.label, self.seed, self.experiment, network), engine=self.engine)
-        run_dir = RunFolder.for_run(results, spec)
+        spec = replace(make_run_spec(self.label, self.seed, self.experiment, network), engine=self.engine)
+        run_dir = RunDir.for_run(results, spec)
         run_dir.begin(spec, {"flow_model": self.flow_model} if self.flow_model else {})
-        for table, rows in self.rows().items():
-            write_rows(run_dir.table(table), table, rows)
+        for table, rows in self.build_rows().items():
+            write_rows(run_dir.table_path(table), table, rows)
         run_dir.finish()
         return run_dir
 
-    def rows(self) -> dict[str, list[dict[str, Any]]]:
+    def build_rows(self) -> dict[str, list[dict[str, Any]]]:
         """Return the rows of each table."""
         metrics = [
             {"time": t, "node": "ps", "version": v, "samples": 320 * v, "loss": 1.0, "accuracy": a}
@@ -105,7 +105,7 @@ class MadeUp:
         return {"metrics": metrics, "messages": messages, "spans": spans, "notes": notes}
 
 
-def three_against_three(results: Path) -> None:
+def write_demo_results(results: Path) -> None:
     """Write three seeds each of FedAvg and SSGD.
 
     FedAvg reaches 80% at 20, 22 and 24 s, and sends 1 MB at 10 and 30 s. SSGD reaches it at 50, 55 and 66 s, and sends
@@ -115,7 +115,7 @@ def three_against_three(results: Path) -> None:
         curve = [(10.0, 0.5), (time, 0.8), (100.0, 0.9 + seed / 100)]
         spans = [("w0", "compute", 0.0, 30.0), ("w0", "recv", 30.0, 45.0), ("w0", "send", 45.0, 50.0)]
         spans.append(("ps", "recv", 0.0, 120.0))
-        MadeUp("fedavg", seed, curve, [(10.0, 10**6), (30.0, 10**6)], spans).write(results)
+        FakeRun("fedavg", seed, curve, [(10.0, 10**6), (30.0, 10**6)], spans).write(results)
     for seed, time in ((1, 55.0), (2, 50.0), (3, 66.0)):
         curve = [(10.0, 0.4), (40.0, 0.79), (time, 0.81)]
-        MadeUp("ssgd", seed, curve, [(t, 4 * 10**6) for t in (10.0, 40.0, 100.0)]).write(results)
+        FakeRun("ssgd", seed, curve, [(t, 4 * 10**6) for t in (10.0, 40.0, 100.0)]).write(results)

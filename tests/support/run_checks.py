@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
 from tests.support.small_runs import make_small_run
@@ -16,30 +16,30 @@ ROUNDS = make_small_run("diloco", hyper={"local_steps": 5}, horizon=Horizon(3600
 SAMPLES = make_small_run("asgd", horizon=Horizon(3600, 3600, 0.8, samples=1000))
 
 
-def assert_sample_limit(run_dir: RunFolder) -> None:
+def assert_sample_limit(run_dir: RunDir) -> None:
     """Assert that the run ended just after the step that reached 1,000 samples."""
     assert run_dir.failure is None, run_dir.failure
-    spans = pd.read_parquet(run_dir.table("spans"))
+    spans = pd.read_parquet(run_dir.table_path("spans"))
     ends = spans[spans["phase"] == "compute"]["end"].sort_values().to_list()
     num_steps = -(-1000 // SAMPLES.workload.batch)
-    end = pd.read_parquet(run_dir.table("links"))["time"].max()
+    end = pd.read_parquet(run_dir.table_path("links"))["time"].max()
     assert ends[num_steps - 1] < end < ends[num_steps - 1] + 0.1 < 100
 
 
-def assert_round_limit(run_dir: RunFolder) -> None:
+def assert_round_limit(run_dir: RunDir) -> None:
     """Assert that the run ended within 0.1 s of the start of the fourth round."""
     assert run_dir.failure is None, run_dir.failure
-    spans = pd.read_parquet(run_dir.table("spans"))
+    spans = pd.read_parquet(run_dir.table_path("spans"))
     starts = spans[spans["phase"] == "compute"].groupby("node")["start"]
     assert starts.size().to_list() == [4, 4, 4]
-    end = pd.read_parquet(run_dir.table("links"))["time"].max()
+    end = pd.read_parquet(run_dir.table_path("links"))["time"].max()
     assert 0.005 < end - starts.max().min() < 0.1 < end < 10
 
 
-def assert_progress_matches(run: RunSpec, run_dir: RunFolder, last: Progress) -> None:
+def assert_progress_matches(run: RunSpec, run_dir: RunDir, last: Progress) -> None:
     """Assert that the reported samples and compute time cover exactly the completed steps."""
     assert run_dir.failure is None, run_dir.failure
-    spans = pd.read_parquet(run_dir.table("spans"))
+    spans = pd.read_parquet(run_dir.table_path("spans"))
     steps = spans[spans["phase"] == "compute"]
     failure_times = {failure.host: failure.time for failure in run.failures}
     completed = steps[steps["end"] < steps["node"].map(lambda node: failure_times.get(node, last.time)) - 1e-3]

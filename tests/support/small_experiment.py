@@ -41,7 +41,7 @@ CATALOGUE = Catalogue(
         "fedavg": AlgorithmSchema(AveragingHyper, ("server",)),
         "gossip": AlgorithmSchema(AveragingHyper, ("monitor",)),
     },
-    data=("digits", "fashion-mnist"),
+    datasets=("digits", "fashion-mnist"),
     models=("mlp", "softmax", "lenet"),
 )
 
@@ -64,7 +64,7 @@ def load(directory: Path, text: str = FILE) -> Experiment:
     return load_experiment(path, CATALOGUE, [ROOT / "topologies"])
 
 
-def left_by(
+def run_invalid_experiment(
     directory: Path, text: str, monkeypatch: pytest.MonkeyPatch
 ) -> tuple[Path, Path, pytest.ExceptionInfo[SystemExit]]:
     """Run `testbed run` on an invalid experiment, and return the file, the results directory and the exception info."""
@@ -76,7 +76,7 @@ def left_by(
     return file, results, excinfo
 
 
-def faults(directory: Path, text: str) -> list[str]:
+def collect_diagnostics(directory: Path, text: str) -> list[str]:
     with pytest.raises(SpecError) as excinfo:
         load(directory, text)
     return [str(diagnostic).removeprefix(f"{directory}/") for diagnostic in excinfo.value.faults]

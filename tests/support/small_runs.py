@@ -11,7 +11,7 @@ from testbed.engines.emulated.engine import Limits
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
 
@@ -56,10 +56,10 @@ def make_scenario_run(file: str, seconds: float, hyper: dict[str, Any] | None = 
 
 def run_virtual(
     kernel: Path, results: Path, runs: Sequence[RunSpec], **settings: Any
-) -> tuple[list[RunFolder], list[Progress]]:
+) -> tuple[list[RunDir], list[Progress]]:
     """Execute runs on the virtual engine and return their directories and all progress updates."""
     updates: list[Progress] = []
-    run_dirs = [RunFolder.for_run(results, run) for run in runs]
+    run_dirs = [RunDir.for_run(results, run) for run in runs]
     settings.setdefault("limits", Limits(total=240, idle=120))
     VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, run_dirs, strict=True)))
     return run_dirs, updates

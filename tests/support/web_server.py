@@ -15,7 +15,7 @@ from testbed.web.server import LOOPBACK, create_app
 
 
 @contextmanager
-def served(results: Path, hosts: Sequence[str] = LOOPBACK) -> Iterator[str]:
+def serve_results(results: Path, hosts: Sequence[str] = LOOPBACK) -> Iterator[str]:
     """Serve a results directory on a free port, and yield the base URL with a trailing slash."""
     with create_server(("127.0.0.1", 0)) as listener:
         server = Server(Config(create_app(results, hosts), log_level="warning", timeout_graceful_shutdown=1))

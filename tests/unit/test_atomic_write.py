@@ -14,7 +14,7 @@ from matplotlib.figure import Figure
 from testbed.analysis.figures.comparison import save_figure
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def test_follows_symlink(tmp_path: Path) -> None:
 
 
 def test_reports_failure_when_marker_is_unwritable(tmp_path: Path, full_disk: None) -> None:
-    run_dir = RunFolder(tmp_path / "run")
+    run_dir = RunDir(tmp_path / "run")
     run_dir.fail("a long reason " * 10)
     assert run_dir.failure is None
     assert run_dir.error_message == f"{run_dir.path} cannot be written; free up disk space"

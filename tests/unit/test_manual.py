@@ -21,7 +21,7 @@ from testbed.spec.experiment import Experiment
 from testbed.spec.network.topology import load_topology
 from testbed.spec.parsing.section import Section
 from testbed.spec.sections.profiles import read_profile
-from tests.support.manual import PAGES, Block, blocks, write_files
+from tests.support.manual import PAGES, Block, iter_blocks, write_files
 from tests.support.orphans import ROOT
 
 DEFAULT_SECTIONS = {
@@ -39,7 +39,7 @@ graph [
   edge [ source 0 target 1 ]
 ]
 """
-BLOCKS = [block for page in PAGES for block in blocks(page)]
+BLOCKS = [block for page in PAGES for block in iter_blocks(page)]
 COMMANDS: Any = typer.main.get_command(app)
 
 
@@ -47,7 +47,7 @@ def iter_yaml_examples() -> Iterator[Any]:
     """Yield a test case for each YAML example."""
     for block in BLOCKS:
         if block.language == "yaml":
-            lines = block.text.splitlines() if block.remark == "one per line" else [block.text]
+            lines = block.text.splitlines() if block.directive == "one per line" else [block.text]
             for offset, text in enumerate(lines):
                 yield pytest.param(block, text, id=f"{block}+{offset}" if offset else str(block))
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.runner.studies.advice import build_sections, read_sections
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 40 ms}}
@@ -22,7 +22,7 @@ tune: {lr: [0.1, 0.3]}
 def test_recommends_communication_efficient_algorithm(kernel: Path, tmp_path: Path) -> None:
     """A step takes 20 ms and its communication 100 ms, so FedAvg beats SSGD."""
     (tmp_path / "mine.yaml").write_text(EXPERIMENT)
-    result = command(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg")
+    result = run_cli(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg")
     assert (result.returncode, result.stderr) == (0, "")
     assert "Fastest of 2 algorithms: fedavg" in result.stdout
     steps = re.search(r"algorithms: \[\{fedavg: \{(?:local_steps: (\d+), )?lr: [\d.]+\}\}\]", result.stdout)
@@ -60,7 +60,7 @@ def test_rejects_invalid_input(tmp_path: Path, args: list[str], message: str) ->
     (tmp_path / "there" / "mine.yaml").write_text(EXPERIMENT)
     (tmp_path / "broken.py").write_text("raise ValueError")
     (tmp_path / "bare.yaml").write_text(EXPERIMENT.partition("horizon")[0].strip())
-    result = command(tmp_path, "advise", *args)
+    result = run_cli(tmp_path, "advise", *args)
     assert result.returncode == 2
     assert message in result.stderr
     assert not (tmp_path / "results").exists()

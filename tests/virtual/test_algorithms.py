@@ -10,7 +10,7 @@ import pytest
 
 from testbed.network.model import Channel
 from testbed.node.algorithm_loader import list_algorithm_names
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Jitter, Workload
 from testbed.workload.layout import count_parameters
@@ -25,7 +25,7 @@ LINKS = [Channel(20e6, 0.005), Channel(20e6, 0.010), Channel(10e6, 0.010), Chann
 @pytest.fixture(scope="module")
 def finished_runs(
     kernel: Path, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
-) -> dict[str, RunFolder]:
+) -> dict[str, RunDir]:
     """Result directory of each selected algorithm."""
     names = [item.callspec.params["name"] for item in request.session.items if item.parent is request.node]
     run = make_small_run(
@@ -44,14 +44,14 @@ def finished_runs(
 
 @pytest.mark.timeout(1200)  # the first test includes the fixture's runs
 @pytest.mark.parametrize("name", NAMES)
-def test_converges_with_expected_traffic(finished_runs: dict[str, RunFolder], name: str) -> None:
+def test_converges_with_expected_traffic(finished_runs: dict[str, RunDir], name: str) -> None:
     run_dir = finished_runs[name]
     assert run_dir.failure is None, run_dir.failure
-    metrics = pd.read_parquet(run_dir.table("metrics"))
+    metrics = pd.read_parquet(run_dir.table_path("metrics"))
     trained = metrics[metrics["version"] > 0].sort_values("time")
     last = trained.groupby("node")["accuracy"].last()
     assert len(trained) >= 5
     # Chance accuracy is 0.1; single-process training reaches 0.9 in a few hundred steps.
     assert last.min() > 0.5
-    messages, notes = (pd.read_parquet(run_dir.table(table)).to_dict("records") for table in ("messages", "notes"))
+    messages, notes = (pd.read_parquet(run_dir.table_path(table)).to_dict("records") for table in ("messages", "notes"))
     assert_expected_traffic(name, messages, notes, 4 * count_parameters("softmax", "digits"), 8)

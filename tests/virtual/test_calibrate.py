@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from testbed.record.calibration import Calibration, read_calibration
-from testbed.record.run_dir import RunFolder
-from tests.support.cli import command
+from testbed.record.run_dir import RunDir
+from tests.support.cli import run_cli
 
 EXPERIMENT = """
 network:
@@ -38,7 +38,7 @@ def workdir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def process(kernel: Path, workdir: Path) -> CompletedProcess[str]:
-    result = command(workdir, "calibrate", "x.yaml", TESTBED_KERNEL=str(kernel), COLUMNS="120")
+    result = run_cli(workdir, "calibrate", "x.yaml", TESTBED_KERNEL=str(kernel), COLUMNS="120")
     assert (result.returncode, result.stderr) == (0, "")
     return result
 
@@ -51,9 +51,9 @@ def calibration(process: CompletedProcess[str], workdir: Path) -> Calibration:
 
 
 def read_table(workdir: Path, directory: str, label: str, table: str) -> pd.DataFrame:
-    run = RunFolder(workdir / "results" / directory / label / "seed=3")
+    run = RunDir(workdir / "results" / directory / label / "seed=3")
     assert run.done
-    return pd.read_parquet(run.table(table))
+    return pd.read_parquet(run.table_path(table))
 
 
 def test_runs_first_seed_on_both_engines(calibration: Calibration, workdir: Path) -> None:
@@ -93,7 +93,7 @@ def test_error_is_below_ten_percent(calibration: Calibration) -> None:
 
 def test_reports_errors(process: CompletedProcess[str], calibration: Calibration, workdir: Path) -> None:
     output = " ".join(process.stdout.split())
-    target = calibration.worst("target")
+    target = calibration.find_max_error("target")
     assert target is not None and target.error is not None
     expected = f"Compared with emulation (seed 3): time to 60% off by up to {target.error:+.1%}, worker times off by"
     assert expected in output
@@ -111,7 +111,7 @@ def test_reports_errors(process: CompletedProcess[str], calibration: Calibration
 def test_later_sim_run_reports_calibration(process: CompletedProcess[str], workdir: Path) -> None:
     """The calibration also applies to other seeds, and the first seed is not rerun."""
     mtime = (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns
-    result = command(workdir, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
+    result = run_cli(workdir, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
     assert (result.returncode, result.stderr) == (0, "")
     assert "Compared with emulation (seed 3)" in " ".join(result.stdout.split())
     assert (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns == mtime

@@ -12,7 +12,7 @@ import pytest
 
 from testbed.network.model import Channel, Network, Site, Tcp
 from testbed.network.planner import plan_network
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 from tests.support.guest import SCRIPTS, boot
 from tests.support.small_networks import make_symmetric_link
 
@@ -82,7 +82,7 @@ def results(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str,
     links = tuple(make_symmetric_link("h0", kind, replace(FAST, discipline=kind)) for kind in QDISCS)
     network = Network("kinds", sites, links, QDISCS, "h0")
     cases = [([(time, asdict(channel)) for time, channel in channels], sends) for channels, sends in CASES.values()]
-    files = {"plan": to_plain(plan_network(network, Tcp())), "cases": cases}
+    files = {"plan": serialise(plan_network(network, Tcp())), "cases": cases}
     for name, content in files.items():
         (root / name).write_text(json.dumps(content))
     script = SCRIPTS / "reconfigure_port.py"

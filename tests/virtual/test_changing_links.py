@@ -10,7 +10,7 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Tcp
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
@@ -23,19 +23,19 @@ WIRE_BYTES = 4 * SIZE * 1514 / 1448
 """Wire size of a bulk message in bytes."""
 
 
-def execute(request: pytest.FixtureRequest, results: Path, run: RunSpec) -> RunFolder:
+def execute(request: pytest.FixtureRequest, results: Path, run: RunSpec) -> RunDir:
     """Execute a run on its engine and assert that it succeeds."""
     if run.engine == "virtual":
         (run_dir,), _ = run_virtual(request.getfixturevalue("kernel"), results, [run])
     else:
-        run_dir = RunFolder.for_run(results, run)
+        run_dir = RunDir.for_run(results, run)
         SimEngine(lambda progress: None).run([(run, run_dir)])
     assert run_dir.failure is None, run_dir.failure
     return run_dir
 
 
 @pytest.fixture(scope="module", params=["sim", "virtual"])
-def run_dir(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> RunFolder:
+def run_dir(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> RunDir:
     schedule = ({"at": 31.0, "lasts": 9.0, "slow": 2.0}, {"at": 42.0, "delay": 0.110},
                {"at": 50.5, "lasts": 2.0, "loss": 1.0})  # fmt: skip
     events = tuple(Event("moment", LINK, params) for params in schedule)
@@ -46,14 +46,14 @@ def run_dir(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     return execute(request, tmp_path_factory.mktemp("results"), run)
 
 
-def read_durations(run_dir: RunFolder, tag: str) -> list[float]:
+def read_durations(run_dir: RunDir, tag: str) -> list[float]:
     """Return the transfer times of the messages with a tag, in version order."""
-    messages = pd.read_parquet(run_dir.table("messages"))
+    messages = pd.read_parquet(run_dir.table_path("messages"))
     rows = messages[messages["tag"] == tag].sort_values("version")
     return list(rows["arrived"] - rows["sent"])
 
 
-def test_halved_bandwidth_doubles_remaining_time(run_dir: RunFolder) -> None:
+def test_halved_bandwidth_doubles_remaining_time(run_dir: RunDir) -> None:
     _, warm, slowed, *_ = read_durations(run_dir, "bulk")
     assert warm == pytest.approx(8 * WIRE_BYTES / 8e6 + 0.011, rel=0.01)
     assert slowed == pytest.approx(warm + (warm - 1.0), rel=0.01)
@@ -71,7 +71,7 @@ def test_brief_slowdown_has_no_lasting_cost(request: pytest.FixtureRequest, tmp_
     assert slowed - warm == pytest.approx(0.5 * 0.99, abs=0.01)
 
 
-def test_latency_increase_delays_control_messages(run_dir: RunFolder) -> None:
+def test_latency_increase_delays_control_messages(run_dir: RunDir) -> None:
     latencies = read_durations(run_dir, "ctrl")
     assert latencies[:3] == pytest.approx([0.011] * 3, abs=3e-4)
     assert latencies[3:] == pytest.approx([0.111] * 2, abs=3e-4)
@@ -85,20 +85,20 @@ def test_latency_increase_applies_to_remaining_round_trips(
     events = (Event("moment", LINK, {"at": 2.0, "delay": 0.025}),)
     network = star(Channel(8e6, 0.010), Channel(100e6, 0.001))
     run = make_scenario_run("ping_pong", 20, network=network, events=events, engine=engine)
-    messages = pd.read_parquet(execute(request, tmp_path, run).table("messages"))
+    messages = pd.read_parquet(execute(request, tmp_path, run).table_path("messages"))
     replies = messages["arrived"][messages["tag"] == "pong"]
     remaining = NUM_PINGS - 1 - (2.0 - replies.min()) / 0.022
     assert len(replies) == NUM_PINGS and replies.max() == pytest.approx(2.0 + remaining * 0.052, rel=0.01)
 
 
-def test_transfer_survives_outage(run_dir: RunFolder) -> None:
+def test_transfer_survives_outage(run_dir: RunDir) -> None:
     """The outage lasts 2 s. TCP retransmits after 0.3 s, with exponential backoff."""
     *_, warm, cut = read_durations(run_dir, "bulk")
     assert 2.0 < cut - warm + 0.1 < 5.0
 
 
-def test_link_changes_are_recorded(run_dir: RunFolder) -> None:
-    changes = pd.read_parquet(run_dir.table("changes"))
+def test_link_changes_are_recorded(run_dir: RunDir) -> None:
+    changes = pd.read_parquet(run_dir.table_path("changes"))
     assert sorted(set(changes["port"])) == ["hub>sitew1", "sitew1>hub"]
     rows = changes[changes["port"] == "sitew1>hub"]
     # Clock reads advance virtual time in the guest, and applying a change involves a few hundred.

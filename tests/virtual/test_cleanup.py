@@ -9,7 +9,7 @@ import pytest
 
 from testbed.engines.host.workdirs import WorkDir
 from tests.support.guest import SCRIPTS, RunInGuest
-from tests.support.orphans import Command, nothing_left
+from tests.support.orphans import Command, assert_no_leaks
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -31,12 +31,12 @@ def test_signal_marks_all_runs_as_failed(
 ) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     (tmp_path / "temporary").mkdir()
-    with nothing_left(tmp_path / "temporary"):
+    with assert_no_leaks(tmp_path / "temporary"):
         command = Command(tmp_path / "x.yaml", tmp_path / "temporary", "--jobs", "2")
         for _ in range(2):
-            command.until("training")
-        command.disturb(signum, times)
-        assert command.end() == 130
+            command.wait_for_state("training")
+        command.signal_group(signum, times)
+        assert command.wait() == 130
     for seed in (1, 2):
         failure = (tmp_path / "results" / "x" / "ssgd" / f"seed={seed}" / "FAILED").read_text()
         assert failure.splitlines()[0].strip() == f"interrupted: {reason}"

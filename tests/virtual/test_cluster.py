@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.run_dir import RunFolder
-from tests.support.cli import command
+from testbed.record.run_dir import RunDir
+from tests.support.cli import run_cli
 from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.guest import assert_equal_records
-from tests.support.orphans import children, command_line, wait_until
+from tests.support.orphans import list_children, read_cmdline, wait_until
 
 EXPERIMENT = """
 network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -25,8 +25,8 @@ horizon: {time: 8 s, evaluate_every: 1 s, target: 10%}
 
 def find_guests(cluster: DaskCluster) -> list[int]:
     """Return the PID of each guest kernel."""
-    pids = [child for task in cluster.errands() for child in children(task)]
-    return [pid for pid in pids if "umid=guest" in command_line(pid)]
+    pids = [child for task in cluster.list_tasks() for child in list_children(task)]
+    return [pid for pid in pids if "umid=guest" in read_cmdline(pid)]
 
 
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="requires two cores")
@@ -36,9 +36,9 @@ def test_parallel_guests(kernel: Path, tmp_path: Path) -> None:
         process = ClusterCommand(tmp_path, cluster.address)
         assert wait_until(lambda: len(find_guests(cluster)) == 2, 60)
         cores = [os.sched_getaffinity(guest) for guest in find_guests(cluster)]
-        assert process.end()[0::2] == (0, "")
+        assert process.wait()[0::2] == (0, "")
     assert [len(core) for core in cores] == [1, 1] and cores[0] != cores[1]
-    assert command(tmp_path, "run", "x.yaml", "--results", "here").returncode == 0
+    assert run_cli(tmp_path, "run", "x.yaml", "--results", "here").returncode == 0
     for seed in (1, 2):
-        remote, local = (RunFolder(tmp_path / name / "x" / "ssgd" / f"seed={seed}") for name in ("results", "here"))
+        remote, local = (RunDir(tmp_path / name / "x" / "ssgd" / f"seed={seed}") for name in ("results", "here"))
         assert_equal_records(remote, local)

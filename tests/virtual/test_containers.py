@@ -12,8 +12,8 @@ import pytest
 
 from testbed.record.tables import read_rows
 from testbed.spec.run import Container
-from tests.support.cli import command
-from tests.support.image_archive import folders, layer, libraries, programs, write_archive
+from tests.support.cli import run_cli
+from tests.support.image_archive import build_host_layer, build_layer, read_executables, read_libraries, write_archive
 from tests.support.small_runs import make_small_run, run_virtual
 
 EXPERIMENT = """
@@ -31,8 +31,8 @@ ssh w2 cat /mine
 
 @pytest.fixture
 def workdir(tmp_path: Path, kernel: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    lower = layer({**programs(*PROGRAMS), "lower": b"", "both": b"lower"})
-    upper = layer({"lower": None, "upper": b"", "both": b"upper"})
+    lower = build_layer({**read_executables(*PROGRAMS), "lower": b"", "both": b"lower"})
+    upper = build_layer({"lower": None, "upper": b"", "both": b"upper"})
     (tmp_path / "images").mkdir()
     write_archive(tmp_path / "images/test.tar", [lower, upper], ["GREETING=hello"])
     (tmp_path / "net.yaml").write_text(EXPERIMENT)
@@ -45,7 +45,7 @@ def workdir(tmp_path: Path, kernel: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
 def test_hosts_have_private_file_systems(workdir: Path) -> None:
     # ulimit reports the 300 MB limit in KiB.
     for _ in range(2):  # the first run must not modify the image
-        result = command(workdir, "exec", "net.yaml", "--", "sh", "script.sh")
+        result = run_cli(workdir, "exec", "net.yaml", "--", "sh", "script.sh")
         assert (result.returncode, result.stdout.splitlines()) == (
             0, ["w1 | w1 hello 292968 upper /upper", "w2 | w2 hello 292968 upper /upper", "w1 | w2", "w2 | w2"],
         ), result.stderr  # fmt: skip
@@ -64,7 +64,7 @@ def test_hosts_have_private_file_systems(workdir: Path) -> None:
 )
 def test_reports_missing_image_or_program(workdir: Path, image: str, args: tuple[str, ...], message: str) -> None:
     (workdir / "net.yaml").write_text(EXPERIMENT.replace("images/test.tar", image))
-    result = command(workdir, "exec", "net.yaml", "--", *args)
+    result = run_cli(workdir, "exec", "net.yaml", "--", *args)
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr.replace(str(workdir), "FOLDER").startswith(message)
 
@@ -73,11 +73,11 @@ def build_python_image(archive: Path, *modules: str) -> Container:
     """Build a minimal image with the host's Python and the given modules."""
     python, library = Path(sys.executable).resolve(), Path(get_path("stdlib"))
     packages = Path(np.__file__).parents[1]
-    dependencies = libraries(python, *library.glob("lib-dynload/*.so"), *packages.glob("numpy/**/*.so"))
+    dependencies = read_libraries(python, *library.glob("lib-dynload/*.so"), *packages.glob("numpy/**/*.so"))
     layers = [
-        layer({**dependencies, "bin/python": str(python)}),
-        folders({str(python): python, str(library): library}),
-        folders({f"packages/{path.name}": path for module in modules for path in packages.glob(f"{module}*")}),
+        build_layer({**dependencies, "bin/python": str(python)}),
+        build_host_layer({str(python): python, str(library): library}),
+        build_host_layer({f"packages/{path.name}": path for module in modules for path in packages.glob(f"{module}*")}),
     ]
     return Container(str(write_archive(archive, layers, ["PATH=/bin", "PYTHONPATH=/packages"])), memory=300_000_000)
 
@@ -89,7 +89,7 @@ def test_image_does_not_change_training(workdir: Path, kernel: Path) -> None:
         for name, container in (("plain", None), ("contained", image))
     )
     assert (plain.failure, contained.failure) == (None, None)
-    expected, actual = (read_rows(workdir.table("metrics")) for workdir in (plain, contained))
+    expected, actual = (read_rows(workdir.table_path("metrics")) for workdir in (plain, contained))
     assert len(expected) > 3
     for name, tolerance in (("accuracy", 0), ("loss", 0), ("version", 0), ("time", 1e-3)):
         assert [row[name] for row in actual] == pytest.approx([row[name] for row in expected], rel=0, abs=tolerance)
@@ -110,6 +110,6 @@ def test_rejects_image_without_python(workdir: Path) -> None:
         "algorithms": "[fedavg]", "horizon": "{time: 4 s, evaluate_every: 1 s, target: 50%}",
     }  # fmt: skip
     (workdir / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))
-    result = command(workdir, "run", "net.yaml")
+    result = run_cli(workdir, "run", "net.yaml")
     assert result.returncode == 2 and f"image {workdir}/images/test.tar: python not found" in result.stderr
     assert not (workdir / "results").exists()

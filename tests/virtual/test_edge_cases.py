@@ -13,7 +13,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Placement, Tcp
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import Compute, Failure, RunSpec
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
@@ -62,13 +62,13 @@ UNCAUGHT = {
 
 
 @pytest.fixture(scope="module", params=["sim", "virtual"])
-def finished_runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
+def finished_runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunDir]:
     """Result directories of all runs on one engine."""
     engine, results = request.param, tmp_path_factory.mktemp("results")
     work = []
     for name, run in build_runs().items():
         run = dataclasses.replace(run, engine=engine, algorithm=dataclasses.replace(run.algorithm, label=name))
-        work.append((run, RunFolder.for_run(results, run)))
+        work.append((run, RunDir.for_run(results, run)))
     if engine == "sim":
         SimEngine(lambda progress: None).run(work)
     else:
@@ -77,12 +77,12 @@ def finished_runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
     return {name: run_dir for name, (_, run_dir) in zip(build_runs(), work, strict=True)}
 
 
-def read_notes(run_dir: RunFolder) -> pd.DataFrame:
+def read_notes(run_dir: RunDir) -> pd.DataFrame:
     assert run_dir.failure is None, run_dir.failure
-    return pd.read_parquet(run_dir.table("notes"))
+    return pd.read_parquet(run_dir.table_path("notes"))
 
 
-def assert_passed(run_dir: RunFolder, names: dict[str, str], ignore: str = " ") -> None:
+def assert_passed(run_dir: RunDir, names: dict[str, str], ignore: str = " ") -> None:
     """Assert that exactly the given nodes passed each case, ignoring notes that start with `ignore`."""
     rows = read_notes(run_dir)
     rows = rows[~rows["name"].str.startswith(ignore)]
@@ -93,11 +93,11 @@ def assert_passed(run_dir: RunFolder, names: dict[str, str], ignore: str = " ") 
 
 
 @pytest.mark.parametrize("run", ["messages", "messages, 2 streams"])
-def test_messages(finished_runs: dict[str, RunFolder], run: str) -> None:
+def test_messages(finished_runs: dict[str, RunDir], run: str) -> None:
     assert_passed(finished_runs[run], {**dict.fromkeys(MESSAGE_CASES, "w1 w2 w3"), "all done": "monitor@w1"})
 
 
-def test_compute_matches_single_process(finished_runs: dict[str, RunFolder]) -> None:
+def test_compute_matches_single_process(finished_runs: dict[str, RunDir]) -> None:
     rows = read_notes(finished_runs["messages"])
     objective = Objective(build_runs()["messages"].workload, 3, seed=1)
     initial = objective.initial.copy()
@@ -114,38 +114,38 @@ def test_compute_matches_single_process(finished_runs: dict[str, RunFolder]) -> 
             assert actual.item() == pytest.approx(norm, rel=1e-9), (worker, name)
 
 
-def test_exchanges(finished_runs: dict[str, RunFolder]) -> None:
+def test_exchanges(finished_runs: dict[str, RunDir]) -> None:
     assert_passed(finished_runs["sharing"], dict.fromkeys(CASES, "w1 w2 w3"))
 
 
-def test_exchanges_over_two_streams(finished_runs: dict[str, RunFolder]) -> None:
+def test_exchanges_over_two_streams(finished_runs: dict[str, RunDir]) -> None:
     """Skips a case whose timing assumes one connection; two connections lose more packets in a full queue."""
     timed = "check_full_duplex"
     names = {case: "w1 w2 w3" for case in CASES if case != timed}
     assert_passed(finished_runs["sharing, 2 streams"], names, ignore=timed)
 
 
-def test_host_failures(finished_runs: dict[str, RunFolder]) -> None:
+def test_host_failures(finished_runs: dict[str, RunDir]) -> None:
     assert_passed(finished_runs["host failures"], dict.fromkeys(("w3 died", "w4 died", "survivors"), "w1 w2"))
 
 
-def test_connections_survive_one_hour_outage(finished_runs: dict[str, RunFolder]) -> None:
+def test_connections_survive_one_hour_outage(finished_runs: dict[str, RunDir]) -> None:
     assert_passed(finished_runs["cut"], {"resumed training": "w1 w2 w3 w4"})
 
 
 @pytest.mark.parametrize("case", UNCAUGHT)
-def test_uncaught_exception_fails_run(finished_runs: dict[str, RunFolder], case: str) -> None:
+def test_uncaught_exception_fails_run(finished_runs: dict[str, RunDir], case: str) -> None:
     assert UNCAUGHT[case] in (finished_runs[case].failure or "no failure")
 
 
-def test_host_failure_breaks_circular_wait(finished_runs: dict[str, RunFolder]) -> None:
+def test_host_failure_breaks_circular_wait(finished_runs: dict[str, RunDir]) -> None:
     rows = read_notes(finished_runs["freed"])
     assert rows["node"].tolist() == ["w1", "w2"] and (rows["name"] == "freed").all()
     # w1 detects the failure after 50 ms. Its message to w2 needs a 60 ms handshake plus 30 ms.
     assert rows["time"].tolist() == pytest.approx([2.05, 2.14], abs=2e-3)
 
 
-def test_deadlock_ends_run(finished_runs: dict[str, RunFolder], request: pytest.FixtureRequest) -> None:
+def test_deadlock_ends_run(finished_runs: dict[str, RunDir], request: pytest.FixtureRequest) -> None:
     if "sim" in request.node.callspec.id:  # only the simulator detects deadlock
         reason = finished_runs["deadlock"].failure or ""
         assert "DeadlockError: deadlock at 0 s: w1 waits for 'never' from w3; w2 waits for 'never' from w1" in reason
@@ -154,16 +154,16 @@ def test_deadlock_ends_run(finished_runs: dict[str, RunFolder], request: pytest.
     assert sorted(rows["node"]) == ["w1", "w2", "w3"] and (rows["name"] == "started").all()
 
 
-def test_server_colocated_with_worker(finished_runs: dict[str, RunFolder]) -> None:
+def test_server_colocated_with_worker(finished_runs: dict[str, RunDir]) -> None:
     run_dir = finished_runs["colocated"]
     assert run_dir.failure is None, run_dir.failure
-    metrics, sent = pd.read_parquet(run_dir.table("metrics")), pd.read_parquet(run_dir.table("messages"))
+    metrics, sent = pd.read_parquet(run_dir.table_path("metrics")), pd.read_parquet(run_dir.table_path("messages"))
     objective = Objective(build_runs()["colocated"].workload, 3, seed=1)
     model, optimiser, losses = objective.initial.copy(), Optimiser(objective.workload), []
     for version in range(int(metrics["version"].max()) + 1):
         losses.append(objective.evaluate(model, 0, 359).losses.sum() / 359)
         batch = np.concatenate([objective._batches[rank][version] for rank in range(3)])
-        optimiser.step(model, objective.gradient_of(model, batch)[0], objective.workload.lr)
+        optimiser.step(model, objective.compute_gradient(model, batch)[0], objective.workload.lr)
     assert len(metrics) >= 5 and metrics["version"].max() > 3
     for row in metrics.itertuples():
         assert row.loss == pytest.approx(losses[row.version], abs=1e-4)
@@ -174,5 +174,5 @@ def test_server_colocated_with_worker(finished_runs: dict[str, RunFolder]) -> No
     assert durations[(sent["source"] == "server@w2") & (sent["target"] == "w3")].min() > 0.060
 
 
-def test_host_failure_stops_all_its_nodes(finished_runs: dict[str, RunFolder]) -> None:
+def test_host_failure_stops_all_its_nodes(finished_runs: dict[str, RunDir]) -> None:
     assert "PeerLostError: server@w2 is lost" in (finished_runs["server_dies"].failure or "no failure")

@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 from testbed.engines.sim.engine import SimEngine
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, run_virtual
@@ -14,13 +14,13 @@ from tests.support.small_runs import make_small_run, run_virtual
 def run_metrics(request, kernel, tmp_path):
     def run_metrics(algorithm, horizon):
         run = make_small_run(algorithm, horizon=horizon, compute=Compute(0.1, (1.0,) * 3), engine=request.param)
-        run_dir = RunFolder.for_run(tmp_path, run)
+        run_dir = RunDir.for_run(tmp_path, run)
         if request.param == "sim":
             SimEngine(lambda progress: None).run([(run, run_dir)])
         else:
             run_virtual(kernel, tmp_path, [run])
         assert run_dir.failure is None
-        return pd.read_parquet(run_dir.table("metrics"))
+        return pd.read_parquet(run_dir.table_path("metrics"))
 
     return run_metrics
 

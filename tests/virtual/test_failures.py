@@ -22,10 +22,10 @@ from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.engines.virtual.guest import Guest
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from tests.support.guest import SCRIPTS
-from tests.support.orphans import Command, clean, command_line, processes_of, wait_until
+from tests.support.orphans import Command, clean, find_processes, read_cmdline, wait_until
 from tests.support.small_runs import make_small_run, run_virtual
 
 EXPERIMENT = """
@@ -48,7 +48,7 @@ def leak_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None
     yield
     assert find_temp_root() == directory
     assert list(directory.iterdir()) == []
-    assert wait_until(lambda: not processes_of(directory))
+    assert wait_until(lambda: not find_processes(directory))
 
 
 @pytest.fixture
@@ -116,7 +116,7 @@ def test_suspension_does_not_count_towards_timeout(
 
     run = make_small_run()
     limits = Limits(total=1000, idle=500)
-    assert VirtualEngine(kernel, show, limits=limits).run([(run, RunFolder.for_run(tmp_path / "results", run))]) == 0
+    assert VirtualEngine(kernel, show, limits=limits).run([(run, RunDir.for_run(tmp_path / "results", run))]) == 0
     assert updates[-1].state == "done"
     assert updates[-1].machine_seconds < 1000
 
@@ -170,13 +170,13 @@ def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None
     experiment = tmp_path / "killed.yaml"
     experiment.write_text(EXPERIMENT)
     command = Command(experiment, find_temp_root())
-    command.until("training")
-    guest = [pid for pid in command.descendants() if f"uml_dir={find_temp_root()}" in " ".join(command_line(pid))]
+    command.wait_for_state("training")
+    guest = [pid for pid in command.find_descendants() if f"uml_dir={find_temp_root()}" in " ".join(read_cmdline(pid))]
     assert len(guest) > 1  # the kernel and its processes
     assert clean(find_temp_root()) == (0, [])  # active runs are not cleaned up
     command.kill()
     (directory,) = find_temp_root().iterdir()
-    assert wait_until(lambda: not processes_of(find_temp_root()), seconds=5)
+    assert wait_until(lambda: not find_processes(find_temp_root()), seconds=5)
     assert clean(find_temp_root()) == (0, [f"removed directory {directory}"])
     assert clean(find_temp_root()) == (0, [])
 
@@ -187,7 +187,7 @@ def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch
             raise KeyboardInterrupt("signal 15")
 
     run = make_small_run(horizon=LONG)
-    directory = RunFolder.for_run(tmp_path, run)
+    directory = RunDir.for_run(tmp_path, run)
     with pytest.raises(KeyboardInterrupt):
         VirtualEngine(kernel, interrupt).run([(run, directory)])
     assert (directory.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
@@ -237,6 +237,6 @@ def test_guest_processes_exit_with_kernel(kernel: Path, tmp_path: Path) -> None:
         os.kill(guest.pid, signal.SIGKILL)  # the kernel alone, not its group
         assert guest._process is not None
         guest._process.wait(10)
-        assert wait_until(lambda: not processes_of(guest.folder))
+        assert wait_until(lambda: not find_processes(guest.workdir))
     finally:
         guest.close()

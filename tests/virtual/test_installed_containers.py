@@ -7,7 +7,7 @@ import pytest
 
 from testbed.engines.virtual.installed_containers import select_mounts
 from testbed.spec.run import Container
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.small_runs import make_scenario_run, make_small_run, run_virtual
 
 INSTALLED = Container("")
@@ -17,7 +17,7 @@ def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
     monkeypatch.delattr("os.pidfd_open", raising=False)  # as in conda's Python
     (run_dir,), _ = run_virtual(kernel, tmp_path, [make_scenario_run("inspect_container", 5, container=INSTALLED)])
     assert run_dir.failure is None
-    notes = pd.read_parquet(run_dir.table("notes"))
+    notes = pd.read_parquet(run_dir.table_path("notes"))
     for kind in ("mnt", "pid", "net", "uts", "ipc"):
         assert notes[notes["name"] == kind]["value"].nunique() == 3, kind
     for worker in ("w1", "w2", "w3"):
@@ -32,7 +32,9 @@ def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
 def test_containers_do_not_change_training_and_runs_repeat(kernel, tmp_path):
     plain, first, second = (
         pd.read_parquet(
-            run_virtual(kernel, tmp_path / name, [make_small_run("fedavg", container=container)])[0][0].table("metrics")
+            run_virtual(kernel, tmp_path / name, [make_small_run("fedavg", container=container)])[0][0].table_path(
+                "metrics"
+            )
         )
         for name, container in (("plain", None), ("first", INSTALLED), ("second", INSTALLED))
     )
@@ -57,7 +59,7 @@ def test_falls_back_to_processes_with_a_warning(kernel, tmp_path):
         "algorithms: [./idea.py]\nhorizon: {time: 2 s, evaluate_every: 1 s, target: 50%}\n"
         "workers: {container: installed}\n"
     )
-    result = command(study, "run", "e.yaml")
+    result = run_cli(study, "run", "e.yaml")
     assert result.returncode == 0, result.stderr
     assert "workers ran as plain processes" in " ".join(result.stdout.split())
     assert "workers ran as plain processes" in (study / "results/e/report.html").read_text()

@@ -16,7 +16,7 @@ def test_measured_step_time_is_charged(kernel: Path, tmp_path: Path) -> None:
     compute = Compute(0.0, (1.0, 1.0, 100.0), measured=True)
     ((run_dir,), _) = run_virtual(kernel, tmp_path, [make_small_run(compute=compute, horizon=Horizon(3, 3, 0.8))])
     assert run_dir.failure is None, run_dir.failure
-    spans = pd.read_parquet(run_dir.table("spans"))
+    spans = pd.read_parquet(run_dir.table_path("spans"))
     steps = spans[spans["phase"] == "compute"]
     steps = steps[steps["end"] < 2.9]  # the horizon may have cut the last ones short
     durations = (steps["end"] - steps["start"]).groupby(steps["node"])

@@ -9,7 +9,7 @@ import pandas as pd
 
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Tcp
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Failure, RunSpec
 from tests.support.small_runs import make_small_run, run_virtual
@@ -29,9 +29,9 @@ def build_runs(engine: str) -> list[RunSpec]:
     return [*specs, dataclasses.replace(specs[1], algorithm=striped, tcp=Tcp(streams=4))]
 
 
-def list_passed_workers(run_dir: RunFolder) -> list[str]:
+def list_passed_workers(run_dir: RunDir) -> list[str]:
     assert run_dir.failure is None, run_dir.failure
-    notes = pd.read_parquet(run_dir.table("notes"))
+    notes = pd.read_parquet(run_dir.table_path("notes"))
     return sorted(notes[notes["name"] == "done"]["node"])
 
 
@@ -41,6 +41,6 @@ def test_virtual_engine(kernel: Path, tmp_path: Path) -> None:
 
 
 def test_sim_engine(tmp_path: Path) -> None:
-    runs = [(run, RunFolder.for_run(tmp_path, run)) for run in build_runs("sim")]
+    runs = [(run, RunDir.for_run(tmp_path, run)) for run in build_runs("sim")]
     SimEngine(lambda progress: None).run(runs)
     assert [list_passed_workers(run_dir) for _, run_dir in runs] == [["w1", "w2", "w3"]] * 3

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record.results import load
-from tests.support.cli import ACTIVATED, command
+from tests.support.cli import VENV_PATH, run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
@@ -41,7 +41,7 @@ def workdir(tmp_path: Path, kernel: Path) -> Path:
 
 
 def test_reported_metrics_are_recorded_and_compared(workdir: Path) -> None:
-    result = command(workdir, "run", "x.yaml")
+    result = run_cli(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     # The third report is 90%, after 3 x 2 s and 3 x 5 s.
     assert "early reaches 80% first: 6.0 s, 2.50x faster than late" in result.stdout.replace("\n", " ")
@@ -62,12 +62,12 @@ def test_reported_metrics_are_recorded_and_compared(workdir: Path) -> None:
     assert (workdir / "results/x/early/seed=1/program-report.py").read_text() == REPORT
 
     # Runs are cached until a rerun is requested, which reproduces them, or the program changes.
-    assert "already done" in command(workdir, "run", "x.yaml").stdout
+    assert "already done" in run_cli(workdir, "run", "x.yaml").stdout
     before = (workdir / "results/x/early/seed=1/links.parquet").read_bytes()
-    assert command(workdir, "run", "x.yaml", "--again").returncode == 0
+    assert run_cli(workdir, "run", "x.yaml", "--again").returncode == 0
     assert (workdir / "results/x/early/seed=1/links.parquet").read_bytes() == before
     (workdir / "report.py").write_text(REPORT + "print('more')\n")
-    assert "already done" not in command(workdir, "run", "x.yaml").stdout
+    assert "already done" not in run_cli(workdir, "run", "x.yaml").stdout
 
 
 def test_mixes_algorithms_and_programs(workdir: Path) -> None:
@@ -78,7 +78,7 @@ algorithms: [allreduce]
 """
     text = EXPERIMENT.replace("target", "evaluate_every: 1 s, target").replace("  late:", "  # late:")
     (workdir / "x.yaml").write_text(text + algorithms)
-    result = command(workdir, "run", "x.yaml")
+    result = run_cli(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     assert load(workdir / "results" / "x").done["algorithm"].tolist() == ["allreduce", "early"]
     assert not any(
@@ -98,7 +98,7 @@ algorithms: [allreduce]
 )
 def test_reports_program_errors(workdir: Path, script: str, message: str) -> None:
     (workdir / "report.py").write_text(f"import sys\n{script}\n")
-    result = command(workdir, "run", "x.yaml")
+    result = run_cli(workdir, "run", "x.yaml")
     assert result.returncode == 1
     failure = (workdir / "results/x/early/seed=1/FAILED").read_text()
     assert message in failure.splitlines()[0]
@@ -107,7 +107,7 @@ def test_reports_program_errors(workdir: Path, script: str, message: str) -> Non
 
 def test_program_stopped_at_horizon_has_results(workdir: Path) -> None:
     (workdir / "x.yaml").write_text(EXPERIMENT.replace("20 s", "9 s"))
-    assert command(workdir, "run", "x.yaml").returncode == 0
+    assert run_cli(workdir, "run", "x.yaml").returncode == 0
     late = load(workdir / "results" / "x").of_run("late", 1)
     assert late.metrics["time"].tolist() == [pytest.approx(5, abs=0.02)] and late.links["time"].max() == pytest.approx(
         9
@@ -116,7 +116,7 @@ def test_program_stopped_at_horizon_has_results(workdir: Path) -> None:
 
 def test_programs_without_metrics_are_ranked_by_runtime(workdir: Path) -> None:
     (workdir / "report.py").write_text("import sys, time\ntime.sleep(int(sys.argv[1]))\n")
-    result = command(workdir, "run", "x.yaml")
+    result = run_cli(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     assert "Order of completion: early after 2.0 s, late after 5.0 s." in result.stdout.replace("\n", " ")
     assert (workdir / "results/x/report.html").is_file()
@@ -138,23 +138,23 @@ def test_programs_without_metrics_are_ranked_by_runtime(workdir: Path) -> None:
 def test_rejects_invalid_programs_before_running(workdir: Path, replacement: tuple[str, str], message: str) -> None:
     (workdir / "x.yaml").write_text(EXPERIMENT.replace(*replacement))
     for args in (["run"], ["check"]):
-        result = command(workdir, *args, "x.yaml", PATH=ACTIVATED)
+        result = run_cli(workdir, *args, "x.yaml", PATH=VENV_PATH)
         assert result.returncode == 2 and result.stderr.startswith(message), result.stderr
     assert not (workdir / "results").exists()
 
 
 def test_sim_engine_rejects_programs(workdir: Path) -> None:
-    result = command(workdir, "run", "x.yaml", "--engine", "sim")
+    result = run_cli(workdir, "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 2 and result.stderr.startswith("x.yaml: programs need an emulated network; ")
 
 
 def test_cluster_rejects_programs(workdir: Path) -> None:
-    result = command(workdir, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
+    result = run_cli(workdir, "run", "x.yaml", "--cluster", "tcp://127.0.0.1:9")
     assert result.returncode == 2 and result.stderr == "programs can only run locally; omit --cluster\n"
 
 
 def test_exec_requires_selecting_one_program(workdir: Path) -> None:
-    result = command(workdir, "exec", "x.yaml")
+    result = run_cli(workdir, "exec", "x.yaml")
     assert result.returncode == 2 and "early, late" in result.stderr and "--only early" in result.stderr
-    result = command(workdir, "exec", "x.yaml", "--only", "early")
+    result = run_cli(workdir, "exec", "x.yaml", "--only", "early")
     assert result.returncode == 0 and result.stdout.count("metric:") == 3

@@ -9,7 +9,7 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 Run = Callable[..., CompletedProcess[str]]
 
@@ -49,7 +49,7 @@ else:
 @pytest.fixture
 def run(tmp_path: Path, kernel: Path) -> Run:
     (tmp_path / "net.yaml").write_text(NETWORK)
-    return lambda *args, **variables: command(tmp_path, "exec", "net.yaml", *args, **variables)
+    return lambda *args, **variables: run_cli(tmp_path, "exec", "net.yaml", *args, **variables)
 
 
 def test_environment_and_placeholders(run: Run, tmp_path: Path) -> None:

@@ -18,6 +18,6 @@ def test_progress_matches_records(kernel: Path, tmp_path: Path) -> None:
     assert_progress_matches(run, run_dir, updates[-1])
     dead = {update.time: update.dead for update in updates}
     assert (dead[3.0], dead[4.5]) == ([], ["w3"])
-    links = pd.read_parquet(run_dir.table("links"))
+    links = pd.read_parquet(run_dir.table_path("links"))
     newest = links[links["time"] == links["time"].max()].set_index("port")["utilisation"]
     assert updates[-1].fullest == pytest.approx(newest.nlargest(3).to_dict(), abs=1e-3)

@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from testbed.engines.virtual.real_time import run_live
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_single
 from tests.support.small_runs import run_virtual
 
@@ -32,10 +32,10 @@ fidelity: {flows: 1}
 """
 
 
-def measure_round_time(run_dir: RunFolder) -> float:
+def measure_round_time(run_dir: RunDir) -> float:
     """Return the mean round duration in seconds, excluding TCP warm-up."""
     assert run_dir.failure is None, run_dir.failure
-    messages = pd.read_parquet(run_dir.table("messages"))
+    messages = pd.read_parquet(run_dir.table_path("messages"))
     sent = messages[(messages["tag"] == "model") & (messages["target"] == "w1")].set_index("version")["sent"]
     return float((sent.iloc[-1] - sent[3]) / (sent.index[-1] - 3))
 
@@ -45,7 +45,7 @@ def test_round_time_matches_virtual_engine(kernel: Path, tmp_path: Path) -> None
     file.write_text(EXPERIMENT)
     (virtual,), _ = run_virtual(kernel, tmp_path, read_single(file, "virtual")[1])
     run_live(kernel, file, tmp_path, TIMEOUT)
-    live = RunFolder.for_run(tmp_path, read_single(file, "live")[1][0])
+    live = RunDir.for_run(tmp_path, read_single(file, "live")[1][0])
 
     # One step, plus 30 ms and 42 segments at 8 Mbit/s in each direction. The last GSO packets may arrive early.
     assert measure_round_time(virtual) == pytest.approx(0.2 + 2 * (0.030 + 42 * 1514 * 8 / 8e6), rel=0.03)

@@ -14,7 +14,7 @@ import pytest
 
 from testbed.network.model import Tcp
 from testbed.record.json_file import read_json
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import RunSpec
 from tests.support.guest import assert_equal_records
@@ -55,7 +55,7 @@ EARLY_STOPPED = {
 }
 
 
-def run_all(kernel: Path, directory: Path, runs: dict[str, RunSpec]) -> dict[str, RunFolder]:
+def run_all(kernel: Path, directory: Path, runs: dict[str, RunSpec]) -> dict[str, RunDir]:
     """Execute runs in parallel and return their directories by name."""
     named = [
         dataclasses.replace(run, algorithm=dataclasses.replace(run.algorithm, label=f"{run.algorithm.name}-{index}"))
@@ -65,29 +65,29 @@ def run_all(kernel: Path, directory: Path, runs: dict[str, RunSpec]) -> dict[str
 
 
 @pytest.fixture(scope="module")
-def quiet(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
+def quiet(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunDir]:
     return run_all(kernel, tmp_path_factory.mktemp("quiet"), RUNS | EARLY_STOPPED | FULL_LENGTH)
 
 
 @pytest.fixture(scope="module")
-def busy(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
+def busy(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunDir]:
     """Results obtained under CPU load and with a different path length."""
     with load_cores(2):
         return run_all(kernel, tmp_path_factory.mktemp("a folder of another length"), RUNS | EARLY_STOPPED)
 
 
 @pytest.mark.parametrize("name", [*RUNS, *EARLY_STOPPED])
-def test_runs_are_bitwise_identical(quiet: dict[str, RunFolder], busy: dict[str, RunFolder], name: str) -> None:
+def test_runs_are_bitwise_identical(quiet: dict[str, RunDir], busy: dict[str, RunDir], name: str) -> None:
     assert_equal_records(quiet[name], busy[name])
     first, second = (read_json(runs[name].path / "fidelity.json")["resources"] for runs in (quiet, busy))
     assert first == second
 
 
 @pytest.mark.parametrize("name", FULL_LENGTH)
-def test_early_stopped_run_is_prefix_of_full_run(quiet: dict[str, RunFolder], name: str) -> None:
+def test_early_stopped_run_is_prefix_of_full_run(quiet: dict[str, RunDir], name: str) -> None:
     """The run stops one virtual second after reaching the target, regardless of evaluation delays on the host."""
     run_dirs = [quiet[name], quiet[f"{name}, until its target"]]
-    long, short = (pd.read_parquet(directory.table("metrics")) for directory in run_dirs)
+    long, short = (pd.read_parquet(directory.table_path("metrics")) for directory in run_dirs)
     reached = long["time"][long["accuracy"] >= 0.9].min()
     assert reached < 10
     assert short["time"].max() <= reached + 0.5 + 1  # evaluation interval plus stop delay
@@ -95,5 +95,5 @@ def test_early_stopped_run_is_prefix_of_full_run(quiet: dict[str, RunFolder], na
     short = short[(short["time"] < short["time"].max()) | ~short["node"].str.startswith("w")]
     # microsecond differences
     pd.testing.assert_frame_equal(short, long.iloc[: len(short)], check_exact=False, rtol=1e-5)
-    ends = [pd.read_parquet(directory.table("links"))["time"].max() for directory in run_dirs]
+    ends = [pd.read_parquet(directory.table_path("links"))["time"].max() for directory in run_dirs]
     assert ends[0] == 12 and reached + 1 <= ends[1] <= reached + 1.5

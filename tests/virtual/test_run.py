@@ -12,7 +12,7 @@ import pytest
 
 from testbed.analysis.measures.energy import build_energy_frame
 from testbed.record import load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.workload.layout import count_parameters
@@ -24,7 +24,7 @@ BYTES = 4 * count_parameters("mlp", "digits")
 
 
 @pytest.fixture(scope="module")
-def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunFolder]:
+def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunDir]:
     """Result directories of an SSGD run and a FedAvg run."""
     runs = [make_small_run("ssgd"), make_small_run("fedavg", hyper={"local_steps": 5})]
     run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
@@ -33,11 +33,11 @@ def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dic
     return dict(zip(("ssgd", "fedavg"), run_dirs, strict=True))
 
 
-def read_table(run_dir: RunFolder, name: str) -> pd.DataFrame:
-    return pd.read_parquet(run_dir.table(name))
+def read_table(run_dir: RunDir, name: str) -> pd.DataFrame:
+    return pd.read_parquet(run_dir.table_path(name))
 
 
-def test_writes_all_result_files(finished_runs: dict[str, RunFolder]) -> None:
+def test_writes_all_result_files(finished_runs: dict[str, RunDir]) -> None:
     run_dir = finished_runs["ssgd"]
     assert {path.name for path in run_dir.path.iterdir()} == {
         "spec.yaml", "env.json", "fidelity.json", "profile.json", "metrics.parquet", "notes.parquet", "spans.parquet",
@@ -51,7 +51,7 @@ def test_writes_all_result_files(finished_runs: dict[str, RunFolder]) -> None:
     ]  # fmt: skip
 
 
-def test_probes_all_pairs_and_links(finished_runs: dict[str, RunFolder]) -> None:
+def test_probes_all_pairs_and_links(finished_runs: dict[str, RunDir]) -> None:
     result = json.loads((finished_runs["ssgd"].path / "fidelity.json").read_text())
     assert result["degraded"] == []
     assert len(result["round_trips"]) == 4 * 3
@@ -63,7 +63,7 @@ def test_probes_all_pairs_and_links(finished_runs: dict[str, RunFolder]) -> None
         assert flow["measured"] == pytest.approx(flow["expected"], rel=0.01)
 
 
-def test_ssgd_matches_single_process(finished_runs: dict[str, RunFolder]) -> None:
+def test_ssgd_matches_single_process(finished_runs: dict[str, RunDir]) -> None:
     run = make_small_run("ssgd")
     objective = Objective(run.workload, workers=3, seed=run.seed)
     model, optimiser = objective.initial.copy(), Optimiser(run.workload)
@@ -72,14 +72,14 @@ def test_ssgd_matches_single_process(finished_runs: dict[str, RunFolder]) -> Non
     for version in range(int(metrics["version"].max()) + 1):
         losses[version] = objective.evaluate(model, 0, 359).losses.sum() / 359
         batch = np.concatenate([objective._batches[rank][version] for rank in range(3)])
-        optimiser.step(model, objective.gradient_of(model, batch)[0], run.workload.lr)
+        optimiser.step(model, objective.compute_gradient(model, batch)[0], run.workload.lr)
     assert len(metrics) >= 6
     for row in metrics.itertuples():
         assert row.loss == pytest.approx(losses[row.version], abs=1e-4)
         assert row.samples == row.version * 3 * 16
 
 
-def test_snapshot_interval(finished_runs: dict[str, RunFolder]) -> None:
+def test_snapshot_interval(finished_runs: dict[str, RunDir]) -> None:
     metrics = read_table(finished_runs["fedavg"], "metrics")
     assert metrics["time"].iloc[0] < 1e-3 and metrics["version"].iloc[0] == 0
     assert (np.floor(metrics["time"].iloc[:-1]).diff().dropna() >= 1).all()
@@ -87,7 +87,7 @@ def test_snapshot_interval(finished_runs: dict[str, RunFolder]) -> None:
     assert metrics["version"].iloc[-1] == (uploads == 3).sum()  # the last row is the model of the last complete round
 
 
-def test_transfer_time_matches_link(finished_runs: dict[str, RunFolder]) -> None:
+def test_transfer_time_matches_link(finished_runs: dict[str, RunDir]) -> None:
     messages = read_table(finished_runs["fedavg"], "messages")
     models = messages[(messages["tag"] == "model") & (messages["target"] == "w3")]
     assert (models["bytes"] == BYTES + 48).all()  # 32-byte header and tag, padded to a multiple of 16
@@ -99,7 +99,7 @@ def test_transfer_time_matches_link(finished_runs: dict[str, RunFolder]) -> None
     assert durations.min() < floor + 0.090  # one more round trip: the first window does not hold a whole model
 
 
-def test_step_time_matches_model(finished_runs: dict[str, RunFolder]) -> None:
+def test_step_time_matches_model(finished_runs: dict[str, RunDir]) -> None:
     spans = read_table(finished_runs["fedavg"], "spans")
     compute = spans[spans["phase"] == "compute"].iloc[:-6]
     mean = (compute["end"] - compute["start"]).groupby(compute["node"]).mean()
@@ -108,7 +108,7 @@ def test_step_time_matches_model(finished_runs: dict[str, RunFolder]) -> None:
     assert mean["w3"] == pytest.approx(0.200, rel=0.05)
 
 
-def test_energy_accounting(finished_runs: dict[str, RunFolder]) -> None:
+def test_energy_accounting(finished_runs: dict[str, RunDir]) -> None:
     """A worker is always either computing or waiting, and SSGD steps never overlap."""
     run_dir = finished_runs["ssgd"]
     power = dict.fromkeys(("w1", "w2", "w3"), Power(computing=10, waiting=3, sent=5e-6, received=4e-6))
@@ -124,7 +124,7 @@ def test_energy_accounting(finished_runs: dict[str, RunFolder]) -> None:
         assert energy == pytest.approx(10 * computing + 3 * (6 - computing) + (5 * sent + 4 * received) / 1e6)
 
 
-def test_wire_bytes_include_headers_and_acks(finished_runs: dict[str, RunFolder]) -> None:
+def test_wire_bytes_include_headers_and_acks(finished_runs: dict[str, RunDir]) -> None:
     links, messages = read_table(finished_runs["ssgd"], "links"), read_table(finished_runs["ssgd"], "messages")
     port = links[links["port"] == "sitew1>hub"].sort_values("time")
     assert (port["bytes"].diff().dropna() >= 0).all()
@@ -134,7 +134,7 @@ def test_wire_bytes_include_headers_and_acks(finished_runs: dict[str, RunFolder]
     assert wire == pytest.approx(payload * (1 + 66 / 1448 + 66 / 2896), rel=0.05)
 
 
-def test_message_tcp_and_port_counters_agree(finished_runs: dict[str, RunFolder]) -> None:
+def test_message_tcp_and_port_counters_agree(finished_runs: dict[str, RunDir]) -> None:
     for run_dir in finished_runs.values():
         result = json.loads((run_dir.path / "fidelity.json").read_text())["sent"]
         assert len(result["ports"]) == 6 and all(port["agree"] for port in result["ports"])
@@ -142,12 +142,12 @@ def test_message_tcp_and_port_counters_agree(finished_runs: dict[str, RunFolder]
         assert 0 < result["tcp"] - result["sent_again"] - result["messages"] < 0.05 * result["tcp"]  # bytes in flight
 
 
-def test_ports_are_sampled_every_second(finished_runs: dict[str, RunFolder]) -> None:
+def test_ports_are_sampled_every_second(finished_runs: dict[str, RunDir]) -> None:
     links = read_table(finished_runs["ssgd"], "links")
     port = links[links["port"] == "sitew3>hub"]
     assert port["time"].diff().max() <= 1 and 0.05 < port["utilisation"].max() <= 1.01 and port["queue"].max() > 0
 
 
-def test_seed_changes_results(kernel: Path, tmp_path: Path, finished_runs: dict[str, RunFolder]) -> None:
+def test_seed_changes_results(kernel: Path, tmp_path: Path, finished_runs: dict[str, RunDir]) -> None:
     run_dirs, _ = run_virtual(kernel, tmp_path, [make_small_run("ssgd", seed=2)])
     assert not read_table(run_dirs[0], "metrics").equals(read_table(finished_runs["ssgd"], "metrics"))

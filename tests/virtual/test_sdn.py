@@ -11,7 +11,7 @@ import pytest
 from testbed.emulation.sdn.checks import check_sdn_dependencies
 from testbed.emulation.sdn.port_stats import OPENFLOW_SUFFIX
 from testbed.network.dynamics import Event
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from tests.support import small_networks
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
@@ -43,7 +43,7 @@ def test_transfer_fails_over(run_in_guest: RunInGuest, tmp_path: Path) -> None:
 
 
 @pytest.fixture(scope="module")
-def repeated_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> list[RunFolder]:
+def repeated_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> list[RunDir]:
     """Two identical runs in which the first link is down from 2 s to 4 s."""
     network = replace(small_networks.make_triangle(), workers=("h1", "h3", "h4"), server="h2")
     link = network.links[0]
@@ -55,16 +55,16 @@ def repeated_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> lis
     return run_dirs
 
 
-def test_runs_are_bitwise_identical(repeated_runs: list[RunFolder]) -> None:
+def test_runs_are_bitwise_identical(repeated_runs: list[RunDir]) -> None:
     first, second = repeated_runs
     for name in TABLES:
-        assert first.table(name).read_bytes() == second.table(name).read_bytes(), name
+        assert first.table_path(name).read_bytes() == second.table_path(name).read_bytes(), name
 
 
-def test_training_continues_on_backup_path(repeated_runs: list[RunFolder]) -> None:
-    notes = pd.read_parquet(repeated_runs[0].table("notes"))
+def test_training_continues_on_backup_path(repeated_runs: list[RunDir]) -> None:
+    notes = pd.read_parquet(repeated_runs[0].table_path("notes"))
     assert notes["time"].tolist() == pytest.approx([2.0, 4.0], abs=0.01)
-    messages = pd.read_parquet(repeated_runs[0].table("messages"))
+    messages = pd.read_parquet(repeated_runs[0].table_path("messages"))
     models = messages[(messages["target"] == "h3") & (messages["tag"] == "model")]
     before, during, after = (
         (sent["arrived"] - sent["sent"]).min()
@@ -75,8 +75,8 @@ def test_training_continues_on_backup_path(repeated_runs: list[RunFolder]) -> No
     assert during == pytest.approx(0.073, abs=0.003)
 
 
-def test_switch_counters_match_qdisc_counters(repeated_runs: list[RunFolder]) -> None:
-    links = pd.read_parquet(repeated_runs[0].table("links"))
+def test_switch_counters_match_qdisc_counters(repeated_runs: list[RunDir]) -> None:
+    links = pd.read_parquet(repeated_runs[0].table_path("links"))
     last = links[links["time"] == links["time"].max()].set_index("port")["bytes"]
     for port in ("a>b", "b>a", "b>c", "c>b", "a>c", "c>a"):
         assert last[port] > 100_000

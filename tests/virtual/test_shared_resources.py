@@ -12,7 +12,7 @@ import pytest
 
 from testbed.network.model import Channel, Tcp
 from testbed.record.results import load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
@@ -25,7 +25,7 @@ WIRE_BITS = 8 * 1514 / 1448
 """Bits on the wire per byte of payload."""
 
 
-def read_resources(directory: RunFolder) -> Any:
+def read_resources(directory: RunDir) -> Any:
     return json.loads((directory.path / "fidelity.json").read_text())["resources"]
 
 
@@ -61,7 +61,9 @@ def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: f
     assert directory.done, directory.failure
     assert set(read_resources(directory)["counters"].values()) == {0}
     serialisation = models * 44.7e6 * WIRE_BITS / 100e6
-    assert serialisation < max(row["arrived"] for row in read_rows(directory.table("messages"))) < 2 * serialisation
+    assert (
+        serialisation < max(row["arrived"] for row in read_rows(directory.table_path("messages"))) < 2 * serialisation
+    )
 
 
 def test_guest_holds_all_queued_messages(kernel: Path, tmp_path: Path) -> None:
@@ -87,7 +89,7 @@ def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) 
     (tmp_path / "hog.sh").write_text(f"{sys.executable} -S -c 'x = [b\"x\" * 2**24 for _ in range(32)]'\nexit 0\n")
     choice = AlgorithmChoice("hog", "hog", programs=(OwnProgram("sh hog.sh", ("w1",)),), folder=str(tmp_path))
     run = replace(make_small_run(fidelity=Fidelity(flows=0, memory=2**28)), algorithm=choice)
-    directory = RunFolder.for_run(tmp_path, run)
+    directory = RunDir.for_run(tmp_path, run)
     assert LocalExecutor(kernel, 1, 120).run([(run, directory)], lambda _: None, keep_going=False) == 1
     assert "processes killed for lack of memory: 1" in str(directory.failure)
     assert read_resources(directory)["counters"]["oom_kills"] == 1
@@ -109,6 +111,6 @@ def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     run = replace(read_run(tmp_path, network, "fedavg"), fidelity=Fidelity(flows=2))
     (directory,), _ = run_virtual(kernel, tmp_path, [run])
     assert directory.done, directory.failure
-    first = min(row["arrived"] for row in read_rows(directory.table("messages")))
+    first = min(row["arrived"] for row in read_rows(directory.table_path("messages")))
     slow_start = 8  # round trips from 14 kB to 3 MiB
     assert first == pytest.approx((slow_start + 44.7e6 / (3 * 2**20)) * 0.2, rel=0.15)

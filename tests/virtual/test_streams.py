@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from testbed.network.model import Channel, Tcp
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.workload.layout import get_model_bytes
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 
@@ -19,7 +19,7 @@ LOSSY = star(*[Channel(500e6, 0.005, loss=0.001)] * 2)
 
 
 @pytest.fixture(scope="module")
-def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, RunFolder]:
+def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, RunDir]:
     """Runs with five 10 MB messages at 10 s intervals, by number of streams."""
     run = make_scenario_run("periodic_bulk", 90, network=LOSSY)
     run = dataclasses.replace(
@@ -35,13 +35,13 @@ def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dic
     return dict(zip((1, 4), run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)[0], strict=True))
 
 
-def read_bulk_messages(run_dir: RunFolder) -> pd.DataFrame:
+def read_bulk_messages(run_dir: RunDir) -> pd.DataFrame:
     assert run_dir.failure is None, run_dir.failure
-    messages = pd.read_parquet(run_dir.table("messages"))
+    messages = pd.read_parquet(run_dir.table_path("messages"))
     return messages[messages["tag"] == "bulk"]
 
 
-def test_four_streams_give_near_linear_speedup(finished_runs: dict[int, RunFolder]) -> None:
+def test_four_streams_give_near_linear_speedup(finished_runs: dict[int, RunDir]) -> None:
     """The slowest stream determines completion and each has few losses, so the speedup is typically below 4."""
     single, striped = (
         (rows["arrived"] - rows["sent"]).sum()
@@ -50,7 +50,7 @@ def test_four_streams_give_near_linear_speedup(finished_runs: dict[int, RunFolde
     assert 2.7 < single / striped < 4.5
 
 
-def test_byte_accounting(finished_runs: dict[int, RunFolder]) -> None:
+def test_byte_accounting(finished_runs: dict[int, RunDir]) -> None:
     sizes = {count: read_bulk_messages(run_dir)["bytes"].unique().tolist() for count, run_dir in finished_runs.items()}
     header = 48  # 40 bytes and the tag, aligned
     assert sizes == {1: [10_000_000 + header], 4: [10_000_000 + 4 * header]}

@@ -18,7 +18,7 @@ from testbed.spec.network.topology import SCHEMAS
 from testbed.spec.network.traffic import TrafficSection
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.yaml_loader import read_yaml
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 SITES = """
 name: places
@@ -121,7 +121,7 @@ def workdir(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("keys")
     write_networks(directory)
     (directory / "keys.yaml").write_text(EXPERIMENT)
-    result = command(directory, "run", "keys.yaml")
+    result = run_cli(directory, "run", "keys.yaml")
     assert result.returncode == 0, result.stdout + result.stderr
     return directory
 
@@ -156,7 +156,7 @@ def test_all_keys_are_covered(tmp_path: Path) -> None:
 @pytest.mark.parametrize("network", NETWORKS)
 def test_report_is_generated(workdir: Path, network: str) -> None:
     results = workdir / "results" / "keys" / f"network={network}"
-    result = command(workdir, "report", str(results), *(["--paper"] if network == "sites" else []))
+    result = run_cli(workdir, "report", str(results), *(["--paper"] if network == "sites" else []))
     assert result.returncode == 0, result.stdout + result.stderr
     assert (results / "report.html").exists() and (results / "time_to_accuracy.png").exists()
     assert (results / "paper" / "timeline-ssgd.pdf").exists() == (network == "sites")

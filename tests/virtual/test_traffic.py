@@ -10,7 +10,7 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Channel
 from testbed.network.traffic import Traffic
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
 
@@ -27,12 +27,12 @@ def test_cross_traffic_reduces_available_bandwidth(request: pytest.FixtureReques
     if engine == "virtual":
         (run_dir,), _ = run_virtual(request.getfixturevalue("kernel"), tmp_path, [run])
     else:
-        run_dir = RunFolder.for_run(tmp_path, run)
+        run_dir = RunDir.for_run(tmp_path, run)
         SimEngine(lambda progress: None).run([(run, run_dir)])
     assert run_dir.failure is None, run_dir.failure
-    links = pd.read_parquet(run_dir.table("links"))
+    links = pd.read_parquet(run_dir.table_path("links"))
     port = links[links["port"] == "sitew1>hub"].set_index("time")["bytes"]
     assert port[8.0] - port[2.0] == pytest.approx(2e6 * 6 / 8, rel=0.05)
-    messages = pd.read_parquet(run_dir.table("messages"))
+    messages = pd.read_parquet(run_dir.table_path("messages"))
     bulk = messages[messages["tag"] == "bulk"].iloc[0]
     assert bulk["arrived"] - bulk["sent"] == pytest.approx(8 * 4 * SIZE * 1514 / 1448 / 6e6, rel=0.15)

@@ -142,7 +142,7 @@ def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
             axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
             axes.set_xlabel(f"{get_time_label(results)}, log scale")
     axes.set_ylabel(summary.metric.label)
-    multi_seed = any(result.seeds > 1 for result in summary.algorithms)
+    multi_seed = any(result.num_seeds > 1 for result in summary.algorithms)
     _set_title(axes, "Convergence" + (" (mean and range over seeds)" if multi_seed else ""))
     for result in summary.ranked:
         _mark_time_to_target(axes, result, summary.target, styles[result.algorithm])
@@ -162,7 +162,7 @@ def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[
     size, unit = choose_byte_unit(steps["sent"].max())
     for label, runs in steps.assign(sent=steps["sent"] / size).groupby("algorithm", sort=False):
         last = float(runs.groupby("seed")["sent"].max().min())
-        curve = compute_mean_curve(runs, np.unique(runs["sent"].to_numpy(dtype=float)), over="sent")
+        curve = compute_mean_curve(runs, np.unique(runs["sent"].to_numpy(dtype=float)), x="sent")
         curve = curve[(curve["sent"] <= last) & (curve["sent"] > 0)]
         if curve.empty:
             continue

@@ -28,17 +28,17 @@ def plot_epochs(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | No
     ranked = [row for row in summary.ranked if row.epoch]
     if not ranked:
         return None
-    seeds = max(row.seeds for row in ranked)
+    seeds = max(row.num_seeds for row in ranked)
     notes = ["At constant throughput, their product is the time to target"]
     notes += [f"Dots show seeds, bars the median and lines {describe_interval(seeds)}"] if seeds > 1 else []
     columns = 2 if width == PAGE_WIDTH else 1
     height = (0.5 + 0.18 * len(ranked)) * 2 / columns
     samples = milestones(drop_messages(results)).set_index(RUN_KEY)["samples"]
     by_run = (samples / get_epoch_sizes(results)).to_dict()
-    num_epochs = [{seed: float(by_run[row.algorithm, seed]) for seed in row.epochs} for row in ranked]
+    num_epochs = [{seed: float(by_run[row.algorithm, seed]) for seed in row.epoch_times} for row in ranked]
     fig = paper.create_figure(results, _format_title(summary, ranked, num_epochs), height, width, notes)
     grid = paper.add_panels(fig, 2, columns)
-    _draw_rows(grid[0], ranked, [row.epochs for row in ranked], results)
+    _draw_rows(grid[0], ranked, [row.epoch_times for row in ranked], results)
     _draw_rows(grid[1], ranked, num_epochs, results)
     grid[0].set_xlabel("time per epoch (s)", fontsize=LABEL_SIZE)
     grid[1].set_xlabel(f"epochs to {summary.goal}", fontsize=LABEL_SIZE)
@@ -49,7 +49,7 @@ def plot_epochs(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | No
 
 def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: list[dict[int, float]]) -> str:
     """Name the algorithms with the lowest median time per epoch and the fewest epochs to target."""
-    times = {row.algorithm: compute_estimate([*row.epochs.values()]).value for row in ranked}
+    times = {row.algorithm: compute_estimate([*row.epoch_times.values()]).value for row in ranked}
     counts = {label: compute_estimate([*runs.values()]).value for label, runs in zip(times, num_epochs, strict=True)}
     fastest, fewest = min(times, key=times.__getitem__), min(counts, key=counts.__getitem__)
     prefix = f"{summary.display_names[fastest]} has the shortest epochs ({format_number(times[fastest])} s)"

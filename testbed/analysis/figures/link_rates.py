@@ -36,7 +36,7 @@ class PortRate:
         capacity: FloatArray = cumulative[step] + self.rates[step] * (times - self.times[step])
         return capacity
 
-    def slowdown(self, start: float, end: float) -> float:
+    def compute_slowdown(self, start: float, end: float) -> float:
         """Return the ratio of configured to mean bandwidth in an interval, or infinity if the link was down."""
         first, last = self.integrate(np.array([start, end]))
         return float(self.rates[0] * (end - start) / (last - first)) if last > first else np.inf
@@ -72,11 +72,11 @@ def split_periods(run: Results, horizon: float, max_count: int, default_count: i
 
 def find_slow_ports(rates: dict[str, PortRate], start: float, end: float) -> dict[str, float]:
     """Return the slowdown of each port that was slow in an interval."""
-    factors = {port: rate.slowdown(start, end) for port, rate in rates.items()}
+    factors = {port: rate.compute_slowdown(start, end) for port, rate in rates.items()}
     return {port: factor for port, factor in factors.items() if factor >= MIN_SLOWDOWN}
 
 
-def find_altered_ports(run: Results, spec: RunSpec, start: float, end: float) -> dict[str, float]:
+def find_impaired_ports(run: Results, spec: RunSpec, start: float, end: float) -> dict[str, float]:
     """Return the ports whose latency or packet loss was modified for at least 10% of an interval.
 
     Each port maps to a slowdown of 1.0, because its bandwidth may be unchanged.

@@ -19,7 +19,7 @@ from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import GREY, Style, assign_styles
 from testbed.analysis.measures.link_speed import BandwidthCurve
 from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.link_speed import format_bandwidth_headline, format_combination
+from testbed.analysis.text.link_speed import format_axis_values, format_bandwidth_headline
 from testbed.record.results import Results
 
 NOTES = ["Dashed: ideal link (transfer time = size / bandwidth, without latency or packet loss)"]
@@ -54,7 +54,7 @@ def _describe_sweep(sweep: SweepSummary, example: Results) -> tuple[Results, str
 
 def _list_panels(curves: Sequence[BandwidthCurve]) -> list[str]:
     """Return the panel titles."""
-    return list(dict.fromkeys(map(format_combination, curves)))
+    return list(dict.fromkeys(map(format_axis_values, curves)))
 
 
 def _get_grid_shape(curves: Sequence[BandwidthCurve]) -> tuple[int, int]:
@@ -82,7 +82,7 @@ def _draw_panels(fig: FigureLike, sweep: SweepSummary, columns: int) -> None:
     for panel, name in zip(grid, names, strict=True):
         paper.set_title(panel, name)
         for curve in curves:
-            if format_combination(curve) == name:
+            if format_axis_values(curve) == name:
                 _draw_curve(panel, curve, styles[curve.algorithm])
         panel.set_xscale("log")
         panel.xaxis.set_major_locator(LogLocator(10))

@@ -70,7 +70,7 @@ def draw_curves(axes: Axes, steps: pd.DataFrame, column: str, styles: dict[str, 
     steps = steps[steps[column] > 0]
     for label, runs in steps.groupby("algorithm", sort=False):
         last = float(runs.groupby("seed")[column].max().min())
-        curve = compute_mean_curve(runs, over=column)
+        curve = compute_mean_curve(runs, x=column)
         curve = curve[curve[column] <= last]
         if curve.empty:
             continue

@@ -69,15 +69,15 @@ def _count_panels(summary: SweepSummary) -> int:
 
 def _describe_sweep(summary: SweepSummary, example: Results) -> tuple[Results, str, list[str]]:
     """Return the results that the caption describes, the title and the caption notes."""
-    num_seeds = max(result.seeds for _, config in summary.parts for result in config.algorithms)
+    num_seeds = max(result.num_seeds for _, config in summary.configs for result in config.algorithms)
     notes = [f"Whiskers show {describe_interval(num_seeds)}. Hollow markers at the top: target not reached."]
-    if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.parts):
+    if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.configs):
         notes.append("Missing markers: no finished run.")
     if summary.winners_only:
         notes = ["Cells show the algorithm with the shortest time to target; white cells have no clear winner."]
     if any(rates != summary.learning_rates[0] for rates in summary.learning_rates):
         notes.append("Learning rates are those of the first combination; see sweep.csv for the others.")
-    if any(config.ignored_settings != summary.parts[0][1].ignored_settings for _, config in summary.parts):
+    if any(config.ignored_settings != summary.configs[0][1].ignored_settings for _, config in summary.configs):
         notes.append(f"{summary.sim_caveat}, though not in every combination.")
     setup = replace(example, experiment=f"{summary.name}, first combination")
     return setup, format_sweep_headline(summary.with_display_names()), notes

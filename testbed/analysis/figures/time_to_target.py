@@ -29,11 +29,11 @@ def plot_time_to_target(results: Results, width: float = PAGE_WIDTH) -> PaperFig
     if results.done.empty:
         return None
     summary = summarise(results)
-    if not any(result.reached for result in summary.algorithms):
+    if not any(result.num_reached for result in summary.algorithms):
         return None
-    seeds = max(result.seeds for result in summary.algorithms)
+    seeds = max(result.num_seeds for result in summary.algorithms)
     notes = [f"Dots show seeds, bars the median and lines {describe_interval(seeds)}" if seeds > 1 else "Single seed"]
-    limits = {result.limit for result in summary.algorithms if result.reached < result.seeds}
+    limits = {result.limit for result in summary.algorithms if result.num_reached < result.num_seeds}
     if limits:
         suffix = f"within {max(limits):g} s" if len(limits) == 1 else "before they ended"
         notes.append(f"Hollow triangles mark runs that did not reach the target {suffix}")
@@ -65,14 +65,14 @@ def plot_time_to_target(results: Results, width: float = PAGE_WIDTH) -> PaperFig
 def _draw_row(axes: Axes, row: int, result: AlgorithmSummary, colour: str) -> None:
     """Draw one algorithm's interval, seeds and median."""
     kwargs: dict[str, Any] = {"color": colour, "clip_on": False}
-    if result.reached:
+    if result.num_reached:
         ends = [min(end, result.limit) for end in (result.time.low, result.time.high)]
         axes.plot(ends, [row, row], linewidth=1.2, zorder=2, **kwargs)
     reached = [time for time in result.times.values() if math.isfinite(time)]
     if reached:  # an empty unclipped line would distort the layout
         heights = row + np.linspace(-JITTER, JITTER, len(reached)) if len(reached) > 1 else [row]
         axes.plot(reached, heights, "o", markersize=3.5, markeredgewidth=0, alpha=0.7, zorder=3, **kwargs)
-    if len(reached) < result.seeds:
+    if len(reached) < result.num_seeds:
         axes.plot(result.limit, row, ">", markersize=5, markerfacecolor="white", zorder=3, **kwargs)
-    if math.isfinite(result.time.value) and result.seeds > 1:
+    if math.isfinite(result.time.value) and result.num_seeds > 1:
         axes.plot([result.time.value] * 2, [row - 0.3, row + 0.3], color=BLACK, linewidth=1.4, zorder=4)

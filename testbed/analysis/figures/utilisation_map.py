@@ -15,7 +15,7 @@ from matplotlib.ticker import PercentFormatter
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text, shorten_site
 from testbed.analysis.figures.link_rates import (
-    find_altered_ports,
+    find_impaired_ports,
     find_slow_ports,
     format_slowdown,
     get_leaf_labels,
@@ -65,7 +65,7 @@ def plot_utilisation_map(
     periods = split_periods(run, spec.horizon.time, MAX_PANELS, DEFAULT_PANELS)
     means = [average_utilisation(usage, *period) for period in periods]
     notes = "Each half of a link shows the egress utilisation of the adjacent site. The layout is schematic."
-    impaired = [find_altered_ports(run, spec, *period) | find_slow_ports(rates, *period) for period in periods]
+    impaired = [find_impaired_ports(run, spec, *period) | find_slow_ports(rates, *period) for period in periods]
     notes += " Red outlines: links changed by events." if any(impaired) else ""
     rows = -(-len(periods) // (COLUMNS if width == PAGE_WIDTH else NARROW_COLUMNS))
     fig = paper.create_figure(run, _format_title(run, periods, means), 0.2 + 1.7 * rows, width, [notes])

@@ -44,7 +44,7 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
     axes: Axes = fig.subplots()
     axes.set_xlim(0, len(columns))
     axes.set_ylim(len(rows), 0)
-    for values, summary in sweep.parts:
+    for values, summary in sweep.configs:
         row, column = _locate_cell(sweep, values)
         _draw_cell(axes, columns.index(column), rows.index(row), summary, width)
     max_chars = max(1, int(width / (CHAR_WIDTH * LABEL_SIZE)))
@@ -78,7 +78,7 @@ def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float) -> No
 
 def _get_labels(sweep: SweepSummary) -> tuple[list[str], list[str]]:
     """Return the row and column labels."""
-    cells = [_locate_cell(sweep, values) for values, _ in sweep.parts]
+    cells = [_locate_cell(sweep, values) for values, _ in sweep.configs]
     return list(dict.fromkeys(row for row, _ in cells)), list(dict.fromkeys(column for _, column in cells))
 
 

@@ -70,7 +70,7 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
 def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     """Describe the experimental method."""
     count, tune = len(experiment.algorithms), experiment.tune
-    num_seeds = max(result.seeds for _, summary in sweep.parts for result in summary.algorithms)
+    num_seeds = max(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
     setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(num_seeds, 'seed')}"
     text = f"{count} algorithms ran on {setup} in each combination."
     if tune is not None:
@@ -79,7 +79,9 @@ def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
         finalists = "All" if tune.finalists is None else f"The {tune.finalists} fastest"
         text = f"{count} algorithms were tuned over {grid} in each combination. {finalists} then ran on {setup}."
         if rates[1:] and (num_wins := _count_wins_at_lr(sweep, max(tune.lr))):
-            text += f" In {num_wins} of {len(sweep.parts)}, the fastest used {rates[-1]}; a higher rate may be better."
+            text += (
+                f" In {num_wins} of {len(sweep.configs)}, the fastest used {rates[-1]}; a higher rate may be better."
+            )
     if num_seeds > 1:
         text += f" Times are medians, with {describe_interval(num_seeds)}."
     if experiment.workload.payload:
@@ -89,7 +91,7 @@ def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
 
 def _count_wins_at_lr(sweep: SweepSummary, rate: float) -> int:
     """Count the configurations whose fastest algorithm uses the learning rate `rate`."""
-    configs = zip(sweep.parts, sweep.learning_rates, strict=True)
+    configs = zip(sweep.configs, sweep.learning_rates, strict=True)
     return sum(
         rates.get(best.algorithm) == rate for (_, summary), rates in configs for best in find_leaders(summary)[:1]
     )
@@ -98,7 +100,7 @@ def _count_wins_at_lr(sweep: SweepSummary, rate: float) -> int:
 def _list_workloads(suite: Sweep, axes: Sequence[str]) -> Iterator[str]:
     """Yield a list item for each axis value that identifies a workload, such as "convex"."""
     for axis in axes:
-        for value in dict.fromkeys(config.values[axis] for config in suite.parts):
+        for value in dict.fromkeys(config.values[axis] for config in suite.configs):
             if text := _describe_common(_describe_training, suite, axis, value):
                 yield fill(f"* **{format_label(value)}:** {text}", WIDTH, subsequent_indent="  ")
     yield ""
@@ -106,7 +108,7 @@ def _list_workloads(suite: Sweep, axes: Sequence[str]) -> Iterator[str]:
 
 def _describe_common(describe: Callable[[Experiment], str], suite: Sweep, axis: str, value: str) -> str:
     """Return the description shared by all experiments with an axis value, or "" if they differ."""
-    descriptions = {describe(config.experiment) for config in suite.parts if config.values[axis] == value}
+    descriptions = {describe(config.experiment) for config in suite.configs if config.values[axis] == value}
     return descriptions.pop() if len(descriptions) == 1 else ""
 
 
@@ -138,7 +140,7 @@ def _format_leaderboard(sweep: SweepSummary, axis: str, labels: Sequence[str]) -
         (label, str(len(wins)), "; ".join(dict.fromkeys(format_label(values[axis]) for values in wins)))
         for label, wins in leaders.items()
     ]
-    header = ("Algorithm", f"Fastest or tied (of {len(sweep.parts)})", capitalise(axis))
+    header = ("Algorithm", f"Fastest or tied (of {len(sweep.configs)})", capitalise(axis))
     losers = ", ".join(label for label in labels if label not in leaders)
     note = fill(f"Always slower, or eliminated during tuning: {losers}.", WIDTH) if losers else ""
     return "\n".join([f"## All {len(labels)} algorithms\n", format_markdown_table(header, rows), note, ""])
@@ -147,7 +149,7 @@ def _format_leaderboard(sweep: SweepSummary, axis: str, labels: Sequence[str]) -
 def _format_results(sweep: SweepSummary, axes: Sequence[str], selection: Mapping[str, str]) -> str:
     """Format a table of the configurations that match `selection`, labelled by their values on `axes`."""
     rows = []
-    for values, summary in sweep.parts:
+    for values, summary in sweep.configs:
         if selection.items() <= values.items():
             label = ", ".join(format_label(values[name]) for name in axes)
             time = format_time_to_target(summary.algorithms[0])

@@ -41,7 +41,7 @@ authors' baselines."""
 
 
 @dataclass(frozen=True)
-class Finding:
+class ClaimResult:
     """Measured speedup over one baseline of a claim."""
 
     baseline: str
@@ -74,18 +74,18 @@ class Finding:
 class StudySummary:
     """Summary of a finished experiment for a generated page."""
 
-    file: str
+    run_args: str
     """Arguments of `testbed run` that reproduce the experiment."""
     sweep: SweepSummary
     engine: str
     figure: Path
     """Figure written by `testbed run`."""
-    runs: int
-    trials: int
+    num_runs: int
+    num_trials: int
     """Number of learning rate trials."""
     hours: float
     """CPU hours used by runs and trials."""
-    digest: str
+    spec_hash: str
     """Hash of all run specs."""
     tune: TuneSection | None
 
@@ -94,21 +94,21 @@ class StudySummary:
         return f"{page}-{self.sweep.name}.png"
 
 
-def evaluate_claim(claim: Claim, summary: Summary) -> list[Finding]:
+def evaluate_claim(claim: Claim, summary: Summary) -> list[ClaimResult]:
     """Evaluate a claim against each of its baselines, all of which must have finished runs."""
     results = {result.algorithm: result for result in summary.algorithms}
     result, findings = results[claim.algorithm], []
     for label, claimed in claim.faster_than.items():
         speedup, per_epoch = compute_speedup(result, results[label]), compute_epoch_speedup(result, results[label])
         significant = is_significantly_faster(result, results[label], summary.resolution)
-        findings.append(Finding(label, claimed, speedup, significant, per_epoch))
+        findings.append(ClaimResult(label, claimed, speedup, significant, per_epoch))
     return findings
 
 
-def render_overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Finding]]]) -> Iterator[str]:
+def render_overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[ClaimResult]]]) -> Iterator[str]:
     """Yield the summary and one table per group of consecutive claims that share baselines."""
     yield from _render_paragraph(summary)
-    tables: list[dict[str, dict[str, Finding]]] = []
+    tables: list[dict[str, dict[str, ClaimResult]]] = []
     for claim, findings in outcomes:
         by_baseline = {finding.baseline: finding for finding in findings}
         if not tables or all(by_baseline.keys().isdisjoint(row) for row in tables[-1].values()):
@@ -125,7 +125,7 @@ def render_overview(summary: str, outcomes: Sequence[tuple[Claim, Sequence[Findi
         yield "Speedup in time to target (time per epoch in parentheses). Bold: reproduced.\n"
 
 
-def _format_speedups(finding: Finding) -> str:
+def _format_speedups(finding: ClaimResult) -> str:
     """Format both speedups, in bold if they reproduce the claim."""
     pairs = (finding.speedup, finding.verdict), (finding.epoch, finding.epoch_verdict)
     to_target, per_epoch = (
@@ -135,12 +135,12 @@ def _format_speedups(finding: Finding) -> str:
     return f"{to_target} ({per_epoch})" if finding.epoch else to_target
 
 
-def _format_claimed(finding: Finding) -> str:
+def _format_claimed(finding: ClaimResult) -> str:
     low, high = finding.claimed
     return f"{low:g}x" if low == high else f"{low:g} to {high:g}x"
 
 
-def render_claim(claim: Claim, findings: Sequence[Finding], summary: Summary) -> Iterator[str]:
+def render_claim(claim: Claim, findings: Sequence[ClaimResult], summary: Summary) -> Iterator[str]:
     """Yield the section on a speedup claim: source, measurements and discussion."""
     values = ", ".join(f"{axis} {value}" for axis, value in claim.where.items())
     setting = f" Setting: {values}." if values else ""
@@ -161,7 +161,7 @@ def render_claim(claim: Claim, findings: Sequence[Finding], summary: Summary) ->
     per_epoch = f", and {epochs[claim.algorithm]} per epoch" if claim.algorithm in epochs else ""
     yield f"{claim.algorithm} takes {times[claim.algorithm]}{per_epoch}."
     yield f"Compute utilisation:\n{', '.join(utilisation)}.\n"
-    yield from _render_paragraph(claim.why)
+    yield from _render_paragraph(claim.explanation)
 
 
 def evaluate_final_score(published: float, measured: Estimate | None) -> str:
@@ -176,10 +176,10 @@ def render_final_scores(claim: QualityClaim, summary: Summary) -> Iterator[str]:
     rows = []
     for label, published in claim.final.items():
         measured = results[label].final
-        score = format_score(summary.metric, measured, results[label].seeds)
+        score = format_score(summary.metric, measured, results[label].num_seeds)
         rows.append([label, summary.metric.format_value(published), score, evaluate_final_score(published, measured)])
     yield format_markdown_table(["algorithm", f"published {summary.metric.name}", "measured", "verdict"], rows)
-    yield from _render_paragraph(claim.why)
+    yield from _render_paragraph(claim.explanation)
 
 
 def render_study(study: Study, summary: StudySummary) -> Iterator[str]:
@@ -191,7 +191,10 @@ def render_study(study: Study, summary: StudySummary) -> Iterator[str]:
 
 def render_experiments(studies: Sequence[StudySummary], tabulated: Collection[str], page: str) -> Iterator[str]:
     """Yield the setup and reproduction command of each experiment, and its times unless it is in `tabulated`."""
-    runs, hours = sum(study.runs + study.trials for study in studies), math.fsum(study.hours for study in studies)
+    runs, hours = (
+        sum(study.num_runs + study.num_trials for study in studies),
+        math.fsum(study.hours for study in studies),
+    )
     yield f"## Experiments\n\n{runs:,} runs, including learning rate trials, in {hours:.1f} CPU hours.\n"
     for study in studies:
         yield f"### {study.sweep.name}\n"
@@ -202,9 +205,9 @@ def render_experiments(studies: Sequence[StudySummary], tabulated: Collection[st
             yield f"{study.sweep.sim_caveat}.\n"
         yield from (f"{line}.\n" for line in study.sweep.caveats)
         yield f"![{study.sweep.name}: time to target]({study.get_figure_name(page)})\n"
-        trials = f" and {study.trials:,} trials on the {study.tune.engine} engine" if study.tune else ""
-        yield f"{study.runs:,} runs on the {study.engine} engine{trials}, {study.hours:.1f} CPU hours;"
-        yield f"spec hash {study.digest}.\nTo reproduce: `testbed run {study.file}`.\n"
+        trials = f" and {study.num_trials:,} trials on the {study.tune.engine} engine" if study.tune else ""
+        yield f"{study.num_runs:,} runs on the {study.engine} engine{trials}, {study.hours:.1f} CPU hours;"
+        yield f"spec hash {study.spec_hash}.\nTo reproduce: `testbed run {study.run_args}`.\n"
         yield from _render_tuning(study)
 
 
@@ -226,7 +229,7 @@ def render_rank_agreement(pairs: Sequence[tuple[StudySummary, StudySummary]]) ->
 def _format_times(sweep: SweepSummary) -> str:
     """Format tables of time to target and, if recorded, time per epoch, with one row per configuration."""
     rows, epoch_rows = [], []
-    for values, summary in sweep.parts:
+    for values, summary in sweep.configs:
         times = {result.algorithm: format_seconds(result.time.value, result.limit) for result in summary.algorithms}
         winner = find_winner(summary)
         cells = [f"**{times[label]}**" if label == winner else times.get(label, MISSING) for label in sweep.algorithms]
@@ -234,7 +237,7 @@ def _format_times(sweep: SweepSummary) -> str:
         per_epoch = _format_epochs(summary)
         epoch_rows.append([*values.values(), *(per_epoch.get(label, MISSING) for label in sweep.algorithms)])
     header = [*sweep.axes, *sweep.algorithms]
-    has_epochs = any(result.epoch for _, summary in sweep.parts for result in summary.algorithms)
+    has_epochs = any(result.epoch for _, summary in sweep.configs for result in summary.algorithms)
     epoch_table = f"\nTime per epoch:\n\n{format_markdown_table(header, epoch_rows)}" if has_epochs else ""
     return format_markdown_table(header, rows) + epoch_table
 
@@ -249,7 +252,7 @@ def _render_tuning(summary: StudySummary) -> Iterator[str]:
     yield f"{describe_validation(tune)}\n"
     rows = [
         [*values.values(), *(f"{rates[label]:g}" if label in rates else MISSING for label in sweep.algorithms)]
-        for (values, _), rates in zip(sweep.parts, sweep.learning_rates, strict=True)
+        for (values, _), rates in zip(sweep.configs, sweep.learning_rates, strict=True)
     ]
     yield format_markdown_table([*sweep.axes, *sweep.algorithms], rows)
 

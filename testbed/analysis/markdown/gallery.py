@@ -14,7 +14,7 @@ WIDTH = 120
 def render_gallery_section(study: StudySummary, name: str, question: str, figure: str) -> str:
     """Format the section on one experiment. `figure` is a path relative to the page."""
     headline = format_sweep_headline(study.sweep) + "".join(f" {line}." for line in study.sweep.caveats)
-    trials = f" and {study.trials:,} learning rate trials" if study.trials else ""
+    trials = f" and {study.num_trials:,} learning rate trials" if study.num_trials else ""
     return f"""## {name}
 
 {fill(f"*{question}*", WIDTH)}
@@ -23,5 +23,5 @@ def render_gallery_section(study: StudySummary, name: str, question: str, figure
 
 ![{name}: {"time to target" if study.sweep.axes else "accuracy over time"}]({figure})
 
-`testbed run {study.file}` ({study.runs:,} runs on the {study.engine} engine{trials})
+`testbed run {study.run_args}` ({study.num_runs:,} runs on the {study.engine} engine{trials})
 """

@@ -15,7 +15,7 @@ from testbed.analysis.measures.curves import compute_scores
 from testbed.analysis.measures.milestones import compute_run_times
 from testbed.record.calibration import Calibration, EventTiming, hash_settings
 from testbed.record.results import Results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.metric import METRICS
 
@@ -36,7 +36,7 @@ def compare_engines(experiment: Sequence[Results], probes: Sequence[Results], se
     horizon, paths = specs[0].horizon, done["path"]
     rows = compare_runs(sim, virtual, seed, horizon)
     rows += compare_probes(probes[0], probes[1], seed) if len(probes) == 2 else []
-    models = {RunFolder(Path(path)).read_flow_model() for path in paths}
+    models = {RunDir(Path(path)).read_flow_model() for path in paths}
     digests = {hash_settings(spec) for spec in specs}
     goal = METRICS[horizon.metric].format_target(horizon.target)
     return Calibration(sim.experiment, seed, goal, " ".join(sorted(digests)), " ".join(sorted(models)), tuple(rows))

@@ -86,7 +86,7 @@ def reject_harder_targets(results: Results, targets: Sequence[float]) -> None:
     for run in results.specs.values():
         metric, original = METRICS[run.horizon.metric], run.horizon.target
         for target in targets:
-            if run.ends_at_target and target != original and metric.meets_target(target, original, 0.0):
+            if run.stops_at_target and target != original and metric.meets_target(target, original, 0.0):
                 easier, harder = metric.format_target(original), metric.format_target(target)
                 cause = f"runs stopped at {easier}, before {harder}"
                 raise ValueError(f"{results.experiment}: {cause}; rerun without until_target")
@@ -136,7 +136,7 @@ def count_bytes_sent(messages: pd.DataFrame, times: FloatArray, column: str = "s
     return cumulative
 
 
-def compute_mean_curve(steps: pd.DataFrame, grid: FloatArray | None = None, over: str = "time") -> pd.DataFrame:
+def compute_mean_curve(steps: pd.DataFrame, grid: FloatArray | None = None, x: str = "time") -> pd.DataFrame:
     """Aggregate each algorithm's curves over seeds.
 
     Args:
@@ -149,13 +149,13 @@ def compute_mean_curve(steps: pd.DataFrame, grid: FloatArray | None = None, over
     """
     frames = []
     for label, runs in steps.groupby("algorithm", sort=False):
-        points = np.unique(runs[over].to_numpy(dtype=float)) if grid is None else grid
-        by_seed = np.vstack([_resample(run, points, over) for _, run in runs.groupby("seed")])
+        points = np.unique(runs[x].to_numpy(dtype=float)) if grid is None else grid
+        by_seed = np.vstack([_resample(run, points, x) for _, run in runs.groupby("seed")])
         complete = ~np.isnan(by_seed).any(axis=0)
         values = by_seed[:, complete]
-        curve = {over: points[complete], "mean": values.mean(0), "low": values.min(0), "high": values.max(0)}
+        curve = {x: points[complete], "mean": values.mean(0), "low": values.min(0), "high": values.max(0)}
         frames.append(pd.DataFrame(curve).assign(seeds=len(by_seed)).assign(algorithm=label))
-    columns = ["algorithm", over, "mean", "low", "high", "seeds"]
+    columns = ["algorithm", x, "mean", "low", "high", "seeds"]
     return pd.concat(frames, ignore_index=True)[columns] if frames else pd.DataFrame(columns=columns)
 
 

@@ -22,7 +22,7 @@ _TIME_COLUMNS = ["time", "low", "high"]
 
 
 @dataclass(frozen=True)
-class Standing:
+class RankEntry:
     """Rank of an algorithm in one sweep configuration."""
 
     values: AxisValues
@@ -34,9 +34,9 @@ class Standing:
     """Rank by time to target, starting at 1."""
     num_others: int
     """Number of other algorithms with stored results."""
-    rival: str
+    baseline: str
     """Fastest other algorithm. Empty if none reached the target."""
-    rival_time: float
+    baseline_time: float
     significant: bool
     """Whether the difference from `baseline` is statistically significant."""
 
@@ -82,13 +82,13 @@ def _is_significant(estimate: Estimate, other: Estimate, resolution: float) -> b
     return low > 1 or high < 1 or (estimate == NOT_REACHED) != (other == NOT_REACHED)
 
 
-def compute_standings(sweep: SweepSummary, reference: ReferenceTimes) -> list[Standing]:
+def compute_ranks(sweep: SweepSummary, reference: ReferenceTimes) -> list[RankEntry]:
     """Rank the single algorithm of `sweep` against the reference times.
 
     A configuration without a finished run counts as missing the target.
     """
     (label,) = sweep.algorithms
-    summaries = {tuple(values.items()): summary for values, summary in sweep.parts}
+    summaries = {tuple(values.items()): summary for values, summary in sweep.configs}
     rows = []
     for config, times in reference.items():
         summary, others = summaries.get(config), {other: time for other, time in times.items() if other != label}
@@ -100,5 +100,5 @@ def compute_standings(sweep: SweepSummary, reference: ReferenceTimes) -> list[St
         rank = 1 + sum(time.value < result.value for time in others.values())
         differs = _is_significant(result, best, resolution) and abs(result.value - best.value) > resolution
         name = baseline if math.isfinite(best.value) else ""
-        rows.append(Standing(dict(config), result.value, limit, rank, len(others), name, best.value, differs))
+        rows.append(RankEntry(dict(config), result.value, limit, rank, len(others), name, best.value, differs))
     return rows

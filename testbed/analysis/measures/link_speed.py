@@ -144,7 +144,7 @@ def build_bandwidth_curves(configs: Sequence[tuple[AxisValues, Results]]) -> tup
 def _get_min_bandwidth(results: Results) -> float:
     """Return the unscaled bandwidth of the slowest link, or 0 if the runs have no round limit."""
     run: RunSpec = next(iter(results.specs.values()))
-    if run.last_round is None:
+    if run.max_rounds is None:
         return 0.0
     channels = [channel for link in run.network.links for channel in (link.forward, link.backward)]
     rates = [channel.rate for channel in channels or [site.lan for site in run.network.sites] if channel.rate]

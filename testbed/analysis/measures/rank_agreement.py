@@ -26,8 +26,8 @@ class Agreement:
 
 def compute_agreement(reference: SweepSummary, model: SweepSummary) -> Agreement:
     """Compare the rankings in the configurations common to both sweeps."""
-    modelled = {tuple(values.items()): summary for values, summary in model.parts}
-    common = [(ref, modelled[key]) for values, ref in reference.parts if (key := tuple(values.items())) in modelled]
+    modelled = {tuple(values.items()): summary for values, summary in model.configs}
+    common = [(ref, modelled[key]) for values, ref in reference.configs if (key := tuple(values.items())) in modelled]
     winners = [(find_winner(ref), _get_fastest(other)) for ref, other in common if find_winner(ref)]
     orders = [order for ref, other in common for order in _compare_pairs(ref, other)]
     return Agreement(len(winners), sum(a == b for a, b in winners), len(orders), sum(orders))
@@ -36,7 +36,7 @@ def compute_agreement(reference: SweepSummary, model: SweepSummary) -> Agreement
 def _get_fastest(summary: Summary) -> str:
     """Return the algorithm with the lowest median time to target, or an empty string if all miss the target."""
     first = summary.algorithms[0]
-    return first.algorithm if math.isfinite(first.time.value) and not first.control else ""
+    return first.algorithm if math.isfinite(first.time.value) and not first.is_control else ""
 
 
 def _compare_pairs(ref: Summary, other: Summary) -> Iterator[bool]:

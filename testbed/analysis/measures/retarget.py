@@ -20,7 +20,7 @@ def retarget(results: Results, metric: str, target: float) -> Results:
         raise ValueError(f"{results.experiment}: runs did not record {requested.label}")
     for run in results.specs.values():
         original = METRICS[run.horizon.metric]
-        if run.ends_at_target and original != requested:
+        if run.stops_at_target and original != requested:
             cause = f"{results.experiment}: runs stopped at {original.format_target(run.horizon.target)}"
             raise ValueError(f"{cause}, possibly before {requested.format_target(target)}; rerun without until_target")
     reject_harder_targets(results, [target])

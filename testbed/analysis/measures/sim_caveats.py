@@ -59,7 +59,7 @@ def _describe_calibration(results: Results) -> str:
     parts = []
     kinds = {"target": f"time to {calibration.goal}", "worker": "worker times", "probe": "bulk probes"}
     for kind, quantity in kinds.items():
-        worst = calibration.worst(kind, results.algorithms)
+        worst = calibration.find_max_error(kind, results.algorithms)
         if worst is None:
             continue
         if worst.error is None:

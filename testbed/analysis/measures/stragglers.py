@@ -32,7 +32,7 @@ class StragglerStats:
 
     fractions: dict[str, float]
     """Fraction attributed to each worker, in descending order."""
-    deadlines: float = 0.0
+    deadline_fraction: float = 0.0
     """Fraction spent waiting for deadlines that a worker missed."""
 
     @property
@@ -43,13 +43,17 @@ class StragglerStats:
     def straggler(self) -> str:
         """The worker that accounts for more than half of all waiting, or an empty string."""
         first = next(iter(self.fractions), "")
-        return first if first and self.fractions[first] > max(MIN_FRACTION, 0.5 * (self.total + self.deadlines)) else ""
+        return (
+            first
+            if first and self.fractions[first] > max(MIN_FRACTION, 0.5 * (self.total + self.deadline_fraction))
+            else ""
+        )
 
 
 def describe_stragglers(stats: StragglerStats) -> str:
     """Describe the main cause of waiting, or return an empty string if waiting is negligible."""
-    if stats.deadlines > max(MIN_FRACTION, stats.total):
-        return f"Rounds wait for a deadline {stats.deadlines:.0%} of the time."
+    if stats.deadline_fraction > max(MIN_FRACTION, stats.total):
+        return f"Rounds wait for a deadline {stats.deadline_fraction:.0%} of the time."
     if stats.total < MIN_FRACTION:
         return ""
     percent = {worker: f"{value:.0%}" for worker, value in stats.fractions.items()}

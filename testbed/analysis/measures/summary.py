@@ -62,9 +62,9 @@ class AlgorithmSummary:
     """Statistics of an algorithm's finished runs. Optional fields are None if not recorded or not applicable."""
 
     algorithm: str
-    seeds: int
+    num_seeds: int
     """Number of finished runs."""
-    reached: int
+    num_reached: int
     """Number of finished runs that reached the target."""
     time: Estimate
     """Median time to target in seconds, with its interval."""
@@ -72,9 +72,9 @@ class AlgorithmSummary:
     """Time to target of each seed."""
     speedup: Speedup | None
     """Speedup over the baseline. None if both missed the target, or if one ended too early to be compared."""
-    payload: float | None
+    total_bytes: float | None
     """Median number of bytes delivered in a complete run."""
-    payload_to_target: float | None
+    bytes_to_target: float | None
     """Median bytes to target. None if at least half of the runs missed the target."""
     rounds: float | None
     """Median rounds to target, as counted by the algorithm. None if at least half of the runs missed the target."""
@@ -90,7 +90,7 @@ class AlgorithmSummary:
     """Energy usage. None without a power model."""
     epoch: Estimate | None = None
     """Median seconds per epoch, with its interval. None if the dataset size was not recorded."""
-    epochs: Mapping[int, float] = field(default_factory=dict)
+    epoch_times: Mapping[int, float] = field(default_factory=dict)
     """Seconds per epoch of each seed."""
     limit: float = math.inf
     """Time limit in seconds: the horizon, or the end of the last run if that is earlier."""
@@ -98,7 +98,7 @@ class AlgorithmSummary:
     """Lower bound in seconds on the time to target of the censored runs."""
     resolution: float = 0.0
     """Seconds by which a time to target may have been rounded up to the next evaluation."""
-    control: bool = False
+    is_control: bool = False
     """Whether this is the control, which is never ranked."""
     scores: Mapping[str, ScoreOutcome] = field(default_factory=dict)
     """The outcome under both values of `horizon.score`; empty unless every worker has its own model."""
@@ -125,7 +125,7 @@ class Summary:
     """Descriptions of excluded runs, such as "fedavg seed 2: failed: ..."."""
     degraded: tuple[str, ...]
     """Descriptions of degraded runs, which are included in the statistics."""
-    runs: int
+    num_runs: int
     """Total number of runs, including excluded ones."""
     end_times: Mapping[str, float] = field(default_factory=dict)
     """End time in seconds of each algorithm's last run. Empty unless runs can stop early."""
@@ -172,12 +172,12 @@ class Summary:
     @property
     def ranked(self) -> tuple[AlgorithmSummary, ...]:
         """The algorithms without the controls, fastest first."""
-        return tuple(result for result in self.algorithms if not result.control)
+        return tuple(result for result in self.algorithms if not result.is_control)
 
     @property
     def control_reached(self) -> bool:
         """Whether any run of a control reached the target, in which case the task needs no communication."""
-        return any(result.control and result.reached for result in self.algorithms)
+        return any(result.is_control and result.num_reached for result in self.algorithms)
 
     @property
     def goal(self) -> str:
@@ -211,7 +211,7 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         for label, per_run in milestones(results, steps=steps).groupby("algorithm", sort=False)
     ]
     ranked = sorted(unranked, key=partial(_rank_key, metric))
-    base = _select_baseline([result for result in ranked if baseline or not result.control], baseline)
+    base = _select_baseline([result for result in ranked if baseline or not result.is_control], baseline)
     return Summary(
         experiment=results.experiment,
         metric=metric,
@@ -220,13 +220,13 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         resolution=max(get_time_resolution(results, label) for label, _ in results.specs),
         baseline="" if base is None else base.algorithm,
         algorithms=tuple(
-            replace(result, speedup=None if base is None or result.control else compute_speedup(result, base))
+            replace(result, speedup=None if base is None or result.is_control else compute_speedup(result, base))
             for result in ranked
         ),
         excluded=tuple(describe_excluded_runs(results)),
         unfinished=tuple(label for label in list_unfinished(results) if label not in results.controls),
         degraded=tuple(describe_degraded_runs(results)),
-        runs=len(results.runs),
+        num_runs=len(results.runs),
         end_times=_get_end_times(results),
         completion_times=_compute_completion_times(results),
         sim_caveat=format_sim_caveat(results),
@@ -270,7 +270,7 @@ def compute_epoch_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> S
     """Return the speedup of `result` over `base` in time per epoch, or None if either time is unknown."""
     if result.epoch is None or base.epoch is None:
         return None
-    return Speedup(base.epoch.value / result.epoch.value, interval=_compute_ci(result.epochs, base.epochs))
+    return Speedup(base.epoch.value / result.epoch.value, interval=_compute_ci(result.epoch_times, base.epoch_times))
 
 
 def _compute_ci(
@@ -341,7 +341,7 @@ def _get_common_horizon(results: Results) -> Horizon:
 
 def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, float, str]:
     final = result.final.value if result.final else metric.worst_value
-    return result.control, result.time.value, -final if metric.higher_is_better else final, result.algorithm
+    return result.is_control, result.time.value, -final if metric.higher_is_better else final, result.algorithm
 
 
 def _summarise_algorithm(
@@ -358,13 +358,13 @@ def _summarise_algorithm(
     epochs = epochs[np.isfinite(epochs)]
     return AlgorithmSummary(
         algorithm=label,
-        seeds=len(times),
-        reached=sum(map(math.isfinite, times.values())),
+        num_seeds=len(times),
+        num_reached=sum(map(math.isfinite, times.values())),
         time=compute_estimate([*times.values()]),
         times=times,
         speedup=None,
-        payload=None if messages.empty else _finite_median(total),  # None means not recorded
-        payload_to_target=_finite_median(per_run["bytes"]),
+        total_bytes=None if messages.empty else _finite_median(total),  # None means not recorded
+        bytes_to_target=_finite_median(per_run["bytes"]),
         rounds=_finite_median(per_run["rounds"]),
         samples=_finite_median(per_run["samples"]),
         final=None if final.empty else compute_estimate([float(value) for value in final], "mean"),
@@ -372,9 +372,9 @@ def _summarise_algorithm(
         phase_fractions=compute_mean_phases(spans, messages, horizon, results.ends),
         energy=_summarise_energy(results, label, per_run, horizon),
         epoch=None if epochs.empty else compute_estimate(epochs.tolist()),
-        epochs=epochs.to_dict(),
+        epoch_times=epochs.to_dict(),
         limit=limit,
-        control=label in results.controls,
+        is_control=label in results.controls,
         scores=compare_scores(metrics, results.horizon),
         censored_at=get_censoring_time(results, per_run, horizon),
         resolution=get_time_resolution(results, label),

@@ -48,7 +48,7 @@ class SweepSummary:
     """Summaries of all configurations of a sweep, in matrix order."""
 
     name: str
-    parts: tuple[tuple[AxisValues, Summary], ...]
+    configs: tuple[tuple[AxisValues, Summary], ...]
     """Axis values and summary of each configuration that has a finished run."""
     learning_rates: tuple[Mapping[str, float], ...] = ()
     """Learning rate of each algorithm, per configuration."""
@@ -58,26 +58,26 @@ class SweepSummary:
     @property
     def display_names(self) -> dict[str, str]:
         """Display name of each algorithm label."""
-        return {label: name for _, summary in self.parts for label, name in summary.display_names.items()}
+        return {label: name for _, summary in self.configs for label, name in summary.display_names.items()}
 
     def with_display_names(self) -> SweepSummary:
         """Return a copy for titles and captions, with algorithm labels replaced by display names."""
         names = self.display_names
         configs = [
-            (values, replace(summary, display_names=names).with_display_names()) for values, summary in self.parts
+            (values, replace(summary, display_names=names).with_display_names()) for values, summary in self.configs
         ]
         curves = [replace(item, algorithm=names.get(item.algorithm, item.algorithm)) for item in self.bandwidth_curves]
-        return replace(self, parts=tuple(configs), bandwidth_curves=tuple(curves))
+        return replace(self, configs=tuple(configs), bandwidth_curves=tuple(curves))
 
     @property
     def axes(self) -> dict[str, list[str]]:
         """The values of each matrix axis."""
-        return {axis: list(dict.fromkeys(values[axis] for values, _ in self.parts)) for axis in self.parts[0][0]}
+        return {axis: list(dict.fromkeys(values[axis] for values, _ in self.configs)) for axis in self.configs[0][0]}
 
     @property
     def goal(self) -> str:
         """The formatted target, or "the target" if it differs between configurations."""
-        goals = {summary.goal for _, summary in self.parts}
+        goals = {summary.goal for _, summary in self.configs}
         return goals.pop() if len(goals) == 1 else "the target"
 
     @property
@@ -86,36 +86,36 @@ class SweepSummary:
         configuration.
         """
         count = len(self.algorithms)
-        return count > MAX_ALGORITHMS_SHOWN or all(len(summary.algorithms) < count for _, summary in self.parts)
+        return count > MAX_ALGORITHMS_SHOWN or all(len(summary.algorithms) < count for _, summary in self.configs)
 
     @property
     def algorithms(self) -> list[str]:
         """All algorithms, most wins first."""
-        wins = Counter(find_winner(summary) for _, summary in self.parts)
-        labels = sorted({result.algorithm for _, summary in self.parts for result in summary.algorithms})
+        wins = Counter(find_winner(summary) for _, summary in self.configs)
+        labels = sorted({result.algorithm for _, summary in self.configs for result in summary.algorithms})
         return sorted(labels, key=lambda label: (label in self.controls, -wins[label]))
 
     @property
     def controls(self) -> set[str]:
         """The labels of the controls."""
-        return {result.algorithm for _, summary in self.parts for result in summary.algorithms if result.control}
+        return {result.algorithm for _, summary in self.configs for result in summary.algorithms if result.is_control}
 
     @property
     def sim_caveat(self) -> str:
         """Note on the limitations of the simulation. Empty if no run was simulated."""
-        settings = dict.fromkeys(setting for _, summary in self.parts for setting in summary.ignored_settings)
+        settings = dict.fromkeys(setting for _, summary in self.configs for setting in summary.ignored_settings)
         notes = filter(None, ["Simulated times", format_ignored_settings(list(settings))])
-        return "; ".join(notes) if any(summary.sim_caveat for _, summary in self.parts) else ""
+        return "; ".join(notes) if any(summary.sim_caveat for _, summary in self.configs) else ""
 
     @property
     def caveats(self) -> list[str]:
         """Warnings about degraded runs and the error of scaling, over all configurations."""
         degraded, errors = [], {}
-        for values, summary in self.parts:
+        for values, summary in self.configs:
             prefix = "".join(f"{axis}={value}, " for axis, value in values.items())
             degraded += [prefix + run for run in summary.degraded]
             errors.update({prefix + label: error for label, error in summary.scale_errors.items()})
-        payload = dict.fromkeys(line for _, summary in self.parts for line in summary.payload_warnings)
+        payload = dict.fromkeys(line for _, summary in self.configs for line in summary.payload_warnings)
         return [*format_caveats(degraded, errors), *payload]
 
     def to_frame(self) -> pd.DataFrame:
@@ -126,13 +126,15 @@ class SweepSummary:
         power model, `joules` is the energy to target.
         """
         rows = []
-        for (values, summary), rates in zip(self.parts, self.learning_rates or ({},) * len(self.parts), strict=True):
+        for (values, summary), rates in zip(
+            self.configs, self.learning_rates or ({},) * len(self.configs), strict=True
+        ):
             times = {result.algorithm: result.time.value for result in summary.ranked}
             axes = {get_axis_column(axis): value for axis, value in values.items()}
             for result in summary.algorithms:
-                others = [time for label, time in times.items() if label != result.algorithm and not result.control]
+                others = [time for label, time in times.items() if label != result.algorithm and not result.is_control]
                 row = (
-                    result.algorithm, result.seeds, result.reached, *astuple(result.time),
+                    result.algorithm, result.num_seeds, result.num_reached, *astuple(result.time),
                     summary.horizon, _finite_ratio(result.time.value, min(others, default=math.inf)),
                     None if result.final is None else result.final.value, rates.get(result.algorithm),
                     ", ".join(summary.ignored_settings), result.epoch and result.epoch.value,
@@ -149,7 +151,7 @@ def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str
     columns: dict[str, object] = dict.fromkeys(SCORE_COLUMNS, math.nan)
     for score, outcome in result.scores.items():
         columns |= {f"time_{score}": outcome.time, f"final_{score}": outcome.final}
-    return columns | {"is_control": result.control, "deciding_score": summary.score if result.scores else ""}
+    return columns | {"is_control": result.is_control, "deciding_score": summary.score if result.scores else ""}
 
 
 def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
@@ -178,7 +180,7 @@ def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
 def group_by_leader(sweep: SweepSummary) -> dict[str, list[AxisValues]]:
     """Map each algorithm to the configurations in which it is a leader, sorted by descending count."""
     leads: dict[str, list[AxisValues]] = {}
-    for values, summary in sweep.parts:
+    for values, summary in sweep.configs:
         for result in find_leaders(summary):
             leads.setdefault(result.algorithm, []).append(values)
     return dict(sorted(leads.items(), key=lambda item: -len(item[1])))

@@ -38,7 +38,7 @@ def plot_speedups(results: Results, summary: Summary) -> Chart | None:
         yaxis={"automargin": True, "autorange": "reversed", "ticksuffix": " "},
         shapes=[{"type": "line", "yref": "paper", "y0": 0, "y1": 1, "x0": 1, "x1": 1, "line": {"width": 1}}],
     )  # fmt: skip
-    num_seeds = max(result.seeds for result in summary.algorithms)
+    num_seeds = max(result.num_seeds for result in summary.algorithms)
     note = f"Whiskers show {RATIO_INTERVAL_NAME}." if num_seeds > 1 else "One seed, so the spread is unknown."
     if num_seeds > 1 and rows[["factor_low", "factor_high"]].isin([0, math.inf]).any(axis=None):
         note += " A whisker that reaches the edge is unbounded."

@@ -108,7 +108,7 @@ def _build_comparison(results: Results, summary: Summary | None) -> dict[str, An
         "names": summary.display_names,
         "headline": headline,
         "table": _build_table(results, summary),
-        "interval": describe_interval(max((result.seeds for result in summary.algorithms), default=1)),
+        "interval": describe_interval(max((result.num_seeds for result in summary.algorithms), default=1)),
         "sustain": summary.sustain,
         "score_table": format_score_table(summary),
         "score_note": format_score_note(summary),
@@ -143,7 +143,7 @@ def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
         MISSING if result.final is None else format_interval(astuple(result.final), format_value, MISSING)
         for result in summary.algorithms
     ]
-    counts = [f"{result.reached} of {result.seeds}" for result in summary.algorithms]
+    counts = [f"{result.num_reached} of {result.num_seeds}" for result in summary.algorithms]
     table[f"seeds that reach {summary.short_goal}"] = counts
     return table.map(_split_cell).reset_index()
 

@@ -83,7 +83,7 @@ def _compute_curve(runs: pd.DataFrame, column: str, horizon: float) -> pd.DataFr
         return compute_mean_curve(runs, np.unique(np.append(points, horizon)))
     last = float(runs.groupby("seed")[column].max().min())
     points = np.unique(np.append(points[(points > 0) & (points < last)], last))
-    return compute_mean_curve(runs, points[points > 0], over=column)
+    return compute_mean_curve(runs, points[points > 0], x=column)
 
 
 def _build_traces(curve: pd.DataFrame, column: str, label: str, style: tuple[str, str], summary: Summary) -> list[Any]:

@@ -21,30 +21,30 @@ SKIP_REASON = (
 
 
 @dataclass(frozen=True)
-class NetworkErrors:
+class FidelityStats:
     """Largest measurement errors of one run; NaN where no comparison was possible."""
 
     run: str
     """Run name, such as "fedavg seed 1"."""
-    round_trip: float
+    rtt_error: float
     """Absolute RTT error in seconds."""
     jitter_error: float
     """Standard error of the mean RTT due to jitter, in seconds."""
-    unanswered: int
+    num_lost: int
     """Number of RTT probes without a reply."""
-    transfer: float
+    goodput_error: float
     """Goodput error of bulk transfers, relative to the expected goodput."""
-    not_compared: int
+    num_skipped: int
     """Number of bulk transfers whose goodput could not be predicted or measured."""
 
     def format_cells(self) -> tuple[str, str]:
         """Format the RTT and goodput errors as table cells."""
-        rtt = "not measured" if math.isnan(self.round_trip) else f"{1e3 * self.round_trip:.3g} ms"
-        goodput = "not compared" if math.isnan(self.transfer) else f"{100 * self.transfer:.2g}%"
+        rtt = "not measured" if math.isnan(self.rtt_error) else f"{1e3 * self.rtt_error:.3g} ms"
+        goodput = "not compared" if math.isnan(self.goodput_error) else f"{100 * self.goodput_error:.2g}%"
         return rtt, goodput
 
 
-def read_network_errors(results: Results) -> list[NetworkErrors]:
+def read_network_errors(results: Results) -> list[FidelityStats]:
     """Read the errors of each finished run that measured its network. Simulated runs have none."""
     errors = []
     for run in results.done.itertuples():
@@ -55,15 +55,15 @@ def read_network_errors(results: Results) -> list[NetworkErrors]:
     return errors
 
 
-def _compute_errors(run: str, pings: list[dict[str, Any]], flows: list[dict[str, Any]]) -> NetworkErrors:
+def _compute_errors(run: str, pings: list[dict[str, Any]], flows: list[dict[str, Any]]) -> FidelityStats:
     rtts, goodputs = _extract_pairs(pings), _extract_pairs(flows)
-    return NetworkErrors(
+    return FidelityStats(
         run,
-        round_trip=_max_or_nan(abs(measured - expected) for measured, expected in rtts),
+        rtt_error=_max_or_nan(abs(measured - expected) for measured, expected in rtts),
         jitter_error=max((float(entry.get("uncertainty") or 0.0) for entry in pings), default=0.0),
-        unanswered=len(pings) - len(rtts),
-        transfer=_max_or_nan(abs(measured / expected - 1) for measured, expected in goodputs if expected),
-        not_compared=len(flows) - len(goodputs),
+        num_lost=len(pings) - len(rtts),
+        goodput_error=_max_or_nan(abs(measured / expected - 1) for measured, expected in goodputs if expected),
+        num_skipped=len(flows) - len(goodputs),
     )
 
 
@@ -77,7 +77,7 @@ def _max_or_nan(errors: Iterable[float]) -> float:
     return max(errors, default=math.nan)
 
 
-def describe_fidelity(results: Results, errors: list[NetworkErrors]) -> str:
+def describe_fidelity(results: Results, errors: list[FidelityStats]) -> str:
     """Compare the largest errors of all runs with the tolerances."""
     if not errors:
         simulated = any(ENGINES[run.engine].simulated for run in results.specs.values())
@@ -87,9 +87,9 @@ def describe_fidelity(results: Results, errors: list[NetworkErrors]) -> str:
     return f"{intro} {_describe_rtt_errors(errors, tolerance)} {_describe_goodput_errors(errors, tolerance)}".strip()
 
 
-def _describe_rtt_errors(errors: list[NetworkErrors], tolerance: Fidelity) -> str:
-    worst = _max_or_nan(entry.round_trip for entry in errors if not math.isnan(entry.round_trip))
-    num_lost = sum(entry.unanswered for entry in errors)
+def _describe_rtt_errors(errors: list[FidelityStats], tolerance: Fidelity) -> str:
+    worst = _max_or_nan(entry.rtt_error for entry in errors if not math.isnan(entry.rtt_error))
+    num_lost = sum(entry.num_lost for entry in errors)
     loss_note = f" {format_count(num_lost, 'probe')} got no reply." if num_lost else ""
     if math.isnan(worst):
         return f"No RTT could be measured.{loss_note}" if loss_note else ""
@@ -98,9 +98,9 @@ def _describe_rtt_errors(errors: list[NetworkErrors], tolerance: Fidelity) -> st
     return f"The maximum RTT error was {error}.{loss_note}"
 
 
-def _describe_goodput_errors(errors: list[NetworkErrors], tolerance: Fidelity) -> str:
-    worst = _max_or_nan(entry.transfer for entry in errors if not math.isnan(entry.transfer))
-    num_skipped = sum(entry.not_compared for entry in errors)
+def _describe_goodput_errors(errors: list[FidelityStats], tolerance: Fidelity) -> str:
+    worst = _max_or_nan(entry.goodput_error for entry in errors if not math.isnan(entry.goodput_error))
+    num_skipped = sum(entry.num_skipped for entry in errors)
     if math.isnan(worst):
         return f"Bulk transfers were not compared, {SKIP_REASON}." if num_skipped else ""
     note = f"; {num_skipped} more could not be compared, {SKIP_REASON}" if num_skipped else ""

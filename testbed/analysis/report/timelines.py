@@ -47,18 +47,18 @@ class Timeline:
     seed: int
     height: int
     """Height in pixels, equal to the height of the view box."""
-    row: int
+    row_height: int
     """Row height in pixels."""
     names: list[str]
     """Label of every `step`-th node."""
     step: int
-    waiting: str
-    transferring: str
-    computing: str
+    wait_bars: str
+    transfer_bars: str
+    compute_bars: str
     messages: str
     opacity: float
     """Opacity of the message lines."""
-    awaited: str
+    blocking_messages: str
     """Messages that blocked a round."""
     changes: str
     """Markers for link changes."""
@@ -110,15 +110,15 @@ def _build_timeline(label: str, run: Results, window: Window) -> Timeline:
         algorithm=label,
         seed=int(run.runs["seed"].iloc[0]),
         height=row * len(nodes),
-        row=row,
+        row_height=row,
         names=shorten_node_names(nodes)[::step],
         step=step,
-        waiting="".join(_draw_bars(full, top, row, window) for top in range(0, row * len(nodes), row)),
-        transferring=shapes["transfer"],
-        computing=shapes["compute"],
+        wait_bars="".join(_draw_bars(full, top, row, window) for top in range(0, row * len(nodes), row)),
+        transfer_bars=shapes["transfer"],
+        compute_bars=shapes["compute"],
         messages="" if activity.dense else _draw_messages(lines, centres, row, window),
         opacity=round(float(np.clip(60 / max(1, len(lines)), 0.15, 0.6)), 2),
-        awaited=_draw_messages(_find_blocking_messages(run, window), centres, row, window),
+        blocking_messages=_draw_messages(_find_blocking_messages(run, window), centres, row, window),
         changes="".join(f"M{x:.1f} 0V{row * len(nodes)}" for x in changes),
         ticks=[
             (round(100 * (tick - start) / (end - start), 2), f"{round(tick, 6):.10g}")

@@ -46,7 +46,7 @@ def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
         channels = [channel for link in network.links for channel in (link.forward, link.backward)]
         rtts = _compute_rtts(network)
         qualifier = " to the server" if rtts and network.server is not None else ""
-        rtts = rtts or [link.round_trip for link in network.links]
+        rtts = rtts or [link.rtt for link in network.links]
     else:
         channels = [site.lan for site in network.sites]
         rtts = [2 * site.lan.delay for site in network.sites]
@@ -112,7 +112,7 @@ def describe_compute(compute: Compute) -> str:
     if compute.jitter.kind != "none":
         text += f", {compute.jitter.kind.replace('trace', 'traced')} jitter"
     if compute.stragglers:
-        text += f", stragglers {_format_number(compute.stragglers.slow)}x"
+        text += f", stragglers {_format_number(compute.stragglers.slowdown)}x"
     if num_varying := len({change.rank for change in compute.changes}):
         text += f", {format_count(num_varying, 'worker')} changing speed"
     return ", ".join([text, *format_throughputs(compute)])
@@ -164,14 +164,14 @@ def format_subtitle(results: Results) -> list[str]:
     setup = f"{results.experiment}: {describe_network(network, ignored)}{f', {events}' if events else ''}"
     engine = f"{ENGINE_CAPTIONS.get(run.engine, run.engine)} ({tcp}), {describe_compute(run.compute)}"
     gpu = "gradients from a GPU: repeated runs may differ in the last digits" if run.torch.device != "cpu" else ""
-    stop_note = "runs stop at the target" if run.ends_at_target else ""
+    stop_note = "runs stop at the target" if run.stops_at_target else ""
     if run.horizon.sustain > 1:
         suffix = "; runs then stop" if stop_note else ""
         stop_note = f"the target must hold for {run.horizon.sustain} consecutive evaluations{suffix}"
-    rounds = f"runs end after round {run.last_round}" if run.last_round else ""
+    rounds = f"runs end after round {run.max_rounds}" if run.max_rounds else ""
     notes = (describe_payload(run.workload), describe_tuning(results), describe_replica_scores(results))
     containers = "each worker runs in a container" if run.container and not results.done["degraded"].any() else ""
-    samples = f"runs end after {run.last_sample:,} samples" if run.last_sample else ""
+    samples = f"runs end after {run.max_samples:,} samples" if run.max_samples else ""
     optional = (*notes, gpu, containers, stop_note, rounds, samples, format_sim_caveat(results))
     return [f"{setup}; {training}{format_seeds(results.done['seed'])}", engine, *filter(None, optional)]
 

@@ -70,11 +70,11 @@ def format_time_to_target(result: AlgorithmSummary) -> str:
 def format_time_range(result: AlgorithmSummary) -> list[str]:
     """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
     notes = []
-    if result.seeds > 1 and result.reached:
+    if result.num_seeds > 1 and result.num_reached:
         bounds = result.time.low, result.time.high
         notes.append(" to ".join(format_seconds(bound, result.limit).removesuffix(" s") for bound in bounds))
-    if 0 < result.reached < result.seeds:
-        notes.append(f"{result.reached} of {result.seeds} seeds")
+    if 0 < result.num_reached < result.num_seeds:
+        notes.append(f"{result.num_reached} of {result.num_seeds} seeds")
     return notes
 
 
@@ -109,16 +109,18 @@ def format_headline(summary: Summary) -> str:
 def format_control_warning(summary: Summary) -> str:
     """Return the warning that a control reached the target; empty if none did."""
     for result in summary.algorithms:
-        if result.control and result.reached:
+        if result.is_control and result.num_reached:
             time = format_seconds(result.time.value, result.limit)
-            time = time if result.reached == result.seeds else f"{result.reached} of {result.seeds} seeds"
+            time = (
+                time if result.num_reached == result.num_seeds else f"{result.num_reached} of {result.num_seeds} seeds"
+            )
             outcome = f"reaches {summary.goal} in {time} without communicating"
             return f"The control ({result.algorithm}) {outcome}, so {CONTROL_WARNING}."
     return ""
 
 
 def _describe_ranking(summary: Summary) -> str:
-    failures = f"; {len(summary.excluded)} of {summary.runs} runs failed or are missing" if summary.excluded else ""
+    failures = f"; {len(summary.excluded)} of {summary.num_runs} runs failed or are missing" if summary.excluded else ""
     if not summary.algorithms:
         return f"No run of {summary.experiment} has finished{failures}."
     first = summary.algorithms[0]
@@ -138,9 +140,11 @@ def _describe_missed_target(summary: Summary) -> str:
     """Describe an experiment in which no median time to target is within the horizon."""
     latest = max(result.limit for result in summary.algorithms)
     target, limit = summary.goal, f"{min(latest, summary.horizon):g} s"
-    partial = [result for result in summary.algorithms if result.reached]
+    partial = [result for result in summary.algorithms if result.num_reached]
     if partial:
-        counts = join_names([f"{result.algorithm} in {result.reached} of {result.seeds} seeds" for result in partial])
+        counts = join_names(
+            [f"{result.algorithm} in {result.num_reached} of {result.num_seeds} seeds" for result in partial]
+        )
         return f"No algorithm reaches {target} within {limit} in most seeds, only {counts}"
     evaluated = [result for result in summary.algorithms if result.final is not None]
     if not evaluated and (times := summary.completion_times):
@@ -149,7 +153,7 @@ def _describe_missed_target(summary: Summary) -> str:
     if not evaluated:
         return f"No algorithm has an evaluated model within {limit}"
     best = evaluated[0]  # sorted by rank
-    final = format_score(summary.metric, best.final, best.seeds)
+    final = format_score(summary.metric, best.final, best.num_seeds)
     if len(summary.algorithms) == 1:
         return f"{best.algorithm} does not reach {target} within {limit}; it ends at {final}"
     return f"No algorithm reaches {target} within {limit}; {best.algorithm} comes closest with {final}"
@@ -217,13 +221,13 @@ def _format_caveats(summary: Summary) -> str:
     """Format statistical caveats: a single seed, an insignificant lead, or a gap below the evaluation interval."""
     caveats = []
     first = summary.algorithms[0]
-    if first.seeds == 1:
+    if first.num_seeds == 1:
         caveats.append("one seed, so the spread is unknown")
-    elif single := [result.algorithm for result in summary.algorithms if result.seeds == 1]:
+    elif single := [result.algorithm for result in summary.algorithms if result.num_seeds == 1]:
         caveats.append(f"one seed of {join_names(single)}, so the spread is unknown")
     slower = [result for result in summary.algorithms if result.time.value > first.time.value]
     tied = [result for result in slower if not is_significantly_faster(first, result, resolution=0)]
-    if tied and any(result.seeds > 1 for result in (first, *tied)):
+    if tied and any(result.num_seeds > 1 for result in (first, *tied)):
         names = join_names([result.algorithm for result in tied])
         caveats.append(f"the lead over {names} is not significant")
     if slower and slower[0].time.value - first.time.value <= summary.resolution:

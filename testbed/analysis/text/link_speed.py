@@ -43,7 +43,7 @@ def _format_bounded(curve: BandwidthCurve, rate: float) -> str:
     return format_bandwidth(rate) if rate else f"< {format_bandwidth(curve.points[0].rate)}"
 
 
-def format_combination(curve: BandwidthCurve) -> str:
+def format_axis_values(curve: BandwidthCurve) -> str:
     """Format the axis values of a curve, such as "100 ms, bbr"."""
     return ", ".join(curve.axis_values.values())
 
@@ -55,7 +55,7 @@ def format_bandwidth_headline(curves: Sequence[BandwidthCurve]) -> str:
     required = [(curve, curve.required_bandwidth(level)) for curve in curves if curve.algorithm == best]
     in_range = [_format_with_axes(rate, curve) for curve, rate in required if 0 < rate < math.inf]
     below_range = [_format_with_axes(curve.points[0].rate, curve) for curve, rate in required if not rate]
-    above_range = [format_combination(curve) or "these links" for curve, rate in required if math.isinf(rate)]
+    above_range = [format_axis_values(curve) or "these links" for curve, rate in required if math.isinf(rate)]
     goal = f"{level:.0%} compute utilisation"
     fastest = format_bandwidth(max(point.rate for curve, _ in required for point in curve.points))
     if not in_range and not below_range:
@@ -67,7 +67,7 @@ def format_bandwidth_headline(curves: Sequence[BandwidthCurve]) -> str:
 
 
 def _format_with_axes(rate: float, curve: BandwidthCurve) -> str:
-    return format_bandwidth(rate) + (f" ({format_combination(curve)})" if curve.axis_values else "")
+    return format_bandwidth(rate) + (f" ({format_axis_values(curve)})" if curve.axis_values else "")
 
 
 def build_bandwidth_rows(curves: Sequence[BandwidthCurve]) -> list[list[str]]:

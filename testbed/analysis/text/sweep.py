@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 
-from testbed.analysis.measures.leaderboard import Standing
+from testbed.analysis.measures.leaderboard import RankEntry
 from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
 from testbed.analysis.measures.sweep import SweepSummary, find_leaders, find_winner, group_by_leader
@@ -26,20 +26,20 @@ def format_sweep_headline(sweep: SweepSummary) -> str:
     """
     if sweep.bandwidth_curves:
         return format_bandwidth_headline(sweep.bandwidth_curves)
-    if len(sweep.parts) == 1:
-        return format_headline(sweep.parts[0][1])
+    if len(sweep.configs) == 1:
+        return format_headline(sweep.configs[0][1])
     ranking = _describe_wins(sweep)
-    if any(result.seeds == 1 for _, summary in sweep.parts for result in summary.algorithms):
+    if any(result.num_seeds == 1 for _, summary in sweep.configs for result in summary.algorithms):
         ranking += " With one seed, the spread is unknown."
-    if num_solved := sum(summary.control_reached for _, summary in sweep.parts):
-        scope = f"in {num_solved} of {len(sweep.parts)} combinations"
+    if num_solved := sum(summary.control_reached for _, summary in sweep.configs):
+        scope = f"in {num_solved} of {len(sweep.configs)} combinations"
         return f"{ranking} The control reaches {sweep.goal} without communicating {scope}, where {CONTROL_WARNING}."
     return ranking
 
 
 def _describe_wins(sweep: SweepSummary) -> str:
-    wins = Counter(find_winner(summary) for _, summary in sweep.parts)
-    undecided, total = wins.pop("", 0), len(sweep.parts)
+    wins = Counter(find_winner(summary) for _, summary in sweep.configs)
+    undecided, total = wins.pop("", 0), len(sweep.configs)
     if sweep.winners_only and (leaders := group_by_leader(sweep)):
         counts = [(label, len(configs)) for label, configs in leaders.items()][:MAX_NAMED]
         rank = "first or ties for first"
@@ -80,27 +80,27 @@ def _list_lead_variants(summary: Summary) -> list[str]:
         return [f"{summary.goal} not reached"]
     if tied := [result.algorithm for result in fastest[1:]]:
         return [*(f"or {join_truncated(tied, limit)}" for limit in range(MAX_TIED, 0, -1)), f"or {len(tied)} more"]
-    slower = [result for result in summary.ranked[1:] if result.reached]
+    slower = [result for result in summary.ranked[1:] if result.num_reached]
     if not slower or math.isinf(slower[0].time.value):
         return ["others rarely reach it" if slower else "others miss the target"]
     lead = f"{format_time_ratio(fastest[0], slower[0])} ahead".lstrip()
     return [f"{lead} of {slower[0].algorithm}", lead]
 
 
-def describe_standing(entry: Standing) -> str:
+def describe_rank(entry: RankEntry) -> str:
     """Describe a leaderboard entry, such as "2nd, 1.3x behind nbsync (41 s vs 31.5 s)"."""
     if math.isinf(entry.time):
-        if not entry.rival:
+        if not entry.baseline:
             return "no algorithm reaches the target"
-        status = f"ends after {entry.limit:.3g} s" if entry.limit < entry.rival_time else "misses the target"
-        return f"{status}; {entry.rival} takes {entry.rival_time:.3g} s"
-    if not entry.rival:
+        status = f"ends after {entry.limit:.3g} s" if entry.limit < entry.baseline_time else "misses the target"
+        return f"{status}; {entry.baseline} takes {entry.baseline_time:.3g} s"
+    if not entry.baseline:
         return f"1st, after {entry.time:.3g} s; others miss the target"
-    times = f"({entry.time:.3g} s vs {entry.rival_time:.3g} s)"
+    times = f"({entry.time:.3g} s vs {entry.baseline_time:.3g} s)"
     if not entry.significant:
-        return f"no significant difference from {entry.rival} {times}"
+        return f"no significant difference from {entry.baseline} {times}"
     if entry.rank == 1:
-        return f"1st, {entry.rival_time / entry.time:.2g}x ahead of {entry.rival} {times}"
+        return f"1st, {entry.baseline_time / entry.time:.2g}x ahead of {entry.baseline} {times}"
     suffix = "th" if entry.rank % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(entry.rank % 10, "th")
     rank = "behind all ranked algorithms" if entry.rank > entry.num_others else f"{entry.rank}{suffix}"
-    return f"{rank}, {entry.time / entry.rival_time:.2g}x behind {entry.rival} {times}"
+    return f"{rank}, {entry.time / entry.baseline_time:.2g}x behind {entry.baseline} {times}"

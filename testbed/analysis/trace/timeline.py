@@ -22,7 +22,7 @@ from testbed.analysis.trace.nodes import emit_node_events
 from testbed.atomic_write import replace_atomically
 from testbed.record.json_file import read_json
 from testbed.record.results import read_table
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import MEAN
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
@@ -31,7 +31,7 @@ from testbed.spec.spec_yaml import read_spec_yaml
 USEC_PER_SEC = 1e6
 
 
-def write_trace(run_dir: RunFolder, path: Path) -> int:
+def write_trace(run_dir: RunDir, path: Path) -> int:
     """Atomically write the trace of a finished run to `path` and return the number of events.
 
     Raises:
@@ -55,7 +55,7 @@ def write_trace(run_dir: RunFolder, path: Path) -> int:
     return num_events
 
 
-def _emit_events(run_dir: RunFolder, run: RunSpec) -> Iterator[str]:
+def _emit_events(run_dir: RunDir, run: RunSpec) -> Iterator[str]:
     """Yield all events. Metadata events come last but apply to the entire trace."""
 
     def load(name: str) -> pd.DataFrame:

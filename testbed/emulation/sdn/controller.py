@@ -34,8 +34,8 @@ class ShortestPaths(openflow.Application):  # type: ignore[misc]
     def __init__(self, plan: Plan, on_update: Callable[[int], None]) -> None:
         """Initialise the application. `on_update` receives the number of changed flows after each confirmed update."""
         super().__init__()
-        assert plan.switched is not None, "the controller requires an SDN network"
-        self._plan, self._network, self._on_update = plan, plan.switched, on_update
+        assert plan.sdn_network is not None, "the controller requires an SDN network"
+        self._plan, self._network, self._on_update = plan, plan.sdn_network, on_update
         self._routers = dict(enumerate(plan.routers, 1))
         self.switches: dict[int, Any] = {}
         """Connected switches by datapath ID."""

@@ -16,7 +16,7 @@ from testbed.emulation.netlink import Netlink
 from testbed.emulation.nodes import NlNode
 from testbed.emulation.sdn.vswitch import OpenVSwitch
 from testbed.network.plan import Plan, Port
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 _IFF_UP = 1
 _READY_TIMEOUT = 60.0
@@ -46,19 +46,19 @@ class Fabric:
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
-        self.namespace = namespaces.create()
+        self.namespace = namespaces.create_netns()
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(netlink.NEWLINK, 0, netlink.pack_ifinfomsg(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
+        self.netlink.post(netlink.RTM_NEWLINK, 0, netlink.pack_ifinfomsg(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
         self.netlink.flush()
         self._ovs = OpenVSwitch(self.namespace)
-        log = (self._ovs.folder / "controller.log").open("wb")
+        log = (self._ovs.rundir / "controller.log").open("wb")
         with log, namespaces.use_netns(self.namespace):
             self._controller = subprocess.Popen(
                 [sys.executable, *(["-S"] if sys.flags.no_site else []), "-m", "testbed.emulation.sdn.launcher"],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
                 start_new_session=True,  # shields it from Ctrl-C in the Mininet CLI
             )  # fmt: skip
-        self._send(to_plain(plan))
+        self._send(serialise(plan))
 
     def start(self) -> None:
         """Create bridges for the existing interfaces and wait until all flows are installed."""
@@ -69,7 +69,7 @@ class Fabric:
     def set_port_state(self, port: Port, up: bool) -> None:
         """Bring a port up or down; its switch reports this to the controller."""
         label = f"{port.node} {port.interface}: {'up' if up else 'down'}"
-        self.netlink.post(netlink.NEWLINK, 0, netlink.pack_ifinfomsg(port.index, _IFF_UP * up, _IFF_UP), label)
+        self.netlink.post(netlink.RTM_NEWLINK, 0, netlink.pack_ifinfomsg(port.index, _IFF_UP * up, _IFF_UP), label)
         self.netlink.flush()
 
     def schedule_sampling(self, records_dir: Path, start: float, times: Sequence[float]) -> None:

@@ -16,10 +16,10 @@ from typing import Any
 
 from testbed.emulation.sdn.controller import ShortestPaths
 from testbed.emulation.sdn.openflow import HANDLER, AppManager, hub
-from testbed.emulation.sdn.port_stats import PortCounters
+from testbed.emulation.sdn.port_stats import PortStatsMonitor
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 
 class ControllerService:
@@ -29,7 +29,7 @@ class ControllerService:
         manager = AppManager.get_instance()
         manager.load_apps([HANDLER])
         routing = manager.instantiate(ShortestPaths, plan, self._on_update)
-        self._counters = manager.instantiate(PortCounters, plan, routing)
+        self._counters = manager.instantiate(PortStatsMonitor, plan, routing)
         self._ready = False
         self._journal: Journal | None = None
         self._start = 0.0
@@ -54,7 +54,7 @@ class ControllerService:
 
 def main() -> None:
     """Serve until EOF, then exit without joining threads."""
-    service = ControllerService(from_plain(Plan, json.loads(sys.stdin.readline())))
+    service = ControllerService(deserialise(Plan, json.loads(sys.stdin.readline())))
     for line in sys.stdin:
         hub.spawn(service.record_counters, json.loads(line))
     os._exit(0)

@@ -19,7 +19,7 @@ and exclude the qdiscs. Rows without the suffix are exact.
 """
 
 
-class PortCounters(Application):  # type: ignore[misc]
+class PortStatsMonitor(Application):  # type: ignore[misc]
     """Application that polls the port counters of the switches managed by `ShortestPaths`."""
 
     def __init__(self, plan: Plan, routing: ShortestPaths) -> None:

@@ -28,14 +28,14 @@ class OpenVSwitch:
     def __init__(self, namespace: int) -> None:
         self._namespace = namespace
         # Guests have no TMPDIR, but a private tmpfs on /run.
-        self.folder = Path(tempfile.mkdtemp(prefix="switches-", dir=os.environ.get("TMPDIR", "/run")))
+        self.rundir = Path(tempfile.mkdtemp(prefix="switches-", dir=os.environ.get("TMPDIR", "/run")))
         # Lets ovs-vsctl and ovs-ofctl find the daemons from the Mininet CLI.
-        os.environ |= {name: str(self.folder) for name in ("OVS_RUNDIR", "OVS_LOGDIR", "OVS_DBDIR", "OVS_SYSCONFDIR")}
+        os.environ |= {name: str(self.rundir) for name in ("OVS_RUNDIR", "OVS_LOGDIR", "OVS_DBDIR", "OVS_SYSCONFDIR")}
         self._daemons: list[subprocess.Popen[bytes]] = []
 
     def start(self) -> None:
         """Start both daemons. They connect to each other as soon as both are up."""
-        database, socket = self.folder / "conf.db", self.folder / "db.sock"
+        database, socket = self.rundir / "conf.db", self.rundir / "db.sock"
         self._run("ovsdb-tool", "create", str(database), str(SCHEMA))
         self._spawn("ovsdb-server", str(database), f"--remote=punix:{socket}")
         self._spawn("ovs-vswitchd", f"unix:{socket}")
@@ -62,7 +62,7 @@ class OpenVSwitch:
         for daemon in reversed(self._daemons):
             daemon.kill()
             daemon.wait()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.rundir, ignore_errors=True)
 
     def _run(self, *command: str) -> None:
         with use_netns(self._namespace):
@@ -73,10 +73,10 @@ class OpenVSwitch:
 
     def _spawn(self, program: str, *arguments: str) -> None:
         options = ["--no-chdir", "--pidfile", "-vsyslog:off", "-vconsole:warn"]
-        with use_netns(self._namespace), (self.folder / f"{program}.log").open("wb") as log:
+        with use_netns(self._namespace), (self.rundir / f"{program}.log").open("wb") as log:
             daemon = subprocess.Popen([program, *arguments, *options], stdout=log, stderr=log, start_new_session=True)
         self._daemons.append(daemon)
 
     def read_logs(self) -> str:
         """Return the tail of each daemon's log."""
-        return "".join(path.read_text(errors="replace")[-1000:] for path in sorted(self.folder.glob("*.log")))
+        return "".join(path.read_text(errors="replace")[-1000:] for path in sorted(self.rundir.glob("*.log")))

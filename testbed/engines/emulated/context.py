@@ -13,19 +13,19 @@ from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.network.plan import Plan
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
-from testbed.node.loop import ExactLoop
+from testbed.node.loop import HighResLoop
 from testbed.node.participant import RunContext
 from testbed.node.placement import NodePlacement, place_nodes
 from testbed.node.tcp_transport import BASE_PORT
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from testbed.workload.partition.iid_sampling import make_node_rng
 
 
 class ComputeProvider(ABC):
     """Provider of the compute backend and event loop of participants."""
 
-    loop: ClassVar[type[ExactLoop]] = ExactLoop
+    loop: ClassVar[type[HighResLoop]] = HighResLoop
 
     @abstractmethod
     def map_slots(self, layout: SlotLayout) -> list[Slot]:
@@ -40,9 +40,9 @@ class ComputeProvider(ABC):
 
 def build_run_context(config: dict[str, Any], records_dir: Path, provider: ComputeProvider) -> RunContext:
     """Build the shared context of a run from its launch config."""
-    run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
+    run, plan = deserialise(RunSpec, config["run"]), deserialise(Plan, config["plan"])
     participants = place_nodes(run, find_algorithm(run.algorithm))
-    tensors = from_plain(tuple[Tensor, ...], config["tensors"])
+    tensors = deserialise(tuple[Tensor, ...], config["tensors"])
     slots = provider.map_slots(SlotLayout(len(participants), tensors[-1].stop, run.workload.has_state))
     hosts = {host.name: host.address for host in plan.hosts}
     addresses = {node.name: (hosts[node.host], BASE_PORT + node.index) for node in participants}

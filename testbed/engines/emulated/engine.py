@@ -11,8 +11,8 @@ from testbed.compute.service import ComputeService
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.emulated.supervisor import SupervisedRun
 from testbed.engines.host.cleanup import Orphan, clean_up_orphans
-from testbed.engines.scheduler import ProgressCallback, Work, schedule_runs, wait_for_runs
-from testbed.record.run_dir import RunFolder
+from testbed.engines.scheduler import ProgressCallback, WorkItem, schedule_runs, wait_for_runs
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 
 
@@ -28,7 +28,7 @@ class Limits:
 DEFAULT_LIMITS = Limits()
 
 
-class EmulatingEngine(ABC):
+class EmulationEngine(ABC):
     """Engine that executes runs on an emulated network, with a shared compute service."""
 
     def __init__(
@@ -52,13 +52,13 @@ class EmulatingEngine(ABC):
         """Yield engine-specific orphaned resources, other than processes and directories."""
         return iter(())
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""
         runs = [run for run, _ in work]
         jobs = self._count_jobs(runs)
         with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs) as service:
 
-            def create(run: RunSpec, run_dir: RunFolder, running: Sequence[SupervisedRun]) -> SupervisedRun:
+            def create(run: RunSpec, run_dir: RunDir, running: Sequence[SupervisedRun]) -> SupervisedRun:
                 process = self._create_process(f"{run.title}-{run.seed}", [handle.process for handle in running])
                 return SupervisedRun(process, run, run_dir, service, self._limits.idle, self._keep_going)
 

@@ -31,7 +31,7 @@ class Child:
     wait: Callable[[], str]
     """Function that waits for the process and describes its exit status."""
     buffer: bytes = b""
-    ended: bool = False
+    finished: bool = False
 
 
 def fork(name: str, main: Callable[[Pipes], None]) -> Child:
@@ -72,7 +72,7 @@ class Participants:
     def broadcast(self, line: str) -> None:
         """Send a line to every running participant."""
         for child in self.children:
-            if not child.ended:
+            if not child.finished:
                 os.write(child.command_fd, line.encode() + b"\n")
 
     def wait_for(self, state: str, timeout: float = STAGE_TIMEOUT) -> None:
@@ -108,11 +108,11 @@ class Participants:
             if report["state"] == "failed":
                 raise RunError(f"{report['node']}: {report['reason']}\n{report.get('trace', '')}")
             if report["state"] == "ended":
-                next(child for child in self.children if child.name == report["node"]).ended = True
+                next(child for child in self.children if child.name == report["node"]).finished = True
         return reports
 
     def _reap(self, child: Child) -> None:
         """Reap a process that closed its pipe, and fail the run if the exit was unexpected."""
         cause = child.wait()
-        if not child.ended:
+        if not child.finished:
             raise RunError(f"{child.name} exited unexpectedly ({cause})")

@@ -10,7 +10,7 @@ from testbed.compute.job_channel import JobChannel
 from testbed.compute.shared_memory import Slot
 from testbed.emulation.build import get_namespace_fd
 from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings
-from testbed.emulation.namespaces import enter
+from testbed.emulation.namespaces import enter_netns
 from testbed.engines.emulated.context import ComputeProvider
 from testbed.engines.emulated.participants import Child, fork
 from testbed.network.plan import Plan
@@ -41,8 +41,8 @@ class Platform(ComputeProvider):
 
     def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         """Fork a participant from this warmed-up process into its host's network namespace."""
-        enter_host = partial(enter, get_namespace_fd(net[placement.host]))
-        return fork(placement.name, partial(run_participant, context, placement, enter=enter_host))
+        enter_host = partial(enter_netns, get_namespace_fd(net[placement.host]))
+        return fork(placement.name, partial(run_participant, context, placement, setns=enter_host))
 
     def tick(self, lag: float) -> None:
         """Do periodic work after each port reading. `lag` is the delay of that reading in seconds."""

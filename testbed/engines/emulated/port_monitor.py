@@ -59,7 +59,7 @@ class PortRecorder:
             self._journal.write("changes", time=self._now(), port=port.name, **asdict(channel))
             self._meters[port.name].set_rate(self._now(), channel.rate)
 
-    def read(self, timestamp: float) -> list[float | None]:
+    def sample(self, timestamp: float) -> list[float | None]:
         """Record all port counters at `timestamp`, and return each port's utilisation since the last reading."""
         sent, utilisations = 0, []
         for port, counters in read_port_counters(self._net, self._plan).items():

@@ -47,7 +47,7 @@ def guard_resources(net: Any, path: Path | None, *, in_guest: bool, keep_going: 
     exhaustion = monitor.describe_exhaustion()
     if path is not None:
         fidelity = json.loads(path.read_text())
-        fidelity["resources"] = monitor.record()
+        fidelity["resources"] = monitor.to_dict()
         fidelity["degraded"] += [exhaustion] if exhaustion else []
         path.write_text(json.dumps(fidelity, indent=1) + "\n")
     if exhaustion and (strict or failure):

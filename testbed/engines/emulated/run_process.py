@@ -36,8 +36,8 @@ class RunProcess(ABC):
     def __init__(self, name: str) -> None:
         self.name = name
         self._tempdir = WorkDir()
-        self.folder = self._tempdir.path
-        self.console = self.folder / "console"
+        self.workdir = self._tempdir.path
+        self.console_log = self.workdir / "console"
         self._offset = 0
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -50,13 +50,13 @@ class RunProcess(ABC):
         """Start the process. `config` holds the run spec, the network plan and the results directory."""
 
     def _write_config(self, config: dict[str, Any]) -> str:
-        path = self.folder / "launch.json"
+        path = self.workdir / "launch.json"
         path.write_text(json.dumps(config))
         return str(path)
 
     def _spawn(self, command: list[str], env: dict[str, str], pass_fds: tuple[int, ...] = ()) -> None:
         logging.getLogger(__name__).debug("%s: %s", self.name, shlex.join(command))
-        with self.console.open("wb") as console:
+        with self.console_log.open("wb") as console:
             self._process = subprocess.Popen(
                 command, pass_fds=pass_fds, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
                 process_group=0, env=env,
@@ -73,7 +73,7 @@ class RunProcess(ABC):
 
     def read_status(self) -> list[dict[str, Any]]:
         """Parse the complete status lines printed since the last call."""
-        with self.console.open("rb") as file:
+        with self.console_log.open("rb") as file:
             file.seek(self._offset)
             *lines, partial = file.read().split(b"\n")
             self._offset = file.tell() - len(partial)
@@ -82,7 +82,7 @@ class RunProcess(ABC):
 
     def tail(self, count: int = 20) -> str:
         """Return the last console lines, excluding heartbeats."""
-        text = self.console.read_text(errors="replace") if self.console.exists() else ""
+        text = self.console_log.read_text(errors="replace") if self.console_log.exists() else ""
         heartbeat = STATUS_PREFIX + '{"state": "pro'
         return "\n".join([line for line in text.splitlines() if not line.startswith(heartbeat)][-count:])
 

@@ -66,7 +66,7 @@ class RunSchedule:
                 break
             action(due)
         self._poll_until(participants, math.inf, STAGE_TIMEOUT)
-        if running := [child.name for child in participants.children if not child.ended]:
+        if running := [child.name for child in participants.children if not child.finished]:
             raise RunError(f"still running after the horizon: {', '.join(running)}")
         if not math.isclose(self._last_capture_time, self._end):
             self._monitor.capture_replicas(self._end, final=True)
@@ -76,9 +76,10 @@ class RunSchedule:
         """Return all actions in time order. Link changes precede other actions at the same time."""
         horizon = self._run.horizon
         changes = ((event.time, partial(self._change_link, event.link)) for event in self._run.changes)
-        snapshots = zip(horizon.instants(), repeat(self._capture))
+        snapshots = zip(horizon.iter_eval_times(), repeat(self._capture))
         checks = zip(
-            horizon.instants() if self._run.ends_at_target else (), repeat(partial(self._check_target, participants))
+            horizon.iter_eval_times() if self._run.stops_at_target else (),
+            repeat(partial(self._check_target, participants)),
         )
         samples = zip(get_sample_times(horizon), repeat(self._sample))
         min_count = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
@@ -110,7 +111,7 @@ class RunSchedule:
         During the grace period, return as soon as all participants have finished.
         """
         while self.now() < (deadline := min(due, self._end + grace)):
-            all_finished = all(child.ended for child in participants.children)
+            all_finished = all(child.finished for child in participants.children)
             if all_finished and deadline > self._end:
                 return
             reports = participants.read_reports(self._start + deadline)
@@ -127,5 +128,5 @@ class RunSchedule:
 
     def _sample(self, due: float) -> None:
         lag = self.now() - due
-        self._monitor.report_busiest_ports(self._ports.read(due))
+        self._monitor.report_busiest_ports(self._ports.sample(due))
         self._tick(lag)

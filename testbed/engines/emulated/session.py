@@ -17,9 +17,9 @@ import numpy as np
 
 from testbed.compute.client import RunObserver
 from testbed.emulation.cross_traffic import BackgroundTraffic
-from testbed.emulation.fidelity import measure
+from testbed.emulation.fidelity import measure_fidelity
 from testbed.emulation.probe import format_mismatches
-from testbed.emulation.shaping import shape
+from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Child, Participants, RunError, fork
 from testbed.engines.emulated.platform import Platform
@@ -33,7 +33,7 @@ from testbed.node.participant import Pipes
 from testbed.node.tasks import format_task_error
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 TRAFFIC_NODE = "background traffic"
 SYN_RETRY_ALLOWANCE = 3.0
@@ -47,14 +47,14 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
         report_status(state, **platform.get_timestamps(), **fields)
 
     report_stage("booted")
-    run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
+    run, plan = deserialise(RunSpec, config["run"]), deserialise(Plan, config["plan"])
     platform.begin_phase()
     net = platform.build_network(plan)
-    shape(net, plan)
+    apply_shaping(net, plan)
     report_stage("built")
     platform.begin_phase()
     on_probe = partial(report_status, "probing")
-    fidelity, errors = measure(net, plan, run.fidelity, run.seed, on_probe, platform.probe_settings)
+    fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, on_probe, platform.probe_settings)
     _write_fidelity(run_dir, fidelity)
     report_stage("probed")
     if errors and not config["keep_going"]:
@@ -108,7 +108,7 @@ def _write_fidelity(run_dir: Path, fidelity: dict[str, Any]) -> None:
 
 def _fork_traffic(run: RunSpec, net: Any) -> Child:
     """Fork the background traffic generator, which starts and stops with the participants."""
-    background = BackgroundTraffic(net, run.traffic, run.transfers(), run.tcp.congestion)
+    background = BackgroundTraffic(net, run.traffic, run.generate_traffic(), run.tcp.congestion)
 
     def main(pipes: Pipes) -> NoReturn:
         report: dict[str, str] = {"state": "ended"}

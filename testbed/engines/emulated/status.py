@@ -6,7 +6,7 @@ from pathlib import Path
 
 STATUS_PREFIX = "stage: "
 """Prefix that distinguishes status lines from other console output."""
-RESULTS = Path("/run/results")
+RESULTS_DIR = Path("/run/results")
 """Mount point of the run directory in a guest or a private mount namespace."""
 
 

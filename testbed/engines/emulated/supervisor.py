@@ -20,10 +20,10 @@ from testbed.node.placement import NodePlacement, place_nodes
 from testbed.record.evaluations import Evaluations
 from testbed.record.progress import Progress, State
 from testbed.record.provenance.environment import collect_environment
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_rows
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 from testbed.workload.layout import get_layout
 from testbed.workload.partition.class_counts import count_classes
 
@@ -40,7 +40,7 @@ class SupervisedRun(RunHandle):
         self,
         process: RunProcess,
         run: RunSpec,
-        run_dir: RunFolder,
+        run_dir: RunDir,
         service: ComputeService,
         idle_timeout: float,
         keep_going: bool,
@@ -64,17 +64,17 @@ class SupervisedRun(RunHandle):
         return place_nodes(self.run, find_algorithm(self.run.algorithm))
 
     def start(self) -> None:
-        run, run_dir = self.run, self.folder
+        run, run_dir = self.run, self.run_dir
         run_dir.begin(run, {**collect_environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
         layout = get_layout(run.workload.model, run.workload.data)
         slots = SlotLayout(len(self._placements), layout[-1].stop, run.workload.has_state)
-        shm_path, plan = self.process.folder / "slots", self.process.plan_network(run)
+        shm_path, plan = self.process.workdir / "slots", self.process.plan_network(run)
         handles = self._service.add_guest(self.process.name, run, shm_path, slots, self.process.spool)
         try:
             self._live_status = LiveStatus(shm_path, slots, run.network.workers, [port.name for port in plan.ports])
             config = {
-                "run": to_plain(run), "plan": to_plain(plan),
-                "tensors": to_plain(layout), "results": str(run_dir.path.resolve()), "keep_going": self._keep_going,
+                "run": serialise(run), "plan": serialise(plan),
+                "tensors": serialise(layout), "results": str(run_dir.path.resolve()), "keep_going": self._keep_going,
             }  # fmt: skip
             self.process.start(run, config, handles, slots)
         finally:
@@ -92,7 +92,7 @@ class SupervisedRun(RunHandle):
         elif "evaluated" in message:
             self._num_evaluated += 1
             if self._live_status is not None:
-                self._live_status.set_evaluated(self._num_evaluated, self._evaluations.reached)
+                self._live_status.set_evaluated(self._num_evaluated, self._evaluations.target_reached)
         else:
             self._evaluations.add(message)
             self._show_progress()
@@ -137,43 +137,43 @@ class SupervisedRun(RunHandle):
             self.fail(self.process.describe_exit())
         elif self._num_evaluators == 0 and not self.finished:
             self._write_results()
-            self.folder.finish()
+            self.run_dir.finish()
             self._state, self.finished = "done", True
             self._show_progress()
 
     def _write_tables(self) -> list[str]:
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
         for name, rows in {**self._evaluations.tables, "classes": count_classes(self.run)}.items():
-            write_rows(self.folder.table(name), name, rows)
-        return [table for table in TABLES if jsonl_to_parquet(self.folder.path, table).dropped]
+            write_rows(self.run_dir.table_path(name), name, rows)
+        return [table for table in TABLES if jsonl_to_parquet(self.run_dir.path, table).dropped]
 
     def _write_results(self) -> None:
         """Write the results of a completed run."""
         if truncated := self._write_tables():
             raise ValueError(f"a line of {truncated[0]} is truncated although the run ended normally")
-        self.folder.remove_records()
+        self.run_dir.remove_records()
         self._write_profile()
         self._reconcile()
 
     def _reconcile(self) -> None:
         """Add the comparison of message, TCP and port byte counts to `fidelity.json`."""
         hosts = {placement.name: placement.host for placement in self._placements}
-        rows = (read_rows(self.folder.table(table)) for table in ("connections", "messages", "links"))
-        path = self.folder.path / "fidelity.json"
+        rows = (read_rows(self.run_dir.table_path(table)) for table in ("connections", "messages", "links"))
+        path = self.run_dir.path / "fidelity.json"
         fidelity = {**json.loads(path.read_text()), "sent": reconcile(self.run, hosts, *rows)}
         path.write_text(json.dumps(fidelity, indent=1) + "\n")
 
     def _write_profile(self) -> None:
         """Write the wall-clock time of each stage to `profile.json`."""
         last_stage = {"state": "evaluated", "host": self.elapsed, "held": None}
-        (self.folder.path / "profile.json").write_text(json.dumps([*self._timestamps, last_stage], indent=1) + "\n")
+        (self.run_dir.path / "profile.json").write_text(json.dumps([*self._timestamps, last_stage], indent=1) + "\n")
 
     def fail(self, reason: str) -> None:
         """Kill this run and mark it FAILED. Only the first reason is kept."""
         if self.finished:
             return
         self.process.kill()
-        self.folder.fail(f"{reason.rstrip()}\nconsole:\n{self.process.tail()}")
+        self.run_dir.fail(f"{reason.rstrip()}\nconsole:\n{self.process.tail()}")
         self._state, self.finished = "failed", True
         self._show_progress(reason.splitlines()[0])
 
@@ -191,6 +191,6 @@ class SupervisedRun(RunHandle):
         run, evaluations = self.run, self._evaluations
         progress = Progress(
             run.title, run.seed, self._state, self._time, evaluations.score, self._sent_bytes, self.elapsed, detail,
-            dead=sorted(run.failed_hosts(self._time)), scored=evaluations.score_time, **self._activity,
+            dead=sorted(run.get_failed_hosts(self._time)), scored=evaluations.score_time, **self._activity,
         )  # fmt: skip
         self.updates.append(progress)

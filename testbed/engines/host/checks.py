@@ -11,12 +11,12 @@ from dataclasses import astuple, dataclass
 class Check:
     """The result of checking one requirement."""
 
-    what: str
+    label: str
     """Name of the requirement, optionally followed by a comma and its purpose."""
-    met: bool
-    found: str
+    passed: bool
+    detail: str
     """Observed state: a version, "works", or an error message."""
-    remedy: str = ""
+    hint: str = ""
     """Command or action that fixes the problem; empty if the requirement is met."""
     optional: bool = False
     """Whether only some experiments need it."""
@@ -24,7 +24,7 @@ class Check:
     @property
     def name(self) -> str:
         """Name of the requirement, without its purpose."""
-        return self.what.partition(",")[0]
+        return self.label.partition(",")[0]
 
     def to_dict(self) -> dict[str, object]:
         """Return the fields under the stable keys of `testbed doctor --json`."""
@@ -33,17 +33,17 @@ class Check:
 
 def get_failed_checks(checks: Iterable[Check]) -> list[Check]:
     """Return the mandatory checks that failed."""
-    return [check for check in checks if not check.met and not check.optional]
+    return [check for check in checks if not check.passed and not check.optional]
 
 
 def format_checks(checks: Iterable[Check]) -> str:
     """Format failed checks, grouping those that have the same fix."""
     by_hint: dict[str, list[Check]] = {}
     for check in checks:
-        by_hint.setdefault(check.remedy, []).append(check)
+        by_hint.setdefault(check.hint, []).append(check)
     lines = []
     for hint, group in by_hint.items():
-        lines += [f"  {check.what}: {check.found}" for check in group]
+        lines += [f"  {check.label}: {check.detail}" for check in group]
         lines.append(f"    -> {hint}")
     return "\n".join(lines)
 

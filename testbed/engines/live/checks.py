@@ -16,7 +16,7 @@ from testbed.engines.live.kernel_probe import ProbeError, probe_features
 from testbed.engines.live.run_process import CAPABILITIES, find_missing_capabilities
 from testbed.network.plan import Plan
 
-CONGESTION = ("cubic", "bbr", "reno")
+CC_ALGORITHMS = ("cubic", "bbr", "reno")
 KERNEL_FEATURES = {
     "veth": ("veth, for links between hosts", "veth"),
     "sysctl": ("network namespace sysctls", None),
@@ -26,7 +26,7 @@ KERNEL_FEATURES = {
     "red": ('red, for "discipline: red"', "sch_red"),
     "fq_codel": ('fq_codel, for "discipline: fq_codel"', "sch_fq_codel"),
     "openvswitch": ('openvswitch, for "forwarding: sdn"', "openvswitch"),
-    **{name: (f'{name}, for "congestion: {name}"', f"tcp_{name}") for name in CONGESTION},
+    **{name: (f'{name}, for "congestion: {name}"', f"tcp_{name}") for name in CC_ALGORITHMS},
 }
 """Label and kernel module of each feature, keyed by its name in `kernel_probe`."""
 
@@ -35,7 +35,7 @@ _SYSCTL_HINT = "start the container with --security-opt systempaths=unconfined"
 
 
 def check_requirements(
-    plans: Sequence[Plan] | None = None, congestion: Sequence[str] = CONGESTION[:1], containers: Sequence[str] = ()
+    plans: Sequence[Plan] | None = None, congestion: Sequence[str] = CC_ALGORITHMS[:1], containers: Sequence[str] = ()
 ) -> list[Check]:
     """Check the requirements of the given networks, congestion control algorithms and container images.
 
@@ -44,7 +44,7 @@ def check_requirements(
     if sys.platform != "linux":
         return [check_python(), Check("Linux", False, f"this is {sys.platform}", "use the sim engine: --engine sim")]
     checks = [check_python(), check_mininet(), *_check_kernel(_select_features(plans, congestion))]
-    if plans is None or any(plan.switched is not None for plan in plans):
+    if plans is None or any(plan.sdn_network is not None for plan in plans):
         checks.append(check_sdn(optional=plans is None))
     if containers and os.geteuid() != 0:
         command = f"{add_sudo(format_invocation())} run FILE --engine live; the results will be owned by you"
@@ -61,14 +61,14 @@ def _select_features(plans: Sequence[Plan] | None, congestion: Sequence[str]) ->
         mandatory |= dict.fromkeys(("netem", "htb", "bfifo"), False)
         return mandatory | {name: True for name in KERNEL_FEATURES if name not in mandatory}
     ports = [port for plan in plans for port in plan.ports]
-    qdiscs = {port.channel.discipline for port in ports if port.channel.rate is not None}
+    qdiscs = {port.channel.qdisc for port in ports if port.channel.rate is not None}
     used = {
-        "netem": any(port.delayed for port in ports),
+        "netem": any(port.has_netem for port in ports),
         "htb": bool(qdiscs),
         "bfifo": "fifo" in qdiscs,
         "red": "red" in qdiscs,
         "fq_codel": "fq_codel" in qdiscs,
-        "openvswitch": any(plan.switched is not None for plan in plans),
+        "openvswitch": any(plan.sdn_network is not None for plan in plans),
     }
     return mandatory | {name: False for name, enabled in used.items() if enabled}
 

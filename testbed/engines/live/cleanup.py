@@ -35,8 +35,8 @@ def find_orphaned_containers() -> Iterator[Orphan]:
     """
     if "DOCKER_HOST" not in os.environ and not SOCKET.exists():
         return  # without a daemon there are no containers
-    if failed := [check for check in check_docker(()) if not check.met]:
-        raise DockerUnavailableError(f"{failed[0].name} is unavailable ({failed[0].found})")
+    if failed := [check for check in check_docker(()) if not check.passed]:
+        raise DockerUnavailableError(f"{failed[0].name} is unavailable ({failed[0].detail})")
     import docker
 
     from testbed.engines.live.containers import LABEL

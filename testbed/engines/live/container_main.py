@@ -54,7 +54,7 @@ def _run_worker(name: str, workdir: Path, records_dir: Path, report_fd: int, com
         placement = next(placement for placement in context.participants if placement.name == name)
         os.write(report_fd, json.dumps({"node": name, "state": "warm"}).encode() + b"\n")
         os.read(command_fd, 4096)  # returns once the network is built
-        run_participant(context, placement, Pipes(report_fd, command_fd), enter=lambda: None)
+        run_participant(context, placement, Pipes(report_fd, command_fd), setns=lambda: None)
     except Exception as error:  # report through the pipe, as container output is not collected
         report = {"node": name, "state": "failed", "reason": f"{type(error).__name__}: {error}"}
         os.write(report_fd, json.dumps({**report, "trace": traceback.format_exc()[-3000:]}).encode() + b"\n")

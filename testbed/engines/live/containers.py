@@ -26,7 +26,7 @@ from testbed.spec.run import Container, RunSpec
 
 LABEL = "wan-testbed.folder"
 """Container label that holds the run's working directory."""
-PROJECT, CACHE = "/run/testbed/project", "/run/testbed/cache"
+PROJECT_DIR, CACHE_DIR = "/run/testbed/project", "/run/testbed/cache"
 """Mount points of the project and the dataset cache."""
 WORKDIR, RECORDS = "/run/testbed/session", "/run/testbed/records"
 """Mount points of the working directory and the run's records."""
@@ -37,7 +37,7 @@ SHORT_PERIOD, LONG_PERIOD, MIN_QUOTA = 10_000, 100_000, 1000
 WARMUP_TIMEOUT = 100.0
 """Seconds for one batch of containers to load PyTorch and the dataset."""
 ENVIRONMENT = {
-    **DETERMINISTIC_ENV, "PYTHONPATH": PROJECT, "XDG_CACHE_HOME": CACHE, "HOME": "/tmp", "PYTHONDONTWRITEBYTECODE": "1",
+    **DETERMINISTIC_ENV, "PYTHONPATH": PROJECT_DIR, "XDG_CACHE_HOME": CACHE_DIR, "HOME": "/tmp", "PYTHONDONTWRITEBYTECODE": "1",
     "PYTHONHASHSEED": "0",
     "PYTHONSAFEPATH": "1",  # keep the image's working directory from shadowing the project
 }  # fmt: skip
@@ -162,8 +162,8 @@ class Containers:
         return [] if self._run.tcp.congestion in ALLOWED_CONGESTION.read_text().split() else ["NET_ADMIN"]
 
     def _build_mounts(self) -> Sequence[Any]:
-        readonly = {f"{PROJECT}/{path.relative_to(IMPORT_ROOT)}": path for path in (PACKAGE, ALGORITHMS)}
-        readonly |= {f"{CACHE}/{get_cache_dir().name}": get_cache_dir()}
+        readonly = {f"{PROJECT_DIR}/{path.relative_to(IMPORT_ROOT)}": path for path in (PACKAGE, ALGORITHMS)}
+        readonly |= {f"{CACHE_DIR}/{get_cache_dir().name}": get_cache_dir()}
         readonly |= {str(file): file for file in find_user_files(self._run).values()}
         writable = {WORKDIR: self._workdir, RECORDS: self._run_dir / "records"}
         mounts = [docker.types.Mount("/tmp", None, type="tmpfs")]  # listed here so that it hides no mounts below /tmp

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from testbed.compute.service import ComputeService
-from testbed.engines.emulated.engine import EmulatingEngine
+from testbed.engines.emulated.engine import EmulationEngine
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.cleanup import Orphan
 from testbed.engines.live.cleanup import DockerUnavailableError, find_orphaned_containers
 from testbed.engines.live.run_process import Session
-from testbed.engines.scheduler import Work
+from testbed.engines.scheduler import WorkItem
 from testbed.record.run_dir import DirectoryLockedError
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import list_slow_imports
@@ -36,10 +36,10 @@ def lock_host() -> Iterator[None]:
         yield
 
 
-class LiveEngine(EmulatingEngine):
+class LiveEngine(EmulationEngine):
     """Engine that executes runs on the host kernel."""
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         with lock_host():
             return super().run(work)
 

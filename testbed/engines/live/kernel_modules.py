@@ -21,13 +21,13 @@ class KernelInfo:
     release: str
     supports_modules: bool
     """Whether it was built with support for modules."""
-    locked: bool
+    modules_disabled: bool
     """Whether loading modules is disabled until the next boot."""
     in_container: bool
     """Whether this process is in a container, where modules must be loaded on the host."""
     distributions: frozenset[str]
     """The ID and ID_LIKE values from os-release."""
-    modules: Path = Path("/lib/modules")
+    modules_root: Path = Path("/lib/modules")
 
 
 def get_kernel_info() -> KernelInfo:
@@ -36,7 +36,7 @@ def get_kernel_info() -> KernelInfo:
     return KernelInfo(
         release=os.uname().release,
         supports_modules=Path("/proc/modules").exists(),
-        locked=locked.exists() and locked.read_text().strip() == "1",
+        modules_disabled=locked.exists() and locked.read_text().strip() == "1",
         in_container=is_container(),
         distributions=_read_distributions(),
     )
@@ -53,17 +53,17 @@ def _read_distributions() -> frozenset[str]:
 def suggest_module_fix(module: str, kernel: KernelInfo) -> str:
     """Return the fix for a module that the kernel could not load automatically."""
     modprobe = add_sudo(f"modprobe {module}")
-    module_dir = kernel.modules / kernel.release
+    module_dir = kernel.modules_root / kernel.release
     if not kernel.supports_modules:
         return UNSUPPORTED_HINT
-    if kernel.locked:
+    if kernel.modules_disabled:
         persist = f"sh -c 'echo {module} >> /etc/modules-load.d/wan-testbed.conf'"
         return f"{add_sudo(persist)}, then restart the machine: module loading is disabled until the next boot"
     if kernel.in_container:
         return f"on the host, outside this container: sudo modprobe {module}"
     if any(module_dir.rglob(f"{module}.ko*")):
         return modprobe
-    if not module_dir.is_dir() and kernel.modules.is_dir() and any(kernel.modules.iterdir()):
+    if not module_dir.is_dir() and kernel.modules_root.is_dir() and any(kernel.modules_root.iterdir()):
         return f"restart the machine: the modules of its kernel {kernel.release} were replaced by an update"
     if module_dir.is_dir() and "ubuntu" in kernel.distributions:
         return f"{add_sudo(f'apt-get install linux-modules-extra-{kernel.release}')} && {modprobe}"

@@ -17,9 +17,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from testbed.emulation import netlink
-from testbed.emulation.namespaces import open_current
+from testbed.emulation.namespaces import open_current_netns
 from testbed.emulation.netlink import Netlink, pack_attr, pack_string, pack_tcmsg
-from testbed.emulation.queues import DISCIPLINES
+from testbed.emulation.queues import QDISCS
 from testbed.network.model import Channel
 from testbed.paths import IMPORT_ROOT
 
@@ -58,15 +58,15 @@ def probe_features(names: Sequence[str]) -> dict[str, str]:
 def _probe_qdisc(kind: str, options: bytes, sock: Netlink) -> None:
     body = pack_string(_TCA_KIND, kind) + pack_attr(_TCA_OPTIONS, options)
     target = pack_tcmsg(_LOOPBACK, _HANDLE, _TC_H_ROOT)
-    sock.post(netlink.NEWQDISC, netlink.CREATE | netlink.EXCL, target + body, kind)
+    sock.post(netlink.RTM_NEWQDISC, netlink.CREATE | netlink.EXCL, target + body, kind)
     sock.flush()
-    sock.post(netlink.DELQDISC, 0, target, kind)
+    sock.post(netlink.RTM_DELQDISC, 0, target, kind)
     sock.flush()
 
 
 def _probe_veth(sock: Netlink) -> None:
     info = pack_attr(_IFLA_LINKINFO, pack_string(_IFLA_INFO_KIND, "veth"))
-    sock.post(netlink.NEWLINK, netlink.CREATE | netlink.EXCL, netlink.pack_ifinfomsg(0) + info, "veth")
+    sock.post(netlink.RTM_NEWLINK, netlink.CREATE | netlink.EXCL, netlink.pack_ifinfomsg(0) + info, "veth")
     sock.flush()
 
 
@@ -97,7 +97,7 @@ PROBES: dict[str, Callable[[Netlink], None]] = {
     "sysctl": _probe_sysctl,
     "netem": partial(_probe_qdisc, "netem", struct.pack("=6I", 0, 1000, 0, 0, 0, 0)),
     "htb": partial(_probe_qdisc, "htb", pack_attr(2, struct.pack("=5I", 3, 10, 0, 0, 0))),
-    **{queue.kind: partial(_probe_qdisc, queue.kind, queue.encode(_CHANNEL)) for queue in DISCIPLINES.values()},
+    **{queue.kind: partial(_probe_qdisc, queue.kind, queue.encode(_CHANNEL)) for queue in QDISCS.values()},
     **{name: partial(_probe_congestion, name) for name in ("cubic", "bbr", "reno")},
     "openvswitch": _probe_openvswitch,
 }
@@ -106,7 +106,7 @@ PROBES: dict[str, Callable[[Netlink], None]] = {
 
 def main(names: Sequence[str]) -> None:
     """Run the named probes and print their errors."""
-    sock = Netlink(open_current())
+    sock = Netlink(open_current_netns())
     errors = {}
     for name in names:
         try:

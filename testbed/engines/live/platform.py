@@ -17,7 +17,7 @@ from testbed.compute.realtime import InlineChannel, RealTimeBackend
 from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.compute.spool import Spool
 from testbed.emulation import namespaces
-from testbed.emulation.build import build, get_namespace_fd
+from testbed.emulation.build import build_network, get_namespace_fd
 from testbed.emulation.fidelity import ProbeSettings
 from testbed.engines.emulated.participants import Child, fork
 from testbed.engines.emulated.platform import Platform
@@ -27,7 +27,7 @@ from testbed.node.loop import RealTimeLoop
 from testbed.node.participant import RunContext, run_participant
 from testbed.node.placement import NodePlacement
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from testbed.workload.objective import Objective
 
 if TYPE_CHECKING:
@@ -43,12 +43,12 @@ class HostPlatform(Platform):
     """The host kernel platform. `workdir` holds the shared memory and the spool."""
 
     loop = RealTimeLoop
-    probe_settings = ProbeSettings(echoes=9, max_seconds=1.0, attempts=3)
+    probe_settings = ProbeSettings(num_pings=9, max_seconds=1.0, attempts=3)
 
     def __init__(self, workdir: Path, config: dict[str, Any], notify_fd: int = -1) -> None:
         """Initialise the platform. Only the session passes `notify_fd`, which wakes the evaluator."""
         self._workdir, self._notify_fd = workdir, notify_fd
-        self._run, self._run_dir = from_plain(RunSpec, config["run"]), Path(config["results"])
+        self._run, self._run_dir = deserialise(RunSpec, config["run"]), Path(config["results"])
         self._timing = TimingMonitor()
         self._containers: Containers | None = None
 
@@ -58,7 +58,7 @@ class HostPlatform(Platform):
         import torch
 
         torch.set_num_threads(1)
-        objective = Objective.of(self._run)
+        objective = Objective.from_run(self._run)
         objective.warm_up()
         return objective
 
@@ -67,12 +67,12 @@ class HostPlatform(Platform):
 
     def build_network(self, plan: Plan) -> Any:
         if self._run.container is None:
-            return build(plan)
+            return build_network(plan)
         from testbed.engines.live.containers import Containers
 
         assert self._objective  # load it now, so that the dataset is decoded once for all containers
         self._containers = Containers(self._run, self._workdir, self._run_dir)
-        return build(plan, self._containers.start())
+        return build_network(plan, self._containers.start())
 
     def map_slots(self, layout: SlotLayout) -> list[Slot]:
         with (self._workdir / "slots").open("r+b") as file:
@@ -99,10 +99,10 @@ class HostPlatform(Platform):
         def enter() -> None:
             with suppress(PermissionError):  # unprivileged users keep the default policy
                 os.sched_setscheduler(0, SCHED_POLICY, os.sched_param(1))
-            namespaces.enter(namespace)
+            namespaces.enter_netns(namespace)
 
         namespace = get_namespace_fd(net[placement.host])
-        return fork(placement.name, partial(run_participant, context, placement, enter=enter))
+        return fork(placement.name, partial(run_participant, context, placement, setns=enter))
 
     def close(self) -> None:
         """Remove the run's containers."""

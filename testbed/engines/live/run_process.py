@@ -31,7 +31,7 @@ class Session(RunProcess):
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self.spool = self.folder / "spool"
+        self.spool = self.workdir / "spool"
         self.spool.mkdir()
 
     def plan_network(self, run: RunSpec) -> Plan:
@@ -40,7 +40,7 @@ class Session(RunProcess):
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
         command = [*build_isolated_command("testbed.engines.live.session"), self._write_config(config)]
         env = {**os.environ, **DETERMINISTIC_ENV}
-        env.update(PYTHONHASHSEED="0", PYTHONUNBUFFERED="1", TMPDIR=str(self.folder))
+        env.update(PYTHONHASHSEED="0", PYTHONUNBUFFERED="1", TMPDIR=str(self.workdir))
         self._spawn([*command, str(handles.request_fd)], env, (handles.request_fd,))
 
 

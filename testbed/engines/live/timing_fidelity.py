@@ -36,10 +36,10 @@ class TimingMonitor:
 
     def summarise(self, slots: Sequence[Slot]) -> dict[str, Any]:
         """Return the `fidelity.json` entries: statistics as `punctuality`, and warnings as `degraded`."""
-        workers = [slot for slot in slots[:-1:2] if slot.integers[Slot.STEPS_DUE]]
-        num_steps = sum(int(slot.integers[Slot.STEPS_DUE]) for slot in workers)
-        num_late = sum(int(slot.integers[Slot.STEPS_LATE]) for slot in workers)
-        modelled_time = sum(float(slot.floats[Slot.MODELLED]) for slot in workers)
+        workers = [slot for slot in slots[:-1:2] if slot.header[Slot.TIMED_STEPS]]
+        num_steps = sum(int(slot.header[Slot.TIMED_STEPS]) for slot in workers)
+        num_late = sum(int(slot.header[Slot.LATE_STEPS]) for slot in workers)
+        modelled_time = sum(float(slot.floats[Slot.MODELLED_TIME]) for slot in workers)
         excess = sum(float(slot.floats[Slot.OVERRUN]) for slot in workers)
         overrun = excess / modelled_time if modelled_time else None  # undefined without modelled step times
         mean_lag = sum(float(slot.floats[Slot.WAKE_LATENCY]) for slot in workers) / max(1, num_steps)

@@ -13,12 +13,12 @@ from testbed.engines.live.engine import lock_host
 from testbed.engines.programs.prepare import prepare_programs
 from testbed.engines.programs.records import ProgramRecords
 from testbed.engines.programs.supervisor import ProgramSupervisor
-from testbed.engines.scheduler import ProgressCallback, RunHandle, Work, schedule_runs
+from testbed.engines.scheduler import ProgressCallback, RunHandle, WorkItem, schedule_runs
 from testbed.engines.virtual.capacity import get_max_jobs
 from testbed.engines.virtual.guest import compile_project
 from testbed.record.progress import Progress, State
 from testbed.record.provenance.environment import collect_environment
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 
 
@@ -31,7 +31,7 @@ class ProgramEngine:
         self._kernel, self._jobs = kernel, (jobs or count_cpus()) if kernel else 1
         self._on_progress, self._timeout, self._keep_going = on_progress, timeout, keep_going
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""
         if self._kernel:
             validate_guest_paths(self._kernel)
@@ -40,7 +40,7 @@ class ProgramEngine:
         with nullcontext() if self._kernel else lock_host():
             return schedule_runs(work, self._create_handle, self._on_progress, jobs, self._timeout)
 
-    def _create_handle(self, run: RunSpec, run_dir: RunFolder, running: Sequence[_ProgramRun]) -> _ProgramRun:
+    def _create_handle(self, run: RunSpec, run_dir: RunDir, running: Sequence[_ProgramRun]) -> _ProgramRun:
         records, busy_cores = ProgramRecords(run, run_dir), [handle.programs.guest.core for handle in running]
         programs = ProgramSupervisor(self._kernel, self._timeout, records.add, busy_cores)
         return _ProgramRun(run, run_dir, programs, records, self._keep_going)
@@ -50,16 +50,16 @@ class _ProgramRun(RunHandle):
     """Handle of a run of user programs."""
 
     def __init__(
-        self, run: RunSpec, run_dir: RunFolder, programs: ProgramSupervisor, records: ProgramRecords, keep_going: bool
+        self, run: RunSpec, run_dir: RunDir, programs: ProgramSupervisor, records: ProgramRecords, keep_going: bool
     ) -> None:
         super().__init__(run, run_dir)
         self.programs, self._records, self._keep_going = programs, records, keep_going
 
     def start(self) -> None:
         run = self.run
-        self.folder.begin(run, collect_environment(self.programs.guest.kernel, run.algorithm) | describe_inputs(run))
+        self.run_dir.begin(run, collect_environment(self.programs.guest.kernel, run.algorithm) | describe_inputs(run))
         programs = prepare_programs(run.algorithm.programs, run, run.algorithm.folder)
-        self.programs.start(run, programs, run.algorithm.folder, self.folder.path.resolve(), self._keep_going)
+        self.programs.start(run, programs, run.algorithm.folder, self.run_dir.path.resolve(), self._keep_going)
         self.fd = self.programs.pidfd
         self._update("booting")
 
@@ -77,7 +77,7 @@ class _ProgramRun(RunHandle):
         self.close()
         with suppress(OSError, ValueError):  # for example, a full disk
             self._records.finish(self.programs.outcome)
-        self.folder.fail(f"{reason}\n\n{self._records.get_tail()}")
+        self.run_dir.fail(f"{reason}\n\n{self._records.get_tail()}")
         self._update("failed", reason.splitlines()[0])
 
     def close(self) -> None:
@@ -89,7 +89,7 @@ class _ProgramRun(RunHandle):
             return
         self.close()
         self._records.finish(self.programs.outcome)
-        self.folder.finish()
+        self.run_dir.finish()
         self._update("done")
 
     def _update(self, state: State, detail: str = "") -> None:

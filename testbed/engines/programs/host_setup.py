@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import bind, join, set_private_hostname
+from testbed.emulation.namespaces import bind, join_namespace, set_private_hostname
 from testbed.engines.programs.launch_env import HOSTFILE, Process
 from testbed.engines.virtual.containers import NAMESPACE_DIR, get_namespaces, start_containers
 from testbed.network.plan import Plan
@@ -18,7 +18,7 @@ from testbed.network.plan import Plan
 SCRATCH_DIR = Path("/run/programs")
 """Scratch directory on the guest's tmpfs, which keeps the user's file system untouched."""
 NETNS_DIR = Path("/run/netns")
-HOOKS = SCRATCH_DIR / "python"
+HOOKS_DIR = SCRATCH_DIR / "python"
 """Mount point of the modules that run in the user's interpreter: `sitecustomize` and `warm_start`."""
 PRIORITY = 1
 """SCHED_FIFO priority of programs. The session runs one level higher, to forward their output immediately."""
@@ -63,7 +63,7 @@ def set_up_hosts(net: Any, plan: Plan, workers: Sequence[str], image: str | None
     ssh.write_text(SSH_SHIM)
     ssh.chmod(0o755)
     Path(HOSTFILE).write_text("".join(f"{name}\n" for name in workers))
-    bind(str(Path(__file__).parent / "hooks"), str(ensure_dir(HOOKS.name)))
+    bind(str(Path(__file__).parent / "hooks"), str(ensure_dir(HOOKS_DIR.name)))
     if image is not None:
         mounts = {path: path for path in (str(SCRATCH_DIR), os.getcwd())}
         start_containers(net, [host.name for host in plan.hosts], image, files, mounts)
@@ -100,7 +100,7 @@ def make_preexec_fn(process: Process) -> Callable[[], None]:
 
     def preexec() -> None:
         for namespace in ns_files:
-            join(namespace)
+            join_namespace(namespace)
         os.chdir(cwd)
         set_private_hostname(process.host)
         if process.memory is not None:

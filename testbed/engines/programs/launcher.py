@@ -19,7 +19,13 @@ from typing import NamedTuple
 
 from testbed.emulation.namespaces import use_pid_namespace
 from testbed.engines.programs import host_setup
-from testbed.engines.programs.host_setup import HOOKS, build_host_env, ensure_dir, get_host_namespaces, make_preexec_fn
+from testbed.engines.programs.host_setup import (
+    HOOKS_DIR,
+    build_host_env,
+    ensure_dir,
+    get_host_namespaces,
+    make_preexec_fn,
+)
 from testbed.engines.programs.launch_env import Process
 from testbed.engines.virtual.containers import IMAGE_DIR, get_namespaces, make_chroot_fn
 from testbed.images.symlinks import resolve_in_root, which
@@ -121,7 +127,7 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
     config_path.write_text(json.dumps({"modules": modules, "launcher": is_launcher, "processes": entries}))
     first = next((process for process in processes if process.schedule is not None), processes[0])
     result = subprocess.run(
-        [command[0], str(HOOKS / "warm_start.py"), str(config_path)], env=_build_env(first), pass_fds=write_fds,
+        [command[0], str(HOOKS_DIR / "warm_start.py"), str(config_path)], env=_build_env(first), pass_fds=write_fds,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
         preexec_fn=make_chroot_fn(first.host),
     )  # fmt: skip
@@ -145,7 +151,7 @@ def _build_env(process: Process) -> dict[str, str]:
     spans = str(ensure_dir(SPANS_DIR) / process.host)
     file = ensure_dir("schedules") / process.host
     file.write_text(json.dumps({"steps": process.schedule.steps, "slowdowns": slowdowns, "spans": spans}))
-    path = [str(HOOKS), *filter(None, [env.get("PYTHONPATH")])]
+    path = [str(HOOKS_DIR), *filter(None, [env.get("PYTHONPATH")])]
     return env | {"TESTBED_PACE": str(file), "PYTHONPATH": ":".join(path)}
 
 

@@ -13,10 +13,10 @@ from typing import Any
 
 from testbed.emulation.fidelity import ProbeSettings
 from testbed.emulation.namespaces import bind, mount
-from testbed.engines.emulated.status import RESULTS, report_failure
+from testbed.engines.emulated.status import RESULTS_DIR, report_failure
 from testbed.engines.live.run_process import Session, build_isolated_command
 
-PROBES = ProbeSettings(echoes=9, max_seconds=1.0, attempts=3)
+PROBE_SETTINGS = ProbeSettings(num_pings=9, max_seconds=1.0, attempts=3)
 
 
 class ProgramSession(Session):
@@ -39,9 +39,9 @@ def main(path: str) -> None:
         config: dict[str, Any] = json.loads(Path(path).read_text())
         results_fd = os.open(config["results"], os.O_PATH)  # the next mount may hide this path
         mount("tmpfs", "/run", "tmpfs")
-        RESULTS.mkdir()
-        bind(f"/proc/self/fd/{results_fd}", str(RESULTS))
-        execute_programs(config, RESULTS, PROBES)
+        RESULTS_DIR.mkdir()
+        bind(f"/proc/self/fd/{results_fd}", str(RESULTS_DIR))
+        execute_programs(config, RESULTS_DIR, PROBE_SETTINGS)
     except BaseException as error:
         report_failure(error)
     os._exit(0)  # the exit of PID 1 kills all other processes in the namespace

@@ -37,7 +37,7 @@ def prepare_programs(
     prepared: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
-        argv = program.words
+        argv = program.argv
         try:
             if image is None or is_local_program(cwd, argv[0]):
                 _require_executable(argv[0], env["PATH"], cwd)

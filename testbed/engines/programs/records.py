@@ -11,7 +11,7 @@ from typing import Any
 
 from testbed.engines.programs.launch_env import METRIC_PREFIX
 from testbed.engines.programs.supervisor import Outcome, OutputLine
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
@@ -28,7 +28,7 @@ NUM_TAIL_LINES = 20
 class ProgramRecords:
     """The records of one run."""
 
-    def __init__(self, run: RunSpec, run_dir: RunFolder) -> None:
+    def __init__(self, run: RunSpec, run_dir: RunDir) -> None:
         self._metric, self._run_dir = METRICS[run.horizon.metric], run_dir
         self._lines: list[str] = []
         self._metrics: list[dict[str, Any]] = []
@@ -95,8 +95,8 @@ class ProgramRecords:
         (self._run_dir.path / OUTPUT_FILE).write_text("".join(f"{line}\n" for line in self._lines))
         codes = outcome.exit_codes
         exits = [self._make_note(time, name, EXIT_CODE, codes[name]) for name, time in outcome.exit_times.items()]
-        write_rows(self._run_dir.table("metrics"), "metrics", self._metrics)
-        write_rows(self._run_dir.table("notes"), "notes", [*self._notes, *exits])
+        write_rows(self._run_dir.table_path("metrics"), "metrics", self._metrics)
+        write_rows(self._run_dir.table_path("notes"), "notes", [*self._notes, *exits])
         for table in TABLES:
             jsonl_to_parquet(self._run_dir.path, table)
         self._run_dir.remove_records()

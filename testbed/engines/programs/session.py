@@ -21,10 +21,10 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import build, raise_network_limits
-from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure
+from testbed.emulation.build import build_network, raise_network_limits
+from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure_fidelity
 from testbed.emulation.probe import format_mismatches
-from testbed.emulation.shaping import shape
+from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import report_status
@@ -35,7 +35,7 @@ from testbed.engines.programs.launcher import read_training_steps, start_process
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 MAX_LINE_LENGTH = 1 << 16
 """Line length in bytes above which a line is split."""
@@ -46,14 +46,14 @@ TRUNCATION_NOTICE = b"(output truncated after 10 MB; write to a file instead)"
 
 def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSettings = DEFAULT_SETTINGS) -> None:
     """Run the programs in a launch config, writing any records to `run_dir`."""
-    run, plan = from_plain(RunSpec, config["run"]), from_plain(Plan, config["plan"])
+    run, plan = deserialise(RunSpec, config["run"]), deserialise(Plan, config["plan"])
     if is_virtual_time():
         raise_network_limits()
-    net = build(plan)
-    shape(net, plan)
+    net = build_network(plan)
+    apply_shaping(net, plan)
     if config["recorded"]:
         report_status("probing")
-        fidelity, errors = measure(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
+        fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
         (run_dir / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
         if errors and not config["keep_going"]:
             report_status("failed", reason=f"the network is out of tolerance: {format_mismatches(errors)}")
@@ -66,9 +66,9 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         start = time.monotonic()
         journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
-        session = _Session(from_plain(list[Program], config["programs"]))
+        session = _Session(deserialise(list[Program], config["programs"]))
         running = session.supervise(start, _Schedule(run, ports, config["recorded"], sample), run.horizon.time)
-        ports.read(min(time.monotonic() - start, run.horizon.time))
+        ports.sample(min(time.monotonic() - start, run.horizon.time))
     if config["recorded"]:
         for host, begin, end in read_training_steps():
             span = {"start": begin - start, "end": end - start, "peer": "", "bytes": 0}
@@ -98,7 +98,7 @@ class _Schedule:
 
     @staticmethod
     def _read(ports: PortRecorder, due: float) -> None:
-        ports.read(due)
+        ports.sample(due)
         report_status("progress", time=due, sent=ports.sent_bytes)
 
     def run_until(self, now: float) -> None:

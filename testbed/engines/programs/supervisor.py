@@ -18,7 +18,7 @@ from testbed.engines.virtual.engine import PinnedGuest
 from testbed.engines.virtual.guest import compile_project
 from testbed.images.image import prepare_image
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 
 class ProgramGuest(PinnedGuest):
@@ -40,7 +40,7 @@ class OutputLine:
     time: float
     """Virtual seconds since the programs started."""
     text: str
-    error: bool
+    is_stderr: bool
     """Whether it was written to standard error."""
 
 
@@ -87,8 +87,8 @@ class ProgramSupervisor:
         """Start the programs in `cwd`. Records are written to `run_dir`, if given."""
         self._foreground = [proc.name for program in programs if not program.service for proc in program.processes]
         config = {
-            "run": to_plain(run), "plan": to_plain(self.guest.plan_network(run)), "cwd": cwd,
-            "programs": to_plain(list(programs)), "results": str(run_dir or self.guest.folder),
+            "run": serialise(run), "plan": serialise(self.guest.plan_network(run)), "cwd": cwd,
+            "programs": serialise(list(programs)), "results": str(run_dir or self.guest.workdir),
             "recorded": run_dir is not None, "keep_going": keep_going,
             "image": None if run.container is None else str(prepare_image(run.container.image).root),
         }  # fmt: skip

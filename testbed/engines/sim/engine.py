@@ -15,12 +15,12 @@ from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.host.suspension import format_timeout
 from testbed.engines.inputs import describe_inputs
-from testbed.engines.scheduler import ProgressCallback, RunHandle, Work, schedule_runs
+from testbed.engines.scheduler import ProgressCallback, RunHandle, WorkItem, schedule_runs
 from testbed.engines.sim.forkserver import MP_CONTEXT, start_server
 from testbed.engines.sim.process import execute_run
 from testbed.record.progress import Progress
 from testbed.record.provenance.environment import collect_environment
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 
 GRACE_PERIOD = 30.0
@@ -33,7 +33,7 @@ class SimEngine:
     def __init__(self, on_progress: ProgressCallback, *, jobs: int | None = None, timeout: float = 3600.0) -> None:
         self._on_progress, self._jobs, self._timeout = on_progress, jobs or count_cpus(), timeout
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""
         start_server(run for run, _ in work)
         return schedule_runs(work, _SimRun, self._on_progress, self._jobs, self._timeout)
@@ -42,7 +42,7 @@ class SimEngine:
 class _SimRun(RunHandle):
     """Handle of a simulation process, which normally writes DONE or FAILED itself."""
 
-    def __init__(self, run: RunSpec, run_dir: RunFolder, _: Sequence[RunHandle]) -> None:
+    def __init__(self, run: RunSpec, run_dir: RunDir, _: Sequence[RunHandle]) -> None:
         super().__init__(run, run_dir)
         self._reader, self._writer = MP_CONTEXT.Pipe(duplex=False)
         self._process = MP_CONTEXT.Process(target=execute_run, args=(run, run_dir, self._writer), daemon=True)
@@ -52,7 +52,7 @@ class _SimRun(RunHandle):
         provenance = collect_environment(None, self.run.algorithm) | describe_inputs(self.run)
         provenance[UNSUPPORTED_KEY] = list_unsupported(self.run)
         with defer_signals(), self._writer:  # an interrupt must not leave a half-started process
-            self.folder.begin(self.run, provenance)
+            self.run_dir.begin(self.run, provenance)
             with _hide_main_module():
                 self._process.start()
         self.fd, self.start_time = self._reader.fileno(), time.monotonic()
@@ -76,9 +76,9 @@ class _SimRun(RunHandle):
         if started := self._process.pid is not None:
             self._process.kill()
             self._process.join()
-        if not started or not (self.folder.done or self.folder.failure):
-            self.folder.fail(reason)
-        self.finished, error = True, self.folder.error_message if started else reason
+        if not started or not (self.run_dir.done or self.run_dir.failure):
+            self.run_dir.fail(reason)
+        self.finished, error = True, self.run_dir.error_message if started else reason
         self._update(state="failed" if error else "done", detail=error.partition("\n")[0])
 
     def close(self) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from testbed.engines.sim.fluid import Flow, FluidModel
-from testbed.engines.sim.paths import Path, Paths
+from testbed.engines.sim.paths import Path, PathTable
 from testbed.network.model import FRAME_SIZE, MSS, Channel, Link, Network
 
 
@@ -38,7 +38,7 @@ class FlowScheduler:
     """Scheduler of all flows in a simulated network."""
 
     def __init__(self, network: Network) -> None:
-        self.paths = Paths(network)
+        self.paths = PathTable(network)
         self.port_bytes = [0.0] * len(self.paths.names)
         """Wire bytes of finished flows, by port."""
         self.num_completed = 0
@@ -62,9 +62,9 @@ class FlowScheduler:
         """Register a callback for link changes."""
         self._subscribers.append(callback)
 
-    def change(self, link: Link) -> list[tuple[str, Channel]]:
+    def update_link(self, link: Link) -> list[tuple[str, Channel]]:
         """Reconfigure a link, including for active flows, and return its port names and channels."""
-        ports = self.paths.change(link)
+        ports = self.paths.update_link(link)
         for port, channel in ports:
             capacity = 0.0 if channel.loss >= 1 else self.paths.capacities[port]
             self._fluid.set_capacity(self._loop.time(), port, capacity)

@@ -56,9 +56,9 @@ class MonitoredFlowScheduler(FlowScheduler):
                 sent[port] += transfer.size - self._fluid.get_remaining(now, flow)
         return sent
 
-    def change(self, link: Link) -> list[tuple[str, Channel]]:
+    def update_link(self, link: Link) -> list[tuple[str, Channel]]:
         self._accrue_budget(self._loop.time())
-        return super().change(link)
+        return super().update_link(link)
 
     def sample_busiest_ports(self, now: float) -> dict[str, float]:
         """Return the utilisation (0 to 1) of the busiest ports since the last reading, in descending order."""

@@ -27,7 +27,7 @@ class Path(NamedTuple):
     """Random packet loss probability, excluding links that are down."""
 
 
-class Paths:
+class PathTable:
     """Port table and path cache of a network. Each WAN and LAN link has one port per direction."""
 
     def __init__(self, network: Network) -> None:
@@ -66,7 +66,7 @@ class Paths:
         self._delays.append(channel.delay)
         self._losses.append(channel.loss)
 
-    def change(self, link: Link) -> list[tuple[int, Channel]]:
+    def update_link(self, link: Link) -> list[tuple[int, Channel]]:
         """Reconfigure a link, invalidate all cached paths, and return the link's ports and channels."""
         ports = []
         for source, target in ((link.a, link.b), (link.b, link.a)):

@@ -15,12 +15,12 @@ from threading import Thread
 
 from testbed.node.tasks import format_task_error
 from testbed.record.evaluations import Evaluations
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, write_rows
 from testbed.spec.run import RunSpec
 
 
-def execute_run(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> None:
+def execute_run(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None:
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
     Thread(target=_exit_with_parent, args=(pipe,), daemon=True).start()
@@ -49,7 +49,7 @@ def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
         os._exit(1)
 
 
-def _simulate_and_write(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> None:
+def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None:
     # Imported lazily, so that the parent never loads PyTorch.
     from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_submission
     from testbed.compute.snapshot import Snapshot
@@ -58,7 +58,7 @@ def _simulate_and_write(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> N
     from testbed.workload.objective import Objective
     from testbed.workload.partition.class_counts import count_classes
 
-    objective = Objective.of(run)
+    objective = Objective.from_run(run)
     if run.compute.measured:
         objective.warm_up()
     evaluations = Evaluations(run)
@@ -92,7 +92,7 @@ def _simulate_and_write(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> N
     def write(result: SimulationResult) -> None:
         rows = {**result.rows, **evaluations.tables, "classes": count_classes(run)}
         for table in TABLES:
-            write_rows(run_dir.table(table), table, rows.get(table, []))
+            write_rows(run_dir.table_path(table), table, rows.get(table, []))
         run_dir.remove_records()
 
     def get_score() -> dict[str, object]:
@@ -101,13 +101,13 @@ def _simulate_and_write(run: RunSpec, run_dir: RunFolder, pipe: Connection) -> N
     def report(now: float, result: SimulationResult) -> None:
         signal.signal(signal.SIGTERM, partial(_handle_sigterm, lambda: write(result)))
         state = {"time": now, "sent_bytes": result.sent_bytes, **get_score()}
-        pipe.send({**state, **result.activity, "dead": sorted(run.failed_hosts(now))})
+        pipe.send({**state, **result.activity, "dead": sorted(run.get_failed_hosts(now))})
 
     def should_stop() -> bool:
-        return run.ends_at_target and evaluations.reached
+        return run.stops_at_target and evaluations.target_reached
 
     factory = partial(make_algorithm, run.algorithm)
     result = simulate(run, factory, objective, on_snapshot, report, evaluate_replicas, should_stop)
-    evaluate_final_replicas(result.end, result.samples)
+    evaluate_final_replicas(result.end_time, result.num_samples)
     pipe.send(get_score())  # the last report predates the final model
     write(result)

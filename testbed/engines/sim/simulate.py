@@ -24,7 +24,7 @@ from testbed.node.node import NodeImpl
 from testbed.node.placement import NodePlacement, Participants, place_nodes
 from testbed.node.tasks import get_fatal_error, get_task_error
 from testbed.spec.horizon import STOP_GRACE_PERIOD
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import RunSpec
 from testbed.workload.objective import Objective
 
@@ -46,13 +46,13 @@ class SimulationResult:
     """Rows by table name, in event order."""
     sent_bytes: int = 0
     """Total wire bytes sent over WAN links."""
-    events: int = 0
+    num_events: int = 0
     """Number of flow completions and message arrivals."""
     activity: dict[str, dict[str, Any]] = field(default_factory=dict)
     """Worker and link activity, as fields of `testbed.record.progress.Progress`."""
-    end: float = 0.0
+    end_time: float = 0.0
     """The time at which the run ended, in seconds."""
-    samples: int = 0
+    num_samples: int = 0
     """The number of samples that all workers had processed when the run ended."""
 
     def write(self, table: str, **row: Any) -> None:
@@ -61,7 +61,7 @@ class SimulationResult:
 
 
 OnProgress = Callable[[float, SimulationResult], None]
-Evaluate = Callable[[float, int], None]
+EvaluateFn = Callable[[float, int], None]
 Action = tuple[float, Callable[[float], None]]
 """A scheduled action: (time, callback)."""
 
@@ -72,7 +72,7 @@ def simulate(
     objective: Objective,
     on_snapshot: Callable[[Snapshot], None],
     on_progress: OnProgress = lambda time, result: None,
-    evaluate: Evaluate | None = None,
+    evaluate: EvaluateFn | None = None,
     finished: Callable[[], bool] = lambda: False,
 ) -> SimulationResult:
     """Simulate a run. Exceptions raised by the algorithm propagate.
@@ -96,7 +96,7 @@ def simulate(
 class _Simulation:
     def __init__(
         self, run: RunSpec, make_algorithm: Callable[[], Algorithm[Any]], objective: Objective,
-        on_snapshot: Callable[[Snapshot], None], on_progress: OnProgress, evaluate: Evaluate | None,
+        on_snapshot: Callable[[Snapshot], None], on_progress: OnProgress, evaluate: EvaluateFn | None,
         should_stop: Callable[[], bool],
     ) -> None:  # fmt: skip
         self._run, self._make_algorithm, self._objective = run, make_algorithm, objective
@@ -125,7 +125,7 @@ class _Simulation:
             loop.run_forever()
             for name, node in self._nodes.items():
                 if name not in self._dead:
-                    self._error = self._error or node.activities.find_unawaited_error()
+                    self._error = self._error or node.tasks.find_unawaited_error()
         finally:
             self._stopped = True
             self._shut_down()
@@ -133,14 +133,14 @@ class _Simulation:
             raise self._error
         for node in self._nodes.values():
             node.submit_final_snapshot()
-        self._results.end, self._results.samples = loop.time(), self._counter.samples
+        self._results.end_time, self._results.num_samples = loop.time(), self._counter.samples
         return self._results
 
     async def _start(self) -> None:
         specs = place_nodes(self._run, type(self._make_algorithm()))
         self._scheduler = MonitoredFlowScheduler(self._run.network)
         hosts, participants = {spec.name: spec.host for spec in specs}, Participants(self._run, specs)
-        rng = make_rng(self._run.seed, Purpose.EVENTS, len(self._run.events))  # lower indices belong to the events
+        rng = make_rng(self._run.seed, RngStream.EVENTS, len(self._run.events))  # lower indices belong to the events
         for spec in specs:
             rank = spec.rank if spec.role == "worker" else -1
             backend = MonitoredBackend(self._objective, rank, self._counter, self._on_snapshot)
@@ -160,22 +160,22 @@ class _Simulation:
             task.add_done_callback(self._on_task_done)
         for failure in self._run.failures:
             self._loop.call_at(failure.time, self._kill_nodes, [spec for spec in specs if spec.host == failure.host])
-        for traffic, schedule in zip(self._run.traffic, self._run.transfers(), strict=True):
+        for traffic, schedule in zip(self._run.traffic, self._run.generate_traffic(), strict=True):
             BackgroundSender(self._scheduler, traffic.source, traffic.target, schedule)
         for change in self._run.changes:
             self._loop.call_at(change.time, self._change_link, change.link)
 
     def _change_link(self, link: Link) -> None:
-        for port, channel in self._scheduler.change(link):
+        for port, channel in self._scheduler.update_link(link):
             self._results.write("changes", time=self._loop.time(), port=port, **asdict(channel))
 
-    def _build_schedule(self, evaluate: Evaluate | None) -> Iterator[Action]:
+    def _build_schedule(self, evaluate: EvaluateFn | None) -> Iterator[Action]:
         """Return the evaluation and sampling actions in time order."""
         horizon = self._run.horizon
         evaluations: Iterator[Action] = iter(())
         if evaluate is not None:
             action = repeat(lambda due: evaluate(due, self._counter.samples))
-            evaluations = zip(horizon.instants(), action, strict=False)
+            evaluations = zip(horizon.iter_eval_times(), action, strict=False)
         times = (horizon.time * i / SAMPLES_PER_RUN for i in range(SAMPLES_PER_RUN + 1))
         sentinel = math.inf, self._sample
         return chain(merge(evaluations, zip(times, repeat(self._sample), strict=False), key=itemgetter(0)), [sentinel])
@@ -185,7 +185,7 @@ class _Simulation:
             self._dead.add(spec.name)
             self._tasks[spec.name].remove_done_callback(self._on_task_done)
             self._tasks[spec.name].cancel()
-            self._nodes[spec.name].activities.cancel()
+            self._nodes[spec.name].tasks.cancel()
             self._transports[spec.name].abort()
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
@@ -226,7 +226,7 @@ class _Simulation:
         return when
 
     def _format_deadlock(self) -> str:
-        lines = [f"{name} waits for {item}" for name, node in self._nodes.items() for item in node.waits.values()]
+        lines = [f"{name} waits for {item}" for name, node in self._nodes.items() for item in node.pending_ops.values()]
         return f"deadlock at {self._loop.time():g} s: {'; '.join(lines)}"
 
     def _sample(self, due: float) -> None:
@@ -236,7 +236,7 @@ class _Simulation:
             self._results.write("links", time=due, port=paths.names[port], bytes=size, packets=packets, drops=0)
         self._results.sent_bytes = round(sum(sent[port] for port in range(2 * len(self._run.network.links))))
         num_received = sum(transport.num_received for transport in self._transports.values())
-        self._results.events = self._scheduler.num_completed + num_received
+        self._results.num_events = self._scheduler.num_completed + num_received
         workers = self._workers.items()
         self._results.activity = {
             "samples": {name: worker.num_samples for name, worker in workers},
@@ -249,7 +249,7 @@ class _Simulation:
         """Cancel pending tasks so that they record their spans. Tasks that ignore cancellation are abandoned."""
         for name, task in self._tasks.items():
             task.cancel()
-            self._nodes[name].activities.cancel()
+            self._nodes[name].tasks.cancel()
         for _ in range(_FINAL_ITERATIONS):
             self._loop.run_until_complete(asyncio.sleep(0))
         self._loop.close()

@@ -65,7 +65,7 @@ def trial(
         Tcp(), Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02), Horizon(horizon, 1e-6, 0.8), engine="sim",
     )  # fmt: skip
     run = dataclasses.replace(run, **changes)
-    objective = objective or Objective.of(run)
+    objective = objective or Objective.from_run(run)
     hyper = kind.Hyper() if hyper is None else hyper
     snapshots: list[Snapshot] = []
     rows = simulate(run, lambda: kind(hyper), objective, snapshots.append, finished=finished).rows

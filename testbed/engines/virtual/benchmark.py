@@ -13,7 +13,7 @@ from testbed.engines.virtual import bulk_transfer
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.network.planner import plan_network
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 BOOT_TIMEOUT = 30.0
 """Seconds allowed for booting, which typically takes half a second."""
@@ -38,8 +38,8 @@ def measure_throughput(kernel: Path) -> float:
     sites = (Site("a", ("h1",)), Site("b", ("h2",)))
     network = Network("speed", sites, (Link("a", "b", _LINK, _LINK),), ("h1", "h2"))
     with closing(Guest("speed", kernel, core=min(os.sched_getaffinity(0)))) as guest:
-        arguments = [json.dumps(to_plain(plan_network(network, Tcp())))]
-        config = {"results": str(guest.folder), "script": bulk_transfer.__file__, "arguments": arguments}
+        arguments = [json.dumps(serialise(plan_network(network, Tcp())))]
+        config = {"results": str(guest.workdir), "script": bulk_transfer.__file__, "arguments": arguments}
         guest.boot("script", config, seed=1)
         return _measure(guest)
 

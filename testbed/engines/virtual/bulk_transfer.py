@@ -6,12 +6,12 @@ import json
 import sys
 from itertools import count
 
-from testbed.emulation.build import build, raise_network_limits
+from testbed.emulation.build import build_network, raise_network_limits
 from testbed.emulation.probe import measure_goodput
-from testbed.emulation.shaping import shape
+from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.status import report_status
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 TRANSFER_SIZE = 20_000_000
 """Bytes per transfer, which take about 0.1 s on a typical machine."""
@@ -19,10 +19,10 @@ TRANSFER_SIZE = 20_000_000
 
 def main(plan_json: str) -> None:
     """Send data between the two hosts of a network plan and report progress, until killed."""
-    plan = from_plain(Plan, json.loads(plan_json))
+    plan = deserialise(Plan, json.loads(plan_json))
     raise_network_limits()
-    net = build(plan)
-    shape(net, plan)
+    net = build_network(plan)
+    apply_shaping(net, plan)
     source, target = (host.name for host in plan.hosts)
     for index in count():
         report_status("sent", bytes=index * TRANSFER_SIZE)

@@ -17,7 +17,7 @@ from testbed.spec.run import RunSpec
 
 GUEST_BYTES = 1_500_000_000
 """Memory reserved per guest, including its part of the compute service but excluding large models."""
-SMALL_MODEL = 50_000
+SMALL_NUMEL = 50_000
 """Parameter count of a model with negligible memory use, such as that of the quickstart."""
 
 
@@ -80,6 +80,6 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
 def get_max_workers(memory: int) -> int:
     """Return the maximum number of workers in a run with a small model, a server and one site per node."""
     count = 0
-    while count < MAX_SITES - 1 and compute_node_memory(SlotLayout(count + 2, SMALL_MODEL, False)) * 2**20 <= memory:
+    while count < MAX_SITES - 1 and compute_node_memory(SlotLayout(count + 2, SMALL_NUMEL, False)) * 2**20 <= memory:
         count += 1
     return count

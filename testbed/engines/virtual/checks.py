@@ -27,7 +27,7 @@ TIMEOUT = 10.0
 FALLBACK_DIRS = ("/var/tmp", "~", ".")
 """Directories to suggest if the usual temporary directories are unsuitable."""
 _UNSET_KERNEL = "unset TESTBED_KERNEL"
-YAMA = Path("/proc/sys/kernel/yama/ptrace_scope")
+PTRACE_SCOPE = Path("/proc/sys/kernel/yama/ptrace_scope")
 _TRACE_ME = "import ctypes, os, sys; c = ctypes.CDLL(None, use_errno=True)\n"
 _TRACE_ME += "sys.exit(os.strerror(ctypes.get_errno()) if c.ptrace(0, 0, 0, 0) else 0)"
 
@@ -102,10 +102,10 @@ def _check_ptrace() -> Check:
     proc = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     if not proc.returncode:
         return Check(label, True, "works")
-    if YAMA.exists() and YAMA.read_text().strip() in ("2", "3"):
+    if PTRACE_SCOPE.exists() and PTRACE_SCOPE.read_text().strip() in ("2", "3"):
         setting = "kernel.yama.ptrace_scope=1"
         hint = add_sudo(f"sysctl {setting}")
-        if YAMA.read_text().strip() == "3":
+        if PTRACE_SCOPE.read_text().strip() == "3":
             hint = f"set {setting} in /etc/sysctl.d and reboot; the current value cannot be changed at run time"
     elif is_container():
         hint = "start the container with --cap-add SYS_PTRACE"

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.emulation.namespaces import join, use_pid_namespace
+from testbed.emulation.namespaces import join_namespace, use_pid_namespace
 from testbed.engines.emulated.context import build_run_context, warm_up
-from testbed.engines.emulated.status import RESULTS
+from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.node.participant import Pipes, run_participant
 
@@ -21,7 +21,7 @@ from testbed.node.participant import Pipes, run_participant
 def main(path: str) -> None:
     """Start the workers in a launch config, print their PIDs and the package versions, and exit."""
     config = json.loads(Path(path).read_text())
-    context = build_run_context(config, RESULTS / "records", GuestComputeProvider())
+    context = build_run_context(config, RESULTS_DIR / "records", GuestComputeProvider())
     warm_up(context.run)
     container = context.run.container
     memory = None if container is None else container.memory
@@ -35,7 +35,7 @@ def main(path: str) -> None:
             if pid == 0:
                 for stream in (1, 2):  # release the launcher's pipes, whose reader waits for EOF
                     os.dup2(config["console"], stream)
-                run_participant(context, placement, Pipes(*worker["pipes"]), enter=partial(_enter, namespaces, memory))
+                run_participant(context, placement, Pipes(*worker["pipes"]), setns=partial(_enter, namespaces, memory))
             pids[placement.name] = pid
     versions = {"python": platform.python_version(), "numpy": np.__version__}
     os.write(1, json.dumps([pids, versions]).encode())
@@ -44,6 +44,6 @@ def main(path: str) -> None:
 
 def _enter(namespaces: list[str], memory: int | None) -> None:
     for namespace in namespaces:
-        join(namespace)
+        join_namespace(namespace)
     if memory is not None:
         resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.emulated.participants import Child, RunError, make_waiter
-from testbed.engines.emulated.status import RESULTS
+from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.containers import SHARED_DIR, get_namespaces, make_chroot_fn, start_containers
 from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
-PROJECT = SHARED_DIR / "project"
+PROJECT_DIR = SHARED_DIR / "project"
 """Mount point of the project in containers."""
 BOOTSTRAP_SCRIPT = """
 import platform, sys
@@ -37,7 +37,7 @@ def start_workers(net: Any, config: dict[str, Any]) -> dict[str, Child]:
     Raises:
         RunError: If the image lacks a dependency.
     """
-    run, image = from_plain(RunSpec, config["run"]), config["image"]
+    run, image = deserialise(RunSpec, config["run"]), config["image"]
     hosts = run.network.workers
     start_containers(net, hosts, image["root"], {}, _get_mounts(run))
     commands, reports = ({host: os.pipe() for host in hosts} for _ in range(2))
@@ -63,17 +63,17 @@ def start_workers(net: Any, config: dict[str, Any]) -> dict[str, Child]:
 def _get_mounts(run: RunSpec) -> dict[str, str]:
     """Return the bind mounts of a worker, as a mapping from container path to guest path."""
     custom = {os.path.dirname(run.algorithm.file)} if run.algorithm.file else set()
-    project = {f"{PROJECT}/{path.relative_to(IMPORT_ROOT)}": str(path) for path in (PACKAGE, ALGORITHMS)}
-    return {**project, **{path: path for path in (str(RESULTS), *custom)}}
+    project = {f"{PROJECT_DIR}/{path.relative_to(IMPORT_ROOT)}": str(path) for path in (PACKAGE, ALGORITHMS)}
+    return {**project, **{path: path for path in (str(RESULTS_DIR), *custom)}}
 
 
 def _build_env(image: Mapping[str, str]) -> dict[str, str]:
     """Merge the image's environment with that of the guest, which takes precedence as it affects virtual time."""
-    modules = filter(None, (str(PROJECT), image.get("PYTHONPATH")))
+    modules = filter(None, (str(PROJECT_DIR), image.get("PYTHONPATH")))
     return {**image, **os.environ, "PATH": image["PATH"], "PYTHONPATH": ":".join(modules)}
 
 
 def _record_image(image: dict[str, str]) -> None:
     """Add the image description to `env.json`."""
-    path = RESULTS / "env.json"
+    path = RESULTS_DIR / "env.json"
     path.write_text(json.dumps({**json.loads(path.read_text()), "image": image}, indent=1) + "\n")

@@ -15,7 +15,15 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import bind, change_root, enter, isolate_process, join, mount, use_pid_namespace
+from testbed.emulation.namespaces import (
+    bind,
+    change_root,
+    enter_netns,
+    isolate_process,
+    join_namespace,
+    mount,
+    use_pid_namespace,
+)
 
 CONTAINER_DIR = Path("/run/containers")
 IMAGE_DIR = CONTAINER_DIR / "image"
@@ -73,7 +81,7 @@ def make_chroot_fn(host: str) -> Callable[[], None]:
 
     def preexec() -> None:
         for namespace in get_namespaces(host)[-1:]:
-            join(namespace)
+            join_namespace(namespace)
             isolate_process()
             mount("proc", "/proc", "proc")
             with suppress(FileNotFoundError):
@@ -114,7 +122,7 @@ def _run_init(error_fd: int, set_up: Callable[[], None]) -> NoReturn:
 def _set_up(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str, str]) -> None:
     isolate_process()
     socket.sethostname(host)
-    enter(netns)
+    enter_netns(netns)
     root, upper, work = (CONTAINER_DIR / "hosts" / host / name for name in ("root", "upper", "work"))
     for directory in (root, upper, work):
         directory.mkdir(parents=True)

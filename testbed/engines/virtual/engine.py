@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.compute.service import ComputeService
-from testbed.engines.emulated.engine import DEFAULT_LIMITS, EmulatingEngine, Limits
+from testbed.engines.emulated.engine import DEFAULT_LIMITS, EmulationEngine, Limits
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.workdirs import validate_guest_paths
-from testbed.engines.scheduler import ProgressCallback, Work
+from testbed.engines.scheduler import ProgressCallback, WorkItem
 from testbed.engines.virtual.capacity import get_max_guests, get_max_jobs, get_memory_budget
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
@@ -47,7 +47,7 @@ class PinnedGuest(Guest):
             self._lease.release()
 
 
-class VirtualEngine(EmulatingEngine):
+class VirtualEngine(EmulationEngine):
     """Engine that executes each run in a User-Mode Linux guest, in virtual time."""
 
     def __init__(
@@ -62,7 +62,7 @@ class VirtualEngine(EmulatingEngine):
         super().__init__(on_progress, limits=limits, keep_going=keep_going)
         self._kernel, self._jobs = kernel, jobs
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         validate_guest_paths(self._kernel)
         compile_project()
         return super().run(work)

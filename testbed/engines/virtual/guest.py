@@ -110,7 +110,7 @@ class Guest(RunProcess):
             slots: Shared memory layout from which to derive the memory size, instead of using `memory`.
         """
         fds = (handles.request_fd, handles.response_fd) if handles else ()
-        devices = [f"doorbell={','.join(map(str, fds))}", f"iomem=mmapper,{handles.memory}"] if handles else []
+        devices = [f"doorbell={','.join(map(str, fds))}", f"iomem=mmapper,{handles.shm_path}"] if handles else []
         command = [*self._build_command(slots), "con0=null,fd:1", *devices, *self._build_init_args(task, config)]
         self._spawn(command, self._build_env(seed), fds)
 
@@ -137,11 +137,11 @@ class Guest(RunProcess):
             "root=hostfs", "rootfstype=hostfs", "rootflags=/", "rw",
             *self.clock_options, "con=null", "panic=-1", "quiet",
             # Credit the seeded RNG as entropy; otherwise the first read would block.
-            "random.trust_cpu=on", "random.trust_bootloader=on", f"uml_dir={self.folder}", "umid=guest",
+            "random.trust_cpu=on", "random.trust_bootloader=on", f"uml_dir={self.workdir}", "umid=guest",
         ]  # fmt: skip
 
     def _build_env(self, seed: int) -> dict[str, str]:
-        return {"TMPDIR": str(self.folder), "UML_RANDOM_SEED": str(BASE_SEED + seed), "PATH": GUEST_ENV["PATH"]}
+        return {"TMPDIR": str(self.workdir), "UML_RANDOM_SEED": str(BASE_SEED + seed), "PATH": GUEST_ENV["PATH"]}
 
     def _build_init_args(self, task: str, config: dict[str, Any]) -> list[str]:
         """Write the launch config and return the kernel arguments for init and its environment."""

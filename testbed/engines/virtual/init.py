@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Any, NoReturn
 
-from testbed.engines.emulated.status import RESULTS, report_failure
+from testbed.engines.emulated.status import RESULTS_DIR, report_failure
 
 MIN_UPTIME = 11.0
 """Seconds of uptime to wait for. Some programs misbehave in the first 10 s, and idle virtual time costs nothing."""
@@ -40,7 +40,7 @@ def set_up_guest(results_dir: str) -> None:
         _mount(fstype, target)
     _mount("devpts", "/dev/pts")
     _mount("tmpfs", "/dev/shm")
-    _mount("hostfs", str(RESULTS), results_dir)
+    _mount("hostfs", str(RESULTS_DIR), results_dir)
     resource.setrlimit(resource.RLIMIT_NOFILE, (MAX_OPEN_FILES, MAX_OPEN_FILES))
     if "time-travel=" not in Path("/proc/cmdline").read_text():
         return  # in real time, processes must share the CPU and the wait would take wall-clock time
@@ -61,7 +61,7 @@ def _run_training(config: dict[str, Any]) -> None:
     from testbed.engines.emulated.session import execute_run  # imported after timer slack is disabled
     from testbed.engines.virtual.platform import GuestPlatform
 
-    execute_run(config, RESULTS, GuestPlatform(config))
+    execute_run(config, RESULTS_DIR, GuestPlatform(config))
 
 
 def _run_cli(config: dict[str, Any]) -> None:
@@ -73,7 +73,7 @@ def _run_cli(config: dict[str, Any]) -> None:
 def _run_programs(config: dict[str, Any]) -> None:
     from testbed.engines.programs.session import execute_programs
 
-    execute_programs(config, RESULTS)
+    execute_programs(config, RESULTS_DIR)
 
 
 def _run_script(config: dict[str, Any]) -> None:
@@ -98,7 +98,7 @@ def main(task: str, path: str) -> NoReturn:
         TASKS[task](config)
     except BaseException as error:
         if task == "prompt":  # the console is the user's terminal, which the host does not parse
-            (RESULTS / FAILURE_FILE).write_text(f"{type(error).__name__}: {error}\n")
+            (RESULTS_DIR / FAILURE_FILE).write_text(f"{type(error).__name__}: {error}\n")
         report_failure(error)
     power_off()
 

@@ -49,7 +49,7 @@ class InstalledContainers:
         """Fork a worker into a new container."""
 
         def main(pipes: Pipes) -> None:
-            run_participant(self._context, placement, pipes, enter=partial(self._enter, placement, pipes))
+            run_participant(self._context, placement, pipes, setns=partial(self._enter, placement, pipes))
 
         with use_pid_namespace():
             return fork(placement.name, main)
@@ -81,10 +81,10 @@ class InstalledContainers:
 
     def _enter(self, placement: NodePlacement, pipes: Pipes) -> None:
         """Move this process into new namespaces and its own root file system."""
-        namespaces.enter(get_namespace_fd(self._net[placement.host]))
+        namespaces.enter_netns(get_namespace_fd(self._net[placement.host]))
         namespaces.isolate_process()
         socket.sethostname(placement.host)
-        records = [self._context.records / f"{placement.name}-{table}.jsonl" for table in WORKER_TABLES]
+        records = [self._context.records_dir / f"{placement.name}-{table}.jsonl" for table in WORKER_TABLES]
         for file in records:
             file.touch()
         _assemble_root(self._mounts, writable=[*DEVICES, *map(str, records)])

@@ -9,12 +9,12 @@ from testbed.engines.virtual.guest import Guest
 from testbed.engines.virtual.init import FAILURE_FILE
 from testbed.network.planner import plan_network
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 
-def open_prompt(kernel: Path, run: RunSpec) -> int:
+def open_mininet_cli(kernel: Path, run: RunSpec) -> int:
     """Run the Mininet CLI on the network of `run` and return an exit code."""
     with closing(Guest("prompt", kernel)) as guest:
-        config = {"plan": to_plain(plan_network(run.network, run.tcp)), "results": str(guest.folder)}
+        config = {"plan": serialise(plan_network(run.network, run.tcp)), "results": str(guest.workdir)}
         code = guest.interact("prompt", config, run.seed)
-        return code or int((guest.folder / FAILURE_FILE).exists())
+        return code or int((guest.workdir / FAILURE_FILE).exists())

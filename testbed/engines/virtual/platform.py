@@ -7,7 +7,7 @@ from typing import Any
 from testbed.compute.client import DoorbellChannel, read_host_clock
 from testbed.compute.job_channel import JobChannel
 from testbed.compute.shared_memory import Slot
-from testbed.emulation.build import build, raise_network_limits
+from testbed.emulation.build import build_network, raise_network_limits
 from testbed.engines.emulated.participants import Child
 from testbed.engines.emulated.platform import Platform
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
@@ -33,7 +33,7 @@ class GuestPlatform(GuestComputeProvider, Platform):
 
     def build_network(self, plan: Plan) -> Any:
         raise_network_limits()
-        return build(plan)
+        return build_network(plan)
 
     def open_job_channel(self, slots: list[Slot]) -> JobChannel:
         return DoorbellChannel(slots[-1])

@@ -11,7 +11,7 @@ import select
 from contextlib import closing, suppress
 from pathlib import Path
 
-from testbed.engines.emulated.status import RESULTS
+from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.guest import GUEST_ENV, Guest
 from testbed.paths import PACKAGE
 
@@ -44,7 +44,7 @@ def run_live(kernel: Path, experiment: Path, results: Path, timeout: float) -> s
     Raises:
         GuestCommandError: If the command fails or takes more than `timeout` seconds.
     """
-    arguments = ["run", str(experiment.resolve()), "--engine", "live", "--keep-going", "--results", str(RESULTS)]
+    arguments = ["run", str(experiment.resolve()), "--engine", "live", "--keep-going", "--results", str(RESULTS_DIR)]
     config = {"results": str(results.resolve()), "script": str(PACKAGE / "__main__.py"), "arguments": arguments}
     with closing(RealTimeGuest("live", kernel)) as guest:
         guest.boot("script", config, seed=1)
@@ -56,4 +56,4 @@ def run_live(kernel: Path, experiment: Path, results: Path, timeout: float) -> s
             os.close(pidfd)
         if not exited or any(report["state"] == "failed" for report in guest.read_status()):
             raise GuestCommandError(f"{'failed' if exited else f'timed out after {timeout:g} s'}\n{guest.tail(40)}")
-        return guest.console.read_text()
+        return guest.console_log.read_text()

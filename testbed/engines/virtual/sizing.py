@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 
-from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, TCP_MEMORY_FRACTION, compute_buffer_size, compute_max_bdp
+from testbed.network.sysctl import DEFAULT_RMEM_MAX, TCP_MEMORY_FRACTION, compute_buffer_size, compute_max_bdp
 from testbed.spec.run import RunSpec
 from testbed.workload.layout import get_model_bytes
 
@@ -66,7 +66,7 @@ def _estimate_socket_memory(run: RunSpec) -> int:
     if run.algorithm.programs:
         return 0
     queued = get_message_size(run)
-    if queued > STOCK_RECEIVE_BUFFER:  # skip the scan of all paths for small messages
+    if queued > DEFAULT_RMEM_MAX:  # skip the scan of all paths for small messages
         queued = min(queued, _get_peer_buffer(run))
     return len(run.network.workers) * queued * 5 // 4  # 25% overhead for sk_buff metadata
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from testbed.record.provenance.ast_digest import DIGEST_LENGTH, hash_code
 from testbed.record.provenance.user_code import find_program_files, read_with_imports
-from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
+from testbed.spec.file_references import SYSTEM_DIRS, get_file_stamp, list_literals
 from testbed.spec.run import RunSpec
 
 INPUT_PREFIX = "input:"
@@ -26,7 +26,7 @@ def find_inputs(run: RunSpec) -> dict[str, Path]:
         root, scripts = Path(run.algorithm.folder), find_program_files(run.algorithm)
     else:
         root, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
-    arguments = [token for program in run.algorithm.programs for token in program.words]
+    arguments = [token for program in run.algorithm.programs for token in program.argv]
     sources = [source for script in scripts for source in read_with_imports(script).items()]
     literals = [text for source in sources for text in list_literals(*source)]
     inputs = {}
@@ -35,7 +35,7 @@ def find_inputs(run: RunSpec) -> dict[str, Path]:
             path = Path(os.path.normpath(root / name))
             is_data_file = os.path.isfile(path) and not (path in scripts and path.suffix in (".py", ".sh"))
             is_data_dir = token in arguments and root in path.parents and os.path.isdir(path)
-            if (is_data_file or is_data_dir) and not str(path).startswith(SYSTEM_FOLDERS):
+            if (is_data_file or is_data_dir) and not str(path).startswith(SYSTEM_DIRS):
                 inputs[f"{INPUT_PREFIX}{os.path.normpath(name)}"] = path
     return inputs
 
@@ -45,7 +45,9 @@ def hash_inputs(run: RunSpec) -> dict[str, str]:
     digests = {}
     for key, path in find_inputs(run).items():
         with suppress(OSError):
-            files = [(str(file.relative_to(path)), _hash_file(file, stamp_file(file))) for file in _list_files(path)]
+            files = [
+                (str(file.relative_to(path)), _hash_file(file, get_file_stamp(file))) for file in _list_files(path)
+            ]
             digests[key] = _hash_value(files)
     return digests
 
@@ -80,7 +82,7 @@ def _list_files(path: Path) -> list[Path]:
 
 
 def _stamp(path: Path) -> str:
-    return _hash_value([stamp_file(file) for file in _list_files(path)])
+    return _hash_value([get_file_stamp(file) for file in _list_files(path)])
 
 
 def _hash_value(value: object) -> str:

@@ -35,7 +35,7 @@ def find_user_files(run: RunSpec) -> dict[str, Path]:
 
 def find_program_files(choice: AlgorithmChoice) -> list[Path]:
     """Return the files referenced by program commands, in order. Directories expand to their Python files."""
-    paths = dict.fromkeys(Path(choice.folder, arg) for program in choice.programs for arg in program.words)
+    paths = dict.fromkeys(Path(choice.folder, arg) for program in choice.programs for arg in program.argv)
     files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
     return [file for file in files if file.is_file() and file.stat().st_size <= MAX_SOURCE_BYTES]
 

@@ -56,7 +56,7 @@ HORIZON_ROUNDS = 300
 
 
 @dataclass(frozen=True)
-class Advice:
+class Recommendation:
     """The recommended algorithm and the comparison that supports it."""
 
     label: str
@@ -102,7 +102,7 @@ def build_sections(network: str, payload: str, step: str) -> Sections:
         messages = (item.message if item.file == source else str(item) for item in error.diagnostics)
         raise UserError("\n".join(messages)) from None
     transfer_times = [
-        2 * megabytes * 8e6 / (channel.rate or 1e9) + link.round_trip
+        2 * megabytes * 8e6 / (channel.rate or 1e9) + link.rtt
         for link in run.network.links for channel in link.ports.values()
     ]  # fmt: skip
     typical, slowest = median(transfer_times), max(transfer_times)  # seconds to send a model in both directions
@@ -163,7 +163,7 @@ def read_sections(file: Path) -> Sections | None:
 def advise(
     sections: Sections, name: str, base_dir: Path, results: Path, options: Options, listener: Listener,
     names: Sequence[str] = (),
-) -> Advice:  # fmt: skip
+) -> Recommendation:  # fmt: skip
     """Find the algorithm with the shortest time to target.
 
     By default, the candidates are all applicable built-in algorithms and the experiment's custom ones. Paths in
@@ -217,10 +217,10 @@ def advise(
     finalists.append(_build_control(finalists))
     validation, confirmed = compare("proof", {**common, "engine": "virtual", "seeds": SEEDS}, finalists)
     if not confirmed:
-        raise UserError(f"no algorithm reaches {target} on the emulated network; see {validation.folder}")
+        raise UserError(f"no algorithm reaches {target} on the emulated network; see {validation.path}")
     rates = {label: run.workload.lr for (label, _), run in validation.results.specs.items()}
     label = confirmed[0].pop("label")
-    return Advice(label, {**confirmed[0], "lr": rates[label]}, len(candidates), validation)
+    return Recommendation(label, {**confirmed[0], "lr": rates[label]}, len(candidates), validation)
 
 
 def _build_control(others: Sequence[Entry]) -> Entry:
@@ -230,13 +230,13 @@ def _build_control(others: Sequence[Entry]) -> Entry:
 
 def _shorten_horizon(sweep: Sweep, fraction: float) -> Sweep:
     """Shorten the horizon of a single-experiment sweep, keeping at least ten evaluations."""
-    (config,) = sweep.parts
+    (config,) = sweep.configs
     horizon = config.experiment.horizon
     time = fraction * horizon.time
     interval = min(horizon.evaluate_every, time / 10)
     shorter = horizon.model_copy(update={"time": float(f"{time:.6g}"), "evaluate_every": float(f"{interval:.6g}")})
     return replace(
-        sweep, parts=(replace(config, experiment=config.experiment.model_copy(update={"horizon": shorter})),)
+        sweep, configs=(replace(config, experiment=config.experiment.model_copy(update={"horizon": shorter})),)
     )
 
 

@@ -14,12 +14,12 @@ from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import SpecError
 
 if TYPE_CHECKING:
-    from testbed.analysis.measures.leaderboard import Standing
+    from testbed.analysis.measures.leaderboard import RankEntry
     from testbed.runner.events import Listener
     from testbed.spec.sweep import Sweep
 
 
-def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, listener: Listener) -> list[Standing]:
+def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, listener: Listener) -> list[RankEntry]:
     """Run an algorithm in every configuration of a suite and return its rank in each.
 
     `algorithm` is a built-in name or a path, with or without ".py". The baseline is the CSV file next to the suite, a
@@ -28,12 +28,12 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     Raises:
         UserError: If the algorithm or the baseline is invalid, or no run finishes.
     """
-    from testbed.analysis.measures.leaderboard import compute_standings, read_reference_times
+    from testbed.analysis.measures.leaderboard import compute_ranks, read_reference_times
     from testbed.node.algorithm_loader import list_algorithm_names
     from testbed.spec.experiment import derive_name
     from testbed.spec.parsing.yaml_loader import Document, read_yaml
 
-    configs, table = [config.values for config in _read_suite(file).parts], file.with_suffix(".csv")
+    configs, table = [config.values for config in _read_suite(file).configs], file.with_suffix(".csv")
     if not table.is_file():
         raise UserError(f"{table} does not exist; run {file} and copy its sweep.csv to that path")
     try:
@@ -52,7 +52,7 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     comparison = run_experiment(sweep, results, options, listener).comparison
     if comparison is None:
         raise UserError(f"no run of {algorithm} finished; see {results / name}")
-    return compute_standings(comparison.swept, baseline)
+    return compute_ranks(comparison.sweep, baseline)
 
 
 def _read_suite(file: Path, engine: str | None = None) -> Sweep:
@@ -79,5 +79,5 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     figure = f"{page.stem}/winners.png"
     command = format_run_command(display_path, engine, Path("results"))  # the page always shows the default directory
     limits = file.with_suffix(".limits.md")
-    sections = render_atlas(comparison.swept, suite, figure, command, read_text(limits) if limits.is_file() else "")
+    sections = render_atlas(comparison.sweep, suite, figure, command, read_text(limits) if limits.is_file() else "")
     write_markdown(page, TITLE, sections, {figure: figure_file}, "choose another --output")

@@ -15,7 +15,7 @@ from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import format_unknown
 
 if TYPE_CHECKING:
-    from testbed.analysis.markdown.claims import Finding, StudySummary
+    from testbed.analysis.markdown.claims import ClaimResult, StudySummary
     from testbed.analysis.measures.summary import Summary
     from testbed.analysis.measures.sweep import SweepSummary
     from testbed.spec.claim import Claim, QualityClaim
@@ -54,7 +54,7 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
         for path, sweep in sweeps.items()
     }
     verdicts, parts = [], [f"{markdown.VERDICT_RULE}\n", *(f"Warning: {line}.\n" for line in warnings)]
-    outcomes: list[tuple[Claim, list[Finding]]] = []
+    outcomes: list[tuple[Claim, list[ClaimResult]]] = []
     for claim in claims.claims:
         summary = _get_summary(claim, studies[claim.experiment].sweep)
         _require_finalists((claim.algorithm, *claim.faster_than), summary, claim.experiment, file)
@@ -63,7 +63,7 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
         parts += markdown.render_claim(claim, findings, summary)
         verdicts.append(f"{claim.claim}: {', '.join(f'{item.baseline} {item.verdict}' for item in findings)}")
     for score_claim in claims.endings:
-        summary = studies[score_claim.experiment].sweep.parts[0][1]
+        summary = studies[score_claim.experiment].sweep.configs[0][1]
         _require_finalists(score_claim.final, summary, score_claim.experiment, file)
         parts += markdown.render_final_scores(score_claim, summary)
         final = {item.algorithm: item.final for item in summary.algorithms}
@@ -86,9 +86,9 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
 
 def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
     """Check that the experiment has the configuration and the algorithms that a claim refers to."""
-    match = next((config for config in sweep.parts if claim.matches(config.values)), None)
+    match = next((config for config in sweep.configs if claim.matches(config.values)), None)
     if match is None:
-        example = dict(sweep.parts[0].values)
+        example = dict(sweep.configs[0].values)
         raise UserError(f"{file}: {claim.experiment} has no combination {claim.where}; set `where` to e.g. {example}")
     if claim.algorithm in claim.faster_than:
         raise UserError(f"{file}: {claim.algorithm} cannot be faster than itself; correct `faster_than`")
@@ -123,7 +123,7 @@ def _require_finalists(required: Iterable[str], summary: Summary, name: str, fil
 
 
 def _get_summary(claim: Claim, sweep: SweepSummary) -> Summary:
-    return next(summary for values, summary in sweep.parts if claim.matches(values))
+    return next(summary for values, summary in sweep.configs if claim.matches(values))
 
 
 def _pair_with_simulated(

@@ -12,7 +12,7 @@ from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import PROJECT
 from testbed.record.progress_file import FILE, read_report
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.finished_runs import list_provenance_warnings, load_complete_results, update_targets
 from testbed.runner.loading import build_no_results_error, format_run_command
 from testbed.runner.planning import find_pending_runs
@@ -56,7 +56,7 @@ def require_finished(file: Path, sweep: Sweep, results: Path, engine: str | None
     figure = root / ("sweep.png" if sweep.has_matrix else "time_to_accuracy.png")
     if not figure.is_file():
         raise UserError(f"{figure} does not exist; redraw it with: {command}")
-    if not all(RunFolder.for_run(results, run).spec.has_target(run.horizon) for run in sweep.runs):
+    if not all(RunDir.for_run(results, run).spec.has_target(run.horizon) for run in sweep.runs):
         raise UserError(f"{figure} uses a different target than {file}; redraw it with: {command}")
     return sweep, figure
 
@@ -73,11 +73,11 @@ def summarise_study(file: Path, sweep: Sweep, results: Path, engine: str | None,
 
     trials = list_staged_trials(sweep, results)
     sweep, figure = require_finished(file, sweep, results, engine)
-    reports = [read_report(RunFolder.for_run(results, run).path / FILE) for run in (*sweep.runs, *trials)]
+    reports = [read_report(RunDir.for_run(results, run).path / FILE) for run in (*sweep.runs, *trials)]
     hours = math.fsum(report.progress.machine_seconds for report in reports if report is not None) / 3600
     update_scale_errors(sweep, results)
     update_targets(sweep, results)
-    configs = [(config.values, load_complete_results(config.experiment, results)) for config in sweep.parts]
+    configs = [(config.values, load_complete_results(config.experiment, results)) for config in sweep.configs]
     warnings += [f"{sweep.name}: {line}" for line in list_provenance_warnings([records for _, records in configs])]
     digest = hashlib.sha256("".join(map(write_spec_yaml, sweep.runs)).encode()).hexdigest()[:16]
     args = f"{file} --engine {engine}" if engine else str(file)

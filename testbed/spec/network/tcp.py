@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field, PlainValidator
 
 from testbed.network.model import Tcp
-from testbed.network.sysctl import STOCK_RECEIVE_BUFFER, STOCK_SEND_BUFFER
+from testbed.network.sysctl import DEFAULT_RMEM_MAX, DEFAULT_WMEM_MAX
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import SIZE, parse_quantity
 
@@ -38,4 +38,4 @@ class TcpSection(Section):
         """Convert the section to `Tcp` settings."""
         if self.buffer != "default":
             return Tcp(self.congestion, self.slow_start_after_idle, self.buffer, self.streams)
-        return Tcp(self.congestion, self.slow_start_after_idle, STOCK_RECEIVE_BUFFER, self.streams, STOCK_SEND_BUFFER)
+        return Tcp(self.congestion, self.slow_start_after_idle, DEFAULT_RMEM_MAX, self.streams, DEFAULT_WMEM_MAX)

@@ -52,14 +52,14 @@ class Topology:
     """Current site name for each legacy name that is still accepted."""
 
     @property
-    def lacks_rates(self) -> bool:
+    def has_missing_rates(self) -> bool:
         """Whether any link has no bandwidth."""
         return self.num_missing_rates > 0
 
     @property
     def num_missing_rates(self) -> int:
         """Number of links with no bandwidth in at least one direction."""
-        return sum(link.lacks_rate for link in self.network.links)
+        return sum(link.is_unshaped for link in self.network.links)
 
 
 SCHEMAS: dict[str, type[Preset] | type[Sites]] = {
@@ -84,7 +84,7 @@ def parse_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path())
         ValidationError: If the section is invalid or a link has no bandwidth.
     """
     result = parse_partial_topology(value, folders, base_dir)
-    if result.lacks_rates:
+    if result.has_missing_rates:
         count = f"{result.num_missing_rates} of the {len(result.network.links)} links"
         example = f"{{use: {value}, bandwidth: 100 Mbit/s}}" if isinstance(value, str) else "bandwidth: 100 Mbit/s"
         raise field_error(f'missing for {count} of "{result.network.name}"; use e.g. "{example}".', "bandwidth")

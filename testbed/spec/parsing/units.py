@@ -78,7 +78,7 @@ DURATION = Quantity("duration", _add_aliases(_TIMES), "20 ms", tuple(_TIMES.item
 SIZE = Quantity("size", _make_sizes(byte="1"), "64 kB", tuple(_BYTES.items()))
 PERCENTAGE = Quantity("percentage", _add_aliases({"%": "0.01", "percent": "0.01"}), "80%", (("%", "0.01"),))
 POWER = Quantity("power", _add_aliases(_WATTS), "10 W", tuple(_WATTS.items()))
-ENERGY_PER_DATA = Quantity(
+ENERGY_PER_BYTE = Quantity(
     "per-byte energy",
     {
         f"{energy}/{size}": Decimal(joules) / Decimal(factor) * (8 if size in _BITS else 1)
@@ -87,7 +87,7 @@ ENERGY_PER_DATA = Quantity(
     },
     "5 J/MB", (("J/MB", "1e-6"),),
 )  # fmt: skip
-_KINDS = (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_DATA)
+_KINDS = (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_BYTE)
 
 # Limit the exponent to bound the cost of decimal arithmetic.
 _QUANTITY = re.compile(r"([-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,3})?)\s*([^\d\s].*)?")
@@ -180,7 +180,7 @@ def _list_candidates(unit: str, kind: Quantity) -> list[str]:
     if kind in (RATE, SIZE):
         return list_unit_candidates(unit, rate=kind is RATE)
     energy, _, size = unit.partition("/")
-    sizes = list_unit_candidates(size, rate=False) if kind is ENERGY_PER_DATA else []
+    sizes = list_unit_candidates(size, rate=False) if kind is ENERGY_PER_BYTE else []
     return [f"{energy}/{name}" for name in sizes if f"{energy}/{name}" in kind.units] or _match_loosely(unit, kind)
 
 
@@ -193,7 +193,7 @@ def _match_loosely(unit: str, kind: Quantity) -> list[str]:
 
 def _suggest_unit(unit: str, kind: Quantity) -> list[str]:
     """Suggest a correction for a misspelt unit. Be conservative: a wrong suggestion is worse than none."""
-    if len(unit) <= 3 or unit[:2] in _BINARY_PREFIXES or kind is ENERGY_PER_DATA:
+    if len(unit) <= 3 or unit[:2] in _BINARY_PREFIXES or kind is ENERGY_PER_BYTE:
         return []
     names = [name for name in kind.units if len(name) > 3 and name[0].casefold() == unit[0].casefold()]
     names = [name for name in names if name[:2] not in _BINARY_PREFIXES]
@@ -217,5 +217,5 @@ Percent = Annotated[float, PlainValidator(lambda text: parse_quantity(text, PERC
 """Fraction in [0, 1]."""
 Watts = Annotated[float, PlainValidator(lambda text: parse_quantity(text, POWER))]
 """Non-negative power in watts."""
-JoulesPerByte = Annotated[float, PlainValidator(lambda text: parse_quantity(text, ENERGY_PER_DATA))]
+JoulesPerByte = Annotated[float, PlainValidator(lambda text: parse_quantity(text, ENERGY_PER_BYTE))]
 """Non-negative energy in joules per byte."""

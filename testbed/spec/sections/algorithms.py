@@ -17,7 +17,7 @@ from pydantic import Field, PydanticUserError, ValidationError, create_model
 from pydantic_core import InitErrorDetails
 
 from testbed.spec.catalogue import AlgorithmSchema, Context, is_path
-from testbed.spec.folder_names import is_valid_name
+from testbed.spec.directory_names import is_valid_name
 from testbed.spec.parsing.diagnostics import (
     KeyPath,
     convert_error,
@@ -32,7 +32,7 @@ from testbed.spec.parsing.diagnostics import (
 )
 from testbed.spec.parsing.section import Section
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.serialisation import to_plain
+from testbed.spec.serialisation import serialise
 
 LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 """Pattern of valid labels, which are used as directory names."""
@@ -99,7 +99,7 @@ def _find(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema
     algorithms = context.catalogue.algorithms
     if not is_path(name):
         if name not in algorithms:
-            hint = suggest_algorithm(name, context.folder, algorithms)
+            hint = suggest_algorithm(name, context.base_dir, algorithms)
             raise field_error(format_unknown(name, "an algorithm", algorithms) + hint)
         try:
             return AlgorithmChoice(name, name), algorithms[name]
@@ -107,10 +107,10 @@ def _find(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema
             raise field_error(f"{error}.") from None
     stem = Path(name).stem
     try:
-        file = (context.folder / name).resolve()
+        file = (context.base_dir / name).resolve()
         return AlgorithmChoice(stem, stem, file=str(file)), context.catalogue.load(file)
     except (ValueError, OSError, RuntimeError) as error:  # includes invalid paths and symlink loops
-        raise field_error(f"{error}.{suggest_algorithm(name, context.folder, algorithms)}") from None
+        raise field_error(f"{error}.{suggest_algorithm(name, context.base_dir, algorithms)}") from None
 
 
 def suggest_algorithm(name: str, base_dir: Path, algorithms: Collection[str]) -> str:
@@ -141,12 +141,12 @@ def _apply_settings(base: AlgorithmChoice, settings: dict[str, Any], schema: Alg
         errors.append(make_details(("label",) if has_label else (), f"invalid label {quote(label)}; {rule}"))
     values: dict[str, Any] = {}
     lr = None
-    if "lr" in settings and "lr" not in {field.name for field in dataclasses.fields(schema.hyper)}:
+    if "lr" in settings and "lr" not in {field.name for field in dataclasses.fields(schema.hparams)}:
         lr = settings.pop("lr")
         if type(lr) not in (int, float) or not 0 < lr <= MAX_LR:
             errors.append(make_details(("lr",), format_expected(f"a learning rate in (0, {MAX_LR:g}]", lr)))
     try:
-        values = validate_hyper(schema.hyper, settings)
+        values = validate_hparams(schema.hparams, settings)
     except ValidationError as error:
         errors += [convert_error(e) for e in error.errors(include_url=False)]
     if errors:
@@ -154,7 +154,7 @@ def _apply_settings(base: AlgorithmChoice, settings: dict[str, Any], schema: Alg
     return dataclasses.replace(base, label=label, hyper=values, lr=None if lr is None else float(lr))
 
 
-def validate_hyper(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
+def validate_hparams(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
     """Validate `settings` against the dataclass `cls` and return them as plain values, without defaults.
 
     Raises:
@@ -171,7 +171,7 @@ def validate_hyper(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
         cls(**values)
     except Exception as error:  # a custom __post_init__ may raise anything
         raise field_error(f"{error or type(error).__name__}.") from None
-    return dict(to_plain(values))
+    return dict(serialise(values))
 
 
 class _HParamsSection(Section):

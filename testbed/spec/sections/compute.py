@@ -52,7 +52,7 @@ def _parse_step(value: Any, info: ValidationInfo) -> Step:
     if value == MEASURED:
         return MEASURED
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
-        profile = read_relative(value, Context.get(info).folder, read_profile, "a device profile")
+        profile = read_relative(value, Context.get(info).base_dir, read_profile, "a device profile")
         if not profile.has_step_time:
             raise ValueError(f'profile {quote(value)} has no step time; add e.g. "step: {StepModel.format_example()}".')
         return profile
@@ -69,7 +69,7 @@ def _parse_step(value: Any, info: ValidationInfo) -> Step:
 
 
 def _load_trace(value: Any, info: ValidationInfo) -> tuple[float, ...]:
-    return read_relative(value, Context.get(info).folder, read_step_trace, "a step time trace")
+    return read_relative(value, Context.get(info).base_dir, read_step_trace, "a step time trace")
 
 
 class _JitterSection(Section):

@@ -56,7 +56,7 @@ def _load_device(value: Any, info: ValidationInfo) -> Power:
     """Load the power model of a built-in or custom device profile."""
     example = PowerSection.format_example()
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
-        custom = read_relative(value, Context.get(info).folder, read_profile, "a device profile")
+        custom = read_relative(value, Context.get(info).base_dir, read_profile, "a device profile")
         if custom.energy is None:
             raise ValueError(f'{quote(value)} has no power data; add e.g. "energy: {example}".')
         return custom.energy.power

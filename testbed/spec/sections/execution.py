@@ -39,7 +39,7 @@ def _check_distinct(rates: tuple[float, ...]) -> tuple[float, ...]:
 def _resolve_image(name: str, info: ValidationInfo) -> str:
     """Make an image path absolute, or validate an image name."""
     if name.startswith(("./", "../", "/", "~/")) or name.endswith(".tar"):
-        return str((Context.get(info).folder / Path(name).expanduser()).resolve())
+        return str((Context.get(info).base_dir / Path(name).expanduser()).resolve())
     if not _IMAGE.fullmatch(name):
         raise value_error('an image path or a name such as "wan-testbed"', name)
     return name

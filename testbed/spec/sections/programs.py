@@ -11,7 +11,7 @@ from typing import Annotated, Any, TypeAlias
 from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator
 
 from testbed.spec.catalogue import Context
-from testbed.spec.folder_names import is_valid_name
+from testbed.spec.directory_names import is_valid_name
 from testbed.spec.parsing.diagnostics import field_error, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
@@ -56,7 +56,7 @@ _PROGRAMS = TypeAdapter(list[Annotated[ProgramSection, BeforeValidator(_expand_s
 
 def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
     """Parse a group of programs that run together, or a mapping from labels to groups to compare."""
-    cwd = str(Context.get(info).folder.resolve())
+    cwd = str(Context.get(info).base_dir.resolve())
     if isinstance(value, dict) and value and "run" not in value:
         if invalid := next((name for name in value if not is_valid_name(name, LABEL)), None):
             raise field_error(f"invalid label {quote(invalid)}; {LABEL_RULE}", invalid)
@@ -82,7 +82,7 @@ _GROUPS = TypeAdapter(dict[str, Annotated[Any, PlainValidator(_parse_group)]])
 
 def _derive_label(programs: Sequence[OwnProgram]) -> str:
     """Derive a label from the first non-service program, such as "train" for `torchrun train.py`."""
-    argv = next((program for program in programs if not program.service), programs[0]).words
+    argv = next((program for program in programs if not program.service), programs[0]).argv
     script = next((arg for arg in argv if arg.endswith(".py")), argv[0])
     return re.sub(r"[^\w.-]+|^[^A-Za-z0-9]+", "", os.path.basename(script).removesuffix(".py"))[:64] or "program"
 

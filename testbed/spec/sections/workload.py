@@ -26,7 +26,7 @@ from testbed.spec.catalogue import Context
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import SIZE, parse_quantity
-from testbed.spec.run import ADAPTIVE, Workload
+from testbed.spec.run import ADAPTIVE_OPTIMISERS, Workload
 from testbed.spec.sections.lr_schedule import LrDrops
 from testbed.spec.sections.partition import PartitionKey
 from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
@@ -98,10 +98,10 @@ class WorkloadSection(Section):
     @classmethod
     def _resolve_name(cls, name: str, info: ValidationInfo) -> str:
         context = Context.get(info)
-        kinds = {"data": ("a dataset", context.catalogue.data), "model": ("a model", context.catalogue.models)}
+        kinds = {"data": ("a dataset", context.catalogue.datasets), "model": ("a model", context.catalogue.models)}
         kind, choices = kinds[str(info.field_name)]
         if is_user_code(name):
-            name = resolve_reference(name, context.folder)
+            name = resolve_reference(name, context.base_dir)
             if info.field_name == "data" and (problem := context.catalogue.check_dataset(name)):
                 raise ValueError(problem)
         elif name not in choices:
@@ -115,10 +115,10 @@ class WorkloadSection(Section):
             raise field_error(problem, "model")
         if self.optimiser == "nesterov" and not self.momentum:
             raise field_error('required by nesterov; add e.g. "momentum: 0.9".', "momentum")
-        if self.optimiser in ADAPTIVE and self.momentum:
+        if self.optimiser in ADAPTIVE_OPTIMISERS and self.momentum:
             hint = f'use "betas: [{self.momentum:g}, 0.999]"'
             raise field_error(f"does not apply to {self.optimiser}; {hint}.", "momentum")
-        if self.optimiser not in ADAPTIVE and "betas" in self.model_fields_set:
+        if self.optimiser not in ADAPTIVE_OPTIMISERS and "betas" in self.model_fields_set:
             raise field_error(f"does not apply to {self.optimiser}; remove it or use adam.", "betas")
         if self.lr_cosine is not None and self.lr_warm_up >= self.lr_cosine:
             raise field_error('must be less than "lr_cosine".', "lr_warm_up")

@@ -46,7 +46,7 @@ class Dataset:
     """Maximum pixel value."""
     mean: tuple[float, ...] = (0.0,)
     """Per-channel mean of the scaled training images, for normalisation."""
-    deviation: tuple[float, ...] = (1.0,)
+    std: tuple[float, ...] = (1.0,)
     """Per-channel standard deviation of the scaled training images, for normalisation."""
     true_labels: Array | None = None
     """Noise-free training labels, comparable to the test labels, or None if unknown."""
@@ -69,16 +69,16 @@ class DatasetInfo:
     """Shape of one input."""
     classes: int
     """Original public name of `num_classes`."""
-    samples: int
+    num_samples: int
     """Number of training samples."""
-    read: Callable[[], Dataset]
-    missing: Callable[[], str] = lambda: ""
+    load: Callable[[], Dataset]
+    check: Callable[[], str] = lambda: ""
     """Callback returning an error message if the dataset is not installed, otherwise an empty string."""
-    rarest: int = 0
+    min_class_size: int = 0
     """Number of training samples in the smallest class, or 0 for text and regression datasets."""
-    groups: int = 0
+    num_groups: int = 0
     """Number of groups in the training set, or 0 if unknown."""
-    about: str = ""
+    description: str = ""
     """One-line description and citation."""
 
     @property

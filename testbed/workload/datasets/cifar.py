@@ -33,11 +33,11 @@ class CifarLayout:
     train: Sequence[str]
     """Training file names in the Python format. The binary format appends `.bin`."""
     test: str
-    key: str
+    label_key: str
     """Key of the labels in a pickled batch."""
     label_bytes: int
     """Number of label bytes per binary record. The last one is used."""
-    classes: int
+    num_classes: int
 
 
 CIFAR10_LAYOUT = CifarLayout([f"data_batch_{number}" for number in range(1, 6)], "test_batch", "labels", 1, 10)
@@ -48,14 +48,14 @@ def load_cifar10() -> Dataset:
     """Load CIFAR-10: 50,000 training and 10,000 test images of 32 x 32 pixels."""
     # Training set statistics from davidcpage/cifar10-fast, utils.py.
     mean, std = (0.4914, 0.4822, 0.4465), (0.2471, 0.2435, 0.2616)
-    return Dataset(**CIFAR10.load(), scale=255, mean=mean, deviation=std)
+    return Dataset(**CIFAR10.load(), scale=255, mean=mean, std=std)
 
 
 def load_cifar100() -> Dataset:
     """Load CIFAR-100 with its fine labels: 50,000 training and 10,000 test images of 32 x 32 pixels."""
     # Training set statistics from weiaicunzai/pytorch-cifar100, conf/global_settings.py.
     mean, std = (0.5071, 0.4867, 0.4408), (0.2675, 0.2565, 0.2761)
-    return Dataset(**CIFAR100.load(), scale=255, mean=mean, deviation=std)
+    return Dataset(**CIFAR100.load(), scale=255, mean=mean, std=std)
 
 
 def read_cifar(layout: CifarLayout, root: Path) -> dict[str, Array]:
@@ -73,7 +73,7 @@ def read_cifar(layout: CifarLayout, root: Path) -> dict[str, Array]:
             raise ValueError(f"{name} not found")
         try:
             images, labels = (_parse_binary if binary else _parse_pickle)(files.pop(name), layout)
-            if labels.max(initial=0) >= layout.classes:
+            if labels.max(initial=0) >= layout.num_classes:
                 raise ValueError(f"label {labels.max()} is out of range")
         except ValueError as error:
             raise ValueError(f"{name} is corrupt ({error})") from None
@@ -95,7 +95,7 @@ def _parse_pickle(raw: bytes, layout: CifarLayout) -> tuple[Array, Array]:
     try:
         content = _Unpickler(io.BytesIO(raw), encoding="bytes").load()
         batch = {key.decode() if isinstance(key, bytes) else key: value for key, value in content.items()}
-        images, labels = batch["data"], np.array(batch[layout.key], np.uint8)
+        images, labels = batch["data"], np.array(batch[layout.label_key], np.uint8)
     except Exception as error:  # a corrupt pickle can raise any exception
         raise ValueError(f"{type(error).__name__}: {error}") from None
     if not isinstance(images, np.ndarray) or images.dtype != np.uint8 or images.shape != (len(labels), IMAGE_BYTES):

@@ -16,12 +16,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.user_code import UserCodeError, call_user_function, find_source_files, read_sources
 from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
 from testbed.workload.datasets.char_lm import read_characters
-from testbed.workload.datasets.dependencies import have_changed, track_dependencies
+from testbed.workload.datasets.dependencies import is_stale, track_dependencies
 from testbed.workload.datasets.validation import Metadata, check_arrays
 
 # Keys fixed by the cache format.
@@ -40,7 +40,7 @@ def get_custom_info(name: str) -> DatasetInfo:
     if (record := _load_record(name)) is None:
         with cache.lock_dataset(key):
             record = _load_record(name) or _build(name)  # another process may have built it in the meantime
-    meta: Metadata = from_plain(Metadata, record[_METADATA])
+    meta: Metadata = deserialise(Metadata, record[_METADATA])
     hint = f"get it with: testbed data get {name}"
     load, check = partial(_read, key, hint, meta), partial(cache.check_cache, key, hint)
     kind = Modality(meta.kind)
@@ -52,7 +52,7 @@ def refresh_custom(name: str) -> None:
 
     def is_current() -> bool:
         metadata = _load_record(name) or {}
-        return "dependencies" in metadata and not have_changed(metadata["dependencies"])
+        return "dependencies" in metadata and not is_stale(metadata["dependencies"])
 
     if not is_current():
         with cache.lock_dataset(_make_cache_key(name)):
@@ -73,7 +73,7 @@ def get_custom_digest(name: str) -> str:
 
 def _read(key: str, hint: str, metadata: Metadata) -> Dataset:
     scale = 255 if metadata.kind == Modality.IMAGE else 1
-    return Dataset(**cache.load_arrays(key, hint), scale=scale, mean=metadata.mean, deviation=metadata.deviation)
+    return Dataset(**cache.load_arrays(key, hint), scale=scale, mean=metadata.mean, std=metadata.deviation)
 
 
 def _make_cache_key(name: str) -> str:
@@ -110,6 +110,6 @@ def _build(name: str) -> dict[str, Any]:
     except ValueError as error:
         raise UserCodeError(f"{name}: {error}") from None
     hashes = {_SOURCE_HASH: source_hash, _CONTENT_HASH: cache.hash_arrays(arrays)}
-    record = {_METADATA: to_plain(metadata), **hashes, "dependencies": dependencies}
+    record = {_METADATA: serialise(metadata), **hashes, "dependencies": dependencies}
     cache.save_arrays(_make_cache_key(name), arrays, record)
     return record

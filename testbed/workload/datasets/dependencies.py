@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.paths import PACKAGE, get_cache_dir
-from testbed.spec.file_references import SYSTEM_FOLDERS, list_literals, stamp_file
+from testbed.spec.file_references import SYSTEM_DIRS, get_file_stamp, list_literals
 from testbed.spec.user_code import find_source_files, import_file
 
 _active_trackers: dict[object, set[str]] = {}
@@ -44,11 +44,11 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
         literals = list_literals(source.name, source.read_bytes())
         candidates = [os.path.join(base, text) for text in literals for base in ("", root)]
         paths |= {str(source), *filter(os.path.isfile, candidates)}
-    ignored = (*SYSTEM_FOLDERS, *_list_library_dirs(), f"{get_cache_dir()}/")
+    ignored = (*SYSTEM_DIRS, *_list_library_dirs(), f"{get_cache_dir()}/")
     stamps.update({path: _stamp_path(path) for path in sorted(paths) if not os.path.abspath(path).startswith(ignored)})
 
 
-def have_changed(stamps: Mapping[str, str]) -> bool:
+def is_stale(stamps: Mapping[str, str]) -> bool:
     """Return whether a tracked path has changed. Deleted paths do not invalidate the cache."""
     return any(_stamp_path(path) not in ("", stamp) for path, stamp in stamps.items())
 
@@ -56,7 +56,7 @@ def have_changed(stamps: Mapping[str, str]) -> bool:
 def _stamp_path(path: str) -> str:
     with suppress(OSError, ValueError):
         return hashlib.sha256(repr(sorted(set(os.listdir(path)) - {"__pycache__"})).encode()).hexdigest()
-    return stamp_file(path)
+    return get_file_stamp(path)
 
 
 def _list_library_dirs() -> tuple[str, ...]:

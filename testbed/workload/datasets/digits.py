@@ -17,7 +17,7 @@ def load_uci_digits() -> Dataset:
     test = np.arange(len(labels)) % 5 == 4
     scaled = images[~test] / 16
     mean, std = (float(scaled.mean()),), (float(scaled.std()),)
-    return Dataset(images[~test], labels[~test], images[test], labels[test], scale=16, mean=mean, deviation=std)
+    return Dataset(images[~test], labels[~test], images[test], labels[test], scale=16, mean=mean, std=std)
 
 
 def _read_table() -> Array:

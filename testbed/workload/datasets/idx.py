@@ -67,4 +67,4 @@ def load_idx_dataset(files: Sequence[Path], hint: str, mean: float, std: float) 
     train_images, train_labels, test_images, test_labels = (
         load_or_build_array(f"{path.stem}-{get_file_version(path)}", partial(read_idx, path, hint)) for path in files
     )
-    return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), deviation=(std,))
+    return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), std=(std,))

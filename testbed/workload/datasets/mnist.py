@@ -25,7 +25,7 @@ MD5 = (
 def load_mnist() -> Dataset:
     """Load MNIST (LeCun, Cortes, Burges): 60,000 training and 10,000 test images of 28 x 28 pixels."""
     # Training set statistics, as in the PyTorch MNIST example.
-    return Dataset(**MNIST.load(), scale=255, mean=(0.1307,), deviation=(0.3081,))
+    return Dataset(**MNIST.load(), scale=255, mean=(0.1307,), std=(0.3081,))
 
 
 def read_mnist(root: Path) -> dict[str, Array]:

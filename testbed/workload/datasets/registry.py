@@ -18,34 +18,34 @@ from testbed.workload.datasets.shakespeare import SHAKESPEARE, load_shakespeare
 
 DATASETS: dict[str, DatasetInfo] = {
     "fashion-mnist": DatasetInfo(
-        Modality.IMAGE, (1, 28, 28), 10, 60_000, load_fashion_mnist, check_fashion_mnist, rarest=6_000,
-        about="clothing images, Xiao et al. 2017",
+        Modality.IMAGE, (1, 28, 28), 10, 60_000, load_fashion_mnist, check_fashion_mnist, min_class_size=6_000,
+        description="clothing images, Xiao et al. 2017",
     ),
     "mnist": DatasetInfo(
-        Modality.IMAGE, (1, 28, 28), 10, 60_000, load_mnist, MNIST.check, rarest=5_421,
-        about="handwritten digits, LeCun et al. 1998",
+        Modality.IMAGE, (1, 28, 28), 10, 60_000, load_mnist, MNIST.check, min_class_size=5_421,
+        description="handwritten digits, LeCun et al. 1998",
     ),
     "digits": DatasetInfo(
-        Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, rarest=127, about="small handwritten digits, UCI"
+        Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, min_class_size=127, description="small handwritten digits, UCI"
     ),
     "cifar10": DatasetInfo(
-        Modality.IMAGE, (3, 32, 32), 10, 50_000, load_cifar10, CIFAR10.check, rarest=5_000,
-        about="natural images, Krizhevsky 2009",
+        Modality.IMAGE, (3, 32, 32), 10, 50_000, load_cifar10, CIFAR10.check, min_class_size=5_000,
+        description="natural images, Krizhevsky 2009",
     ),
     "cifar100": DatasetInfo(
-        Modality.IMAGE, (3, 32, 32), 100, 50_000, load_cifar100, CIFAR100.check, rarest=500,
-        about="natural images, Krizhevsky 2009",
+        Modality.IMAGE, (3, 32, 32), 100, 50_000, load_cifar100, CIFAR100.check, min_class_size=500,
+        description="natural images, Krizhevsky 2009",
     ),
     "shakespeare": DatasetInfo(
-        Modality.TEXT, (80,), 74, 43_315, load_shakespeare, SHAKESPEARE.check, groups=1_094,
-        about="38 plays grouped by speaker, following LEAF 2018",
+        Modality.TEXT, (80,), 74, 43_315, load_shakespeare, SHAKESPEARE.check, num_groups=1_094,
+        description="38 plays grouped by speaker, following LEAF 2018",
     ),
     "tiny-shakespeare": DatasetInfo(
         Modality.TEXT, (64,), 65, 250_948, load_tiny_shakespeare, TINY_SHAKESPEARE.check,
-        about="one million characters of Shakespeare, Karpathy 2015",
+        description="one million characters of Shakespeare, Karpathy 2015",
     ),
     "linear": DatasetInfo(
-        Modality.TABLE, (20,), 0, 10_000, make_least_squares, groups=20, about="synthetic least squares"
+        Modality.TABLE, (20,), 0, 10_000, make_least_squares, num_groups=20, description="synthetic least squares"
     ),
 }  # fmt: skip
 
@@ -83,7 +83,7 @@ def load_dataset(name: str) -> Dataset:
     Raises:
         DatasetError: If it is not installed.
     """
-    return get_dataset_info(name).read()
+    return get_dataset_info(name).load()
 
 
 def get_dataset_digest(name: str) -> str:
@@ -112,4 +112,4 @@ def install_dataset(name: str, path: Path | None = None) -> None:
     if is_user_code(name):
         rebuild_custom(name)
     else:
-        INSTALLERS[name].install(DATASETS[name].samples, path)
+        INSTALLERS[name].install(DATASETS[name].num_samples, path)

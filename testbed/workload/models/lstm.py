@@ -8,7 +8,7 @@ from torch import nn
 from testbed.workload.datasets.base import DatasetInfo
 
 
-class Lstm(nn.Module):
+class CharLSTM(nn.Module):
     """Stacked LSTM for next-character prediction."""
 
     def __init__(self, vocab_size: int) -> None:
@@ -31,4 +31,4 @@ def lstm(data: DatasetInfo) -> nn.Module:
     265 * vocab_size + 798,720 parameters, or 822,570 for 90 characters. The paper's count of 866,578 is consistent with
     258 characters, peephole connections and one bias per gate instead of PyTorch's two.
     """
-    return Lstm(data.num_classes)
+    return CharLSTM(data.num_classes)

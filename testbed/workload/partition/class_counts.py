@@ -33,11 +33,11 @@ def check_partition(
         An error message, or an empty string if the partition is feasible.
     """
     info = get_dataset_info(data)
-    if validation and not (info := subtract_validation(info, partition, validation)).samples:
+    if validation and not (info := subtract_validation(info, partition, validation)).num_samples:
         return f"{data} has too few samples per class or group for a validation split; use more data."
-    if num_parts > info.samples:
-        return f"{data} has only {info.samples} samples for {num_parts} workers; use fewer workers."
-    min_size = info.samples // num_parts // (10 if isinstance(partition, dict) and "quantity" in partition else 2)
+    if num_parts > info.num_samples:
+        return f"{data} has only {info.num_samples} samples for {num_parts} workers; use fewer workers."
+    min_size = info.num_samples // num_parts // (10 if isinstance(partition, dict) and "quantity" in partition else 2)
     if site_size > max(1, min_size):
         return f"a site of {site_size} workers may get fewer than {site_size} samples of {data}; use fewer workers."
     if partition == "natural":
@@ -46,12 +46,12 @@ def check_partition(
         return ""
     ((kind, value),) = partition.items()
     count = int(value)
-    if kind != "quantity" and not info.rarest:
-        hint = 'use "natural", "iid"' if info.groups else 'use "iid"'
+    if kind != "quantity" and not info.min_class_size:
+        hint = 'use "natural", "iid"' if info.num_groups else 'use "iid"'
         return f"{data} has no classes to split by{_format_label_hint(data, info)}; {hint} or {{quantity: 1.5}}."
-    if kind == "shards" and num_parts * count > info.samples:
-        error = f"{num_parts} workers with {count} shards each need more than the {info.samples} samples of {data}"
-        return f"{error}; use at most {info.samples // num_parts}."
+    if kind == "shards" and num_parts * count > info.num_samples:
+        error = f"{num_parts} workers with {count} shards each need more than the {info.num_samples} samples of {data}"
+        return f"{error}; use at most {info.num_samples // num_parts}."
     return _check_classes(data, info, num_parts, count) if kind == "classes" else ""
 
 
@@ -71,10 +71,10 @@ def _format_label_hint(data: str, info: DatasetInfo) -> str:
 
 
 def _check_groups(data: str, info: DatasetInfo, num_parts: int) -> str:
-    if not info.groups:
+    if not info.num_groups:
         return f'{data} has no groups to split by; use "iid" or a mapping such as {{dirichlet: 0.1}}.'
-    if num_parts > info.groups:
-        return f"{data} has {info.groups} groups, too few for {num_parts} workers; use fewer workers."
+    if num_parts > info.num_groups:
+        return f"{data} has {info.num_groups} groups, too few for {num_parts} workers; use fewer workers."
     return ""
 
 
@@ -84,7 +84,7 @@ def _check_classes(data: str, info: DatasetInfo, num_parts: int, count: int) -> 
     if num_parts * count < info.num_classes:
         error = f"{num_parts} workers with {{classes: {count}}} cannot cover all {info.num_classes} classes of {data}"
         return f"{error}; use at least {-(-info.num_classes // num_parts)}."
-    if -(-num_parts * count // info.num_classes) > info.rarest:
+    if -(-num_parts * count // info.num_classes) > info.min_class_size:
         error = f"{data} has too few samples per class for {num_parts} workers with {count} classes each"
         return f"{error}; use fewer workers."
     return ""

@@ -8,24 +8,26 @@ from typing import TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 
 Indices: TypeAlias = npt.NDArray[np.int64]
 
 
 def make_jitter_rng(seed: int, rank: int) -> np.random.Generator:
     """Return the RNG for a worker's step time jitter."""
-    return make_rng(seed, Purpose.JITTER, rank)
+    return make_rng(seed, RngStream.JITTER, rank)
 
 
 def make_node_rng(seed: int, index: int) -> np.random.Generator:
     """Return the RNG exposed to the algorithm as `node.rng`."""
-    return make_rng(seed, Purpose.NODE, index)
+    return make_rng(seed, RngStream.NODE, index)
 
 
 def split_iid(labels: npt.NDArray[np.uint8], workers: int, seed: int) -> list[Indices]:
     """Split samples randomly into parts whose sizes differ by at most one."""
-    return [np.sort(shard) for shard in np.array_split(make_rng(seed, Purpose.SPLIT).permutation(len(labels)), workers)]
+    return [
+        np.sort(shard) for shard in np.array_split(make_rng(seed, RngStream.SPLIT).permutation(len(labels)), workers)
+    ]
 
 
 class BatchSampler:
@@ -39,7 +41,7 @@ class BatchSampler:
         self._get_epoch = lru_cache(maxsize=2)(self._shuffle)
 
     def _shuffle(self, epoch: int) -> Indices:
-        return make_rng(self._seed, Purpose.ORDER, self._rank, epoch).permutation(self._shard)
+        return make_rng(self._seed, RngStream.ORDER, self._rank, epoch).permutation(self._shard)
 
     def __getitem__(self, index: int) -> Indices:
         """Return the sample indices of a batch."""

@@ -14,7 +14,7 @@ from typing import TypeAlias
 import numpy as np
 import numpy.typing as npt
 
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Partition
 from testbed.workload.partition.iid_sampling import Indices, split_iid
 
@@ -31,7 +31,7 @@ def split_dirichlet(labels: Labels, num_workers: int, seed: int, alpha: float) -
     With alpha = 0.1 and ten labels, a worker typically has two to four dominant labels among 10 workers, and one or two
     among 1,000.
     """
-    rng = make_rng(seed, Purpose.SPLIT)
+    rng = make_rng(seed, RngStream.SPLIT)
     by_label = _group_by_label(labels, rng)
     remaining = np.array([len(indices) for indices in by_label])
     proportions = rng.dirichlet(alpha * remaining / remaining.mean(), num_workers)
@@ -53,7 +53,7 @@ def split_shards(labels: Labels, num_workers: int, seed: int, per_worker: float)
 
     McMahan et al.: Communication-Efficient Learning of Deep Networks from Decentralized Data, 2017.
     """
-    rng = make_rng(seed, Purpose.SPLIT)
+    rng = make_rng(seed, RngStream.SPLIT)
     chunks = np.array_split(np.concatenate(_group_by_label(labels, rng)), num_workers * int(per_worker))
     assignment = rng.permutation(len(chunks)).reshape(num_workers, int(per_worker))
     return [np.sort(np.concatenate([chunks[index] for index in row])) for row in assignment]
@@ -65,7 +65,7 @@ def split_classes(labels: Labels, num_workers: int, seed: int, per_worker: float
     Workers take turns picking from the least-assigned labels, so owner counts differ by at most one. Part sizes can
     therefore differ by up to a factor of two.
     """
-    rng = make_rng(seed, Purpose.SPLIT)
+    rng = make_rng(seed, RngStream.SPLIT)
     by_label = _group_by_label(labels, rng)
     assigned = np.zeros((num_workers, len(by_label)), np.int64)
     for worker in rng.permutation(num_workers):
@@ -83,7 +83,7 @@ def split_quantity(labels: Labels, num_workers: int, seed: int, sigma: float) ->
 
     Every worker gets at least 10% of the mean part size, and at least one sample.
     """
-    rng = make_rng(seed, Purpose.SPLIT)
+    rng = make_rng(seed, RngStream.SPLIT)
     min_size = max(1, len(labels) // (10 * num_workers))
     cumulative = np.cumsum(rng.lognormal(0.0, sigma, num_workers))
     ends = np.rint(cumulative / cumulative[-1] * (len(labels) - num_workers * min_size)).astype(np.int64)

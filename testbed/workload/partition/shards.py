@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import numpy as np
 import numpy.typing as npt
 
-from testbed.spec.rng import Purpose, make_rng
+from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Workload
 from testbed.workload.datasets.base import Dataset, get_class_labels
 from testbed.workload.partition.iid_sampling import Indices
@@ -30,7 +30,7 @@ def partition_dataset(workload: Workload, data: Dataset, sites: Sequence[int], s
     shards: dict[int, Indices] = {}
     for site, shard in zip(site_ids, _split_training_set(workload, data, len(site_ids), seed), strict=True):
         ranks = [rank for rank, worker_site in enumerate(sites) if worker_site == site]
-        shuffled = make_rng(seed, Purpose.SPLIT, 1, site).permutation(shard)
+        shuffled = make_rng(seed, RngStream.SPLIT, 1, site).permutation(shard)
         shards |= dict(zip(ranks, map(np.sort, np.array_split(shuffled, len(ranks))), strict=True))
     if any(len(shard) == 0 for shard in shards.values()):
         raise ValueError("a site has fewer samples than workers; use fewer workers")
@@ -52,5 +52,5 @@ def split_by_group(groups: npt.NDArray[np.int32], num_parts: int, seed: int) -> 
 
     This generalises LEAF (Caldas et al. 2018, arXiv:1812.01097), which has one group per client.
     """
-    order = make_rng(seed, Purpose.SPLIT).permutation(np.unique(groups))
+    order = make_rng(seed, RngStream.SPLIT).permutation(np.unique(groups))
     return [np.flatnonzero(np.isin(groups, group_ids)) for group_ids in np.array_split(order, num_parts)]

@@ -10,25 +10,25 @@ import pytest
 from algorithms.acco import ACCO
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve
 
 
 @pytest.mark.parametrize("momentum", [0.0, 0.9])
 def test_estimate_step_does_not_change_optimiser_state(momentum: float) -> None:
     problem = Quadratic(4, dataclasses.replace(WORKLOAD, momentum=momentum))
     result, _ = solve(ACCO, problem=problem)
-    counts = np.array([notes(result, "gradients", f"w{rank + 1}")[:20] for rank in range(4)])
+    counts = np.array([get_notes(result, "gradients", f"w{rank + 1}")[:20] for rank in range(4)])
     assert (counts[:, 0] == 1).all() and counts.max() > 1
-    history, model = models(result, "w1"), problem.initial.astype(np.float64)
-    delayed = [problem.slope(model, rank) for rank in range(4)]
+    history, model = get_models(result, "w1"), problem.initial.astype(np.float64)
+    delayed = [problem.exact_grad(model, rank) for rank in range(4)]
     velocity = np.zeros_like(model)
     for version in range(1, 9):
         before, fresh, after = counts[:, 2 * version - 2 : 2 * version + 1].T
         estimate = model - 0.1 * (momentum * velocity + np.sum(delayed, axis=0) / before.sum())
-        total = np.sum(delayed, axis=0) + sum(fresh[rank] * problem.slope(model, rank) for rank in range(4))
+        total = np.sum(delayed, axis=0) + sum(fresh[rank] * problem.exact_grad(model, rank) for rank in range(4))
         velocity = momentum * velocity + total / (before.sum() + fresh.sum())
         model = model - 0.1 * velocity
-        delayed = [after[rank] * problem.slope(estimate, rank) for rank in range(4)]
+        delayed = [after[rank] * problem.exact_grad(estimate, rank) for rank in range(4)]
         np.testing.assert_allclose(history[version], model, rtol=1e-4, atol=1e-4)
 
 

@@ -9,7 +9,7 @@ from algorithms.adpsgd import ADPSGD, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from tests.support.gossip import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
-from tests.support.quadratic import models, notes, solve
+from tests.support.quadratic import get_models, get_notes, solve
 
 LINK = Channel(20e6, 0.03)
 """Link slow enough for local steps to overlap with exchanges."""
@@ -24,10 +24,10 @@ def test_averaging_preserves_sum_and_gradients(workers: int, at_once: bool, grap
         workers=workers, problem=problem, horizon=200.0,
         speeds=tuple(1 + 0.3 * rank for rank in range(workers)), network=star([(LINK, LINK)] * workers),
     )  # fmt: skip
-    total = sum(models(result, f"w{rank + 1}")[FINAL_VERSION].astype(np.float64) for rank in range(workers))
+    total = sum(get_models(result, f"w{rank + 1}")[FINAL_VERSION].astype(np.float64) for rank in range(workers))
     initial = sum(perturb(problem.initial, rank).astype(np.float64) for rank in range(workers))
     applied = problem.workload.lr * steps * problem.direction.sum(axis=0)
-    assert len(notes(result, "averaged")) > 20
+    assert len(get_notes(result, "averaged")) > 20
     np.testing.assert_allclose(total, initial - applied, rtol=0, atol=2e-3)
 
 
@@ -37,7 +37,7 @@ def test_converges_to_initial_mean_without_gradients(graph: str) -> None:
     result, _ = solve(with_perturbed_init(ADPSGD, 600), Hyper(graph), workers=8, problem=problem, horizon=200.0)  # type: ignore[arg-type]
     mean = np.mean([perturb(problem.initial, rank) for rank in range(8)], axis=0)
     for rank in range(8):
-        np.testing.assert_allclose(models(result, f"w{rank + 1}")[FINAL_VERSION], mean, rtol=0, atol=1e-3)
+        np.testing.assert_allclose(get_models(result, f"w{rank + 1}")[FINAL_VERSION], mean, rtol=0, atol=1e-3)
 
 
 def test_exchange_averages_both_models() -> None:
@@ -45,9 +45,9 @@ def test_exchange_averages_both_models() -> None:
     problem = ConstantGradient(2, strength=0.0)
     result, _ = solve(with_perturbed_init(ADPSGD, 1), workers=2, problem=problem, horizon=60.0)
     mean = (perturb(problem.initial, 0) + perturb(problem.initial, 1)) / 2
-    assert len(notes(result, "averaged")) >= 2
+    assert len(get_notes(result, "averaged")) >= 2
     for node in ("w1", "w2"):
-        np.testing.assert_allclose(models(result, node)[FINAL_VERSION], mean, rtol=0, atol=1e-6)
+        np.testing.assert_allclose(get_models(result, node)[FINAL_VERSION], mean, rtol=0, atol=1e-6)
 
 
 def test_graph_is_bipartite_and_connected() -> None:
@@ -88,5 +88,5 @@ def test_only_active_workers_block() -> None:
 def test_paced_all_limits_passive_workers() -> None:
     slow = Channel(2e6, 0.5)
     result, _ = solve(ADPSGD, Hyper(paced="all"), workers=4, network=star([(slow, slow)] * 4), horizon=100.0)
-    steps = [max(models(result, f"w{rank + 1}")) for rank in range(4)]
+    steps = [max(get_models(result, f"w{rank + 1}")) for rank in range(4)]
     assert sum(steps[::2]) == pytest.approx(sum(steps[1::2]), abs=4)  # each exchange is active-passive

@@ -8,7 +8,7 @@ from algorithms.adpsgd_pull import ADPSGDPull
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
-from tests.support.quadratic import WORKLOAD, models, notes, solve
+from tests.support.quadratic import WORKLOAD, get_models, get_notes, solve
 
 
 def test_step_averages_then_applies_gradient() -> None:
@@ -19,8 +19,8 @@ def test_step_averages_then_applies_gradient() -> None:
     )
     local, remote = (perturb(problem.initial, rank) for rank in range(2))
     expected = (local + remote) / 2 - WORKLOAD.lr * problem.direction[0]
-    np.testing.assert_allclose(models(result, "w1")[1], expected, rtol=0, atol=1e-5)
-    assert not any(version > 1 for version in models(result, "w2"))  # pulls do not update w2
+    np.testing.assert_allclose(get_models(result, "w1")[1], expected, rtol=0, atol=1e-5)
+    assert not any(version > 1 for version in get_models(result, "w2"))  # pulls do not update w2
 
 
 def test_workers_block_on_pulls() -> None:
@@ -30,4 +30,4 @@ def test_workers_block_on_pulls() -> None:
     pulls = [sum(note["node"] == f"w{rank}" for note in result.notes) for rank in range(1, 5)]
     assert 190 < pulls[3] < 200
     assert all(abs(count / (3 * pulls[3]) - 1) < 0.15 for count in pulls[:3])
-    assert set(notes(result, "averaged")) == {1}
+    assert set(get_notes(result, "averaged")) == {1}

@@ -27,7 +27,7 @@ def pytorch(tmp_path_factory: pytest.TempPathFactory) -> Trajectories:
     objective = Objective(Workload("digits", "mlp", BATCH, lr=0.1), WORKERS, SEED)
     streams = [BatchSampler(part, BATCH, SEED, rank) for rank, part in enumerate(objective.parts)]
     samples, data = np.array([[stream[step] for step in range(STEPS)] for stream in streams]), objective.data
-    inputs = ((data.train_inputs[samples] / data.scale - data.mean) / data.deviation).astype(np.float32)
+    inputs = ((data.train_inputs[samples] / data.scale - data.mean) / data.std).astype(np.float32)
     labels = data.train_labels[samples].astype(np.int64)
     np.savez(directory / "inputs.npz", initial=objective.initial, inputs=inputs, labels=labels)
     command = [sys.executable, "-m", "tests.support.pytorch_reference", str(directory)]

@@ -11,7 +11,7 @@ from testbed.api import Algorithm, Node, split_evenly
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from tests.support.expected_traffic import count_header_bytes
-from tests.support.quadratic import models, solve
+from tests.support.quadratic import get_models, solve
 
 
 class EveryReplica(Allreduce):
@@ -29,7 +29,7 @@ def test_replicas_are_bitwise_identical(workers: int, chunks: int, horizon: floa
     """Includes a case with more chunks than the model's 650 parameters."""
     cls: type[Algorithm[Any]] = EveryReplica
     result, _ = solve(cls, Hyper(chunks=chunks), workers=workers, horizon=horizon)
-    replicas = [models(result, f"w{rank + 1}") for rank in range(workers)]
+    replicas = [get_models(result, f"w{rank + 1}") for rank in range(workers)]
     last = min(max(replica) for replica in replicas)
     assert last >= 2
     for version in range(1, last + 1):
@@ -58,7 +58,7 @@ def test_bytes_per_step(workers: int, chunks: int) -> None:
 
 def test_single_worker_sends_nothing() -> None:
     result, _ = solve(Allreduce, workers=1, horizon=4.0)
-    assert result.messages == [] and max(models(result, "w1")) > 100
+    assert result.messages == [] and max(get_models(result, "w1")) > 100
 
 
 def test_probes_of_identical_links_agree() -> None:
@@ -105,5 +105,5 @@ def test_slowest_link_limits_step_rate() -> None:
     fast, slow = Channel(None, 0.001), Channel(None, 0.2)
     result, _ = solve(Allreduce, Hyper(chunks=1), network=star([(fast, fast)] * 3 + [(slow, slow)]), horizon=30.0)
     # The all-reduce has 6 ring steps, each of which may wait for a 200 ms link.
-    steps = max(models(result, "w1"))
+    steps = max(get_models(result, "w1"))
     assert 30.0 / (6 * 0.202 + 0.02) * 0.9 < steps < 30.0 / (3 * 0.202)

@@ -8,7 +8,7 @@ import pytest
 from algorithms.async_diloco import AsyncDiLoCo, Hyper
 from algorithms.diloco import DiLoCo
 from algorithms.diloco import Hyper as DiLoCoHyper
-from tests.support.quadratic import models, notes, solve
+from tests.support.quadratic import get_models, get_notes, solve
 
 
 @pytest.mark.parametrize("options", [{"synchronous_rounds": 100}, {"grace": 0.05}])
@@ -16,16 +16,16 @@ def test_synchronous_rounds_match_diloco(options: dict[str, float]) -> None:
     speeds = (1.0, 1.1, 1.2, 1.3)  # updates arrive within 30 ms
     result, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, dynamic=False, **options), speeds=speeds)
     baseline, _ = solve(DiLoCo, DiLoCoHyper(local_steps=5), speeds=speeds)
-    history, expected = models(result, "server"), models(baseline, "w1")
+    history, expected = get_models(result, "server"), get_models(baseline, "w1")
     for round in (1, 2, 3, 10):
         np.testing.assert_allclose(history[4 * round], expected[round], rtol=1e-4, atol=1e-5)
 
 
 def test_asynchronous_after_warm_up() -> None:
     result, _ = solve(AsyncDiLoCo, Hyper(local_steps=5, synchronous_rounds=3), speeds=(1.0, 1.1, 1.2, 5.0))
-    stale = notes(result, "staleness")
+    stale = get_notes(result, "staleness")
     assert stale[:12] == [0, 1, 2, 3] * 3  # position within the round
-    assert max(notes(result, "staleness", "server")[12:]) > 3
+    assert max(get_notes(result, "staleness", "server")[12:]) > 3
 
 
 @pytest.mark.parametrize(("dynamic", "expected"), [(True, [10, 5, 2]), (False, [10, 10, 10])])

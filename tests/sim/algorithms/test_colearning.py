@@ -7,15 +7,15 @@ from itertools import pairwise
 import numpy as np
 
 from algorithms.colearning import CoLearning, Hyper
-from tests.support.quadratic import WORKLOAD, models, notes, solve
+from tests.support.quadratic import WORKLOAD, get_models, get_notes, solve
 
 
 def test_period_doubles_on_all_workers_as_model_converges() -> None:
     hyper = Hyper(5, most_steps=30, settled=0.05)
     result, problem = solve(CoLearning, hyper, speeds=(1.0, 1.2, 2.0, 3.0), horizon=40.0)
-    step_counts = [notes(result, "steps", f"w{rank + 1}") for rank in range(4)]
+    step_counts = [get_notes(result, "steps", f"w{rank + 1}") for rank in range(4)]
     assert all(local[: len(step_counts[3])] == step_counts[3] for local in step_counts)
-    history = {0: problem.initial, **models(result, "w1")}
+    history = {0: problem.initial, **get_models(result, "w1")}
     expected = 5
     for version, (before, after) in enumerate(pairwise(history.values())):
         assert step_counts[0][version] == expected
@@ -31,6 +31,6 @@ def test_learning_rate_is_cyclical() -> None:
         trained = [model] * 4
         for step in range(4):
             rate = WORKLOAD.lr * 0.5 ** (step / 4)
-            trained = [local - rate * problem.slope(local, rank) for rank, local in enumerate(trained)]
+            trained = [local - rate * problem.exact_grad(local, rank) for rank, local in enumerate(trained)]
         model = np.mean(trained, axis=0)
-        np.testing.assert_allclose(models(result, "w1")[version], model, atol=1e-5)
+        np.testing.assert_allclose(get_models(result, "w1")[version], model, atol=1e-5)

@@ -9,7 +9,7 @@ from algorithms.decoupled_diloco import DecoupledDiLoCo, Hyper, radial_mean
 from testbed.api import fake_quantise
 from testbed.engines.sim.trial import Trial
 from testbed.spec.run import Failure
-from tests.support.quadratic import models, solve
+from tests.support.quadratic import get_models, solve
 
 
 def get_step_counts(result: Trial) -> list[dict[str, int]]:
@@ -40,7 +40,7 @@ def test_radial_mean_preserves_norm() -> None:
 )
 def test_grace_period_is_limited_by_slack(quorum_time: float, expected: float) -> None:
     algorithm = DecoupledDiLoCo(Hyper(patience=0.5 if quorum_time > 0.01 else 0.99))
-    algorithm.step, algorithm.quorum = 1.0, 0.0
+    algorithm.step_time, algorithm.quorum_time = 1.0, 0.0
     assert algorithm.grace(quorum_time) == pytest.approx(expected, abs=0.02)
 
 
@@ -49,11 +49,11 @@ def test_full_quorum_with_one_fragment_matches_diloco(speeds: tuple[float, ...])
     # Steps taken while an update is in flight are overwritten by the global model, which is equivalent to blocking.
     hyper = Hyper(local_steps=8, fragments=1, quorum=4, merge="mean")
     result, problem = solve(DecoupledDiLoCo, hyper, speeds=speeds)
-    history, model = models(result, "server"), problem.initial.astype(np.float64)
+    history, model = get_models(result, "server"), problem.initial.astype(np.float64)
     velocity = np.zeros_like(model)
     for version, steps in enumerate(get_step_counts(result)[:6], 1):
         assert len(steps) == 4
-        deltas = [model - problem.after(model, rank, steps[f"w{rank + 1}"]) for rank in range(4)]
+        deltas = [model - problem.run_local_sgd(model, rank, steps[f"w{rank + 1}"]) for rank in range(4)]
         delta = np.average(deltas, axis=0, weights=list(map(steps.__getitem__, ("w1", "w2", "w3", "w4"))))
         velocity = 0.9 * velocity + delta
         model = model - 0.7 * (delta + 0.9 * velocity)
@@ -66,9 +66,11 @@ def test_quantised_updates() -> None:
     result, problem = solve(DecoupledDiLoCo, hyper)
     assert {row["bytes"] // 329 for row in result.messages if row["tag"] == "change 0"} == {1}
     (steps,) = set(get_step_counts(result)[0].values())
-    deltas = [problem.initial - problem.after(problem.initial.astype(np.float64), rank, steps) for rank in range(4)]
+    deltas = [
+        problem.initial - problem.run_local_sgd(problem.initial.astype(np.float64), rank, steps) for rank in range(4)
+    ]
     expected = problem.initial - np.mean([fake_quantise(delta.astype(np.float32), 4) for delta in deltas], axis=0)
-    np.testing.assert_allclose(models(result, "server")[1], expected, rtol=1e-4, atol=1e-5)
+    np.testing.assert_allclose(get_models(result, "server")[1], expected, rtol=1e-4, atol=1e-5)
 
 
 def test_tolerates_stragglers_and_failures() -> None:
@@ -77,12 +79,12 @@ def test_tolerates_stragglers_and_failures() -> None:
         DecoupledDiLoCo, Hyper(local_steps=8, quorum=2), speeds=(1.0, 1.0, 1.0, 50.0), horizon=20.0,
         failures=(Failure("w3", 5.0),),
     )  # fmt: skip
-    assert max(models(degraded, "server")) > 0.9 * max(models(baseline, "server"))
+    assert max(get_models(degraded, "server")) > 0.9 * max(get_models(baseline, "server"))
 
 
 def test_fragment_schedule() -> None:
     result, problem = solve(DecoupledDiLoCo, Hyper(local_steps=20, under_way=1), horizon=40.0)
-    history, biases = models(result, "server"), problem.tensors[1]
+    history, biases = get_models(result, "server"), problem.tensors[1]
     for version in (2, 3, 4, 5):
         updated = np.flatnonzero(history[version] != history[version - 1])
         assert (updated.min() >= biases.start) == (version % 2 == 0)  # the weights are larger, so they come first

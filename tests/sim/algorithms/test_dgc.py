@@ -9,7 +9,7 @@ import pytest
 
 from algorithms.dgc import DGC
 from algorithms.dgc import Hyper as DGCHyper
-from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, Reference, get_models, solve
 
 LR, BETA = WORKLOAD.lr, 0.5
 
@@ -23,12 +23,12 @@ def test_error_feedback_and_momentum_masking() -> None:
     result, problem = solve(DGC, DGCHyper(0.1, beta=BETA), horizon=3.0)
     x, momentum, residual = problem.initial.astype(np.float64), np.zeros((4, 650)), np.zeros((4, 650))
     for step in range(1, 12):
-        momentum = BETA * momentum + [problem.slope(x, rank) for rank in range(4)]
+        momentum = BETA * momentum + [problem.exact_grad(x, rank) for rank in range(4)]
         residual += momentum
         sent = np.array([sparsify(local, 65) for local in residual])
         residual, momentum = residual - sent, np.where(sent == 0, momentum, 0)
         x = x - LR * sent.mean(axis=0)
-        np.testing.assert_allclose(models(result, "w1")[step], x, rtol=0, atol=2e-5)
+        np.testing.assert_allclose(get_models(result, "w1")[step], x, rtol=0, atol=2e-5)
 
 
 def test_global_momentum_matches_reference() -> None:
@@ -37,11 +37,11 @@ def test_global_momentum_matches_reference() -> None:
     x = before = problem.initial.astype(np.float64)
     residual = np.zeros((4, 650))
     for step in range(1, 12):
-        residual += [problem.slope(x, rank) - BETA / LR * (x - before) for rank in range(4)]
+        residual += [problem.exact_grad(x, rank) - BETA / LR * (x - before) for rank in range(4)]
         sent = np.array([sparsify(local, 65) for local in residual])
         residual -= sent
         before, x = x, x - LR * sent.mean(axis=0)
-        np.testing.assert_allclose(models(result, "w1")[step], x, rtol=0, atol=2e-5)
+        np.testing.assert_allclose(get_models(result, "w1")[step], x, rtol=0, atol=2e-5)
 
 
 def test_dense_global_momentum_is_heavy_ball() -> None:
@@ -49,9 +49,9 @@ def test_dense_global_momentum_is_heavy_ball() -> None:
     x = problem.initial.astype(np.float64)
     velocity = np.zeros_like(x)
     for step in range(1, 20):
-        velocity = BETA * velocity + problem.mean_slope(x)
+        velocity = BETA * velocity + problem.mean_grad(x)
         x = x - LR * velocity
-        np.testing.assert_allclose(models(result, "w1")[step], x, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(get_models(result, "w1")[step], x, rtol=0, atol=1e-5)
 
 
 def test_global_momentum_reduces_non_iid_bias() -> None:
@@ -61,7 +61,7 @@ def test_global_momentum_reduces_non_iid_bias() -> None:
     modes: tuple[Literal["local", "global"], ...] = ("local", "global")
     for mode in modes:
         result, _ = solve(DGC, DGCHyper(0.25, momentum=mode), problem=problem, horizon=13.0)
-        error[mode] = np.sqrt(np.mean((models(result, "w1")[150] - optimum) ** 2))
+        error[mode] = np.sqrt(np.mean((get_models(result, "w1")[150] - optimum) ** 2))
     assert error["global"] < error["local"] / 1.5
 
 

@@ -7,7 +7,7 @@ import numpy as np
 from algorithms.divshare import DivShare, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.support.quadratic import models, solve
+from tests.support.quadratic import get_models, solve
 
 
 def test_full_fanout_averages_with_previous_round() -> None:
@@ -15,14 +15,14 @@ def test_full_fanout_averages_with_previous_round() -> None:
     local = [problem.initial.astype(np.float64)] * 4
     sent: list[np.ndarray] = []
     for version in range(1, 6):
-        trained = [problem.after(model, rank, 5) for rank, model in enumerate(local)]
+        trained = [problem.run_local_sgd(model, rank, 5) for rank, model in enumerate(local)]
         local = trained
         if sent:
             others = [np.sum(sent[:rank] + sent[rank + 1 :], axis=0) for rank in range(4)]
             local = [(model + other) / 4 for model, other in zip(trained, others, strict=True)]
         sent = trained
         for rank in range(4):
-            np.testing.assert_allclose(models(result, f"w{rank + 1}")[version], local[rank], rtol=1e-4, atol=1e-5)
+            np.testing.assert_allclose(get_models(result, f"w{rank + 1}")[version], local[rank], rtol=1e-4, atol=1e-5)
 
 
 def test_slow_link_sends_fresh_fragments_every_round() -> None:
@@ -33,6 +33,6 @@ def test_slow_link_sends_fresh_fragments_every_round() -> None:
     rounds = [row["version"] for row in result.messages if row["source"] == "w8"]
     per_round = np.bincount(rounds)[2:-2]
     assert len(per_round) > 150 and per_round.min() > 0 and per_round.max() < 60
-    assert max(models(result, "w8")) == max(models(result, "w1"))  # the straggler never blocks
+    assert max(get_models(result, "w8")) == max(get_models(result, "w1"))  # the straggler never blocks
     ages = [row["arrived"] - row["version"] * 0.1 for row in result.messages if row["source"] == "w8"]
     assert max(ages) < 0.2

@@ -10,7 +10,7 @@ import pytest
 
 from algorithms.dpsgd import DPSGD, Hyper
 from testbed.engines.sim.trial import Trial
-from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, Reference, get_models, solve
 
 LR, BETA, NUM_WORKERS = 0.2, 0.5, 5
 RING = np.array(
@@ -30,7 +30,7 @@ def run(hyper: Hyper, seconds: float = 8.0) -> Trial:
 
 
 def stack_models(result: Trial, version: int) -> Reference:
-    return np.stack([models(result, f"w{rank + 1}")[version] for rank in range(NUM_WORKERS)]).astype(np.float64)
+    return np.stack([get_models(result, f"w{rank + 1}")[version] for rank in range(NUM_WORKERS)]).astype(np.float64)
 
 
 @cache
@@ -69,7 +69,7 @@ def compute_optimum() -> Reference:
 )
 def test_converges_to_analytic_fixed_point(hyper: Hyper, expected: Reference) -> None:
     result = run(hyper)
-    np.testing.assert_allclose(stack_models(result, max(models(result, "w1")) - 1), expected, rtol=0, atol=2e-4)
+    np.testing.assert_allclose(stack_models(result, max(get_models(result, "w1")) - 1), expected, rtol=0, atol=2e-4)
 
 
 def test_local_momentum_increases_bias() -> None:
@@ -85,7 +85,7 @@ def test_mean_follows_centralised_momentum_sgd(momentum: str) -> None:
     replicas = np.tile(quadratic.initial.astype(np.float64), (NUM_WORKERS, 1))
     mean, velocity = replicas.mean(axis=0), np.zeros(quadratic.dimension)
     for version in range(1, 11):
-        gradients = [quadratic.slope(replicas[rank], rank) for rank in range(NUM_WORKERS)]
+        gradients = [quadratic.exact_grad(replicas[rank], rank) for rank in range(NUM_WORKERS)]
         velocity = BETA * velocity + np.mean(gradients, axis=0)
         mean = mean - LR * velocity
         replicas = stack_models(result, version)
@@ -99,17 +99,17 @@ def test_local_momentum_matches_unified_momentum(nesterov: float) -> None:
     model = quadratic.initial.astype(np.float64)
     z = model
     for version in range(1, 20):
-        step = WORKLOAD.lr * quadratic.slope(model, 0)
+        step = WORKLOAD.lr * quadratic.exact_grad(model, 0)
         z_prev, z = z, model - nesterov * step
         model = model - step + BETA * (z - z_prev)
-        np.testing.assert_allclose(models(result, "w1")[version], model, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(get_models(result, "w1")[version], model, rtol=0, atol=1e-5)
 
 
 def test_complete_graph_reduces_to_fedavg() -> None:
     result, quadratic = run(Hyper("local", 0.0, graph="complete", local_steps=3), 1.0), build_problem()
     model = quadratic.initial.astype(np.float64)
     for version in (3, 6, 9):
-        model = np.mean([quadratic.after(model, rank, 3) for rank in range(NUM_WORKERS)], axis=0)
+        model = np.mean([quadratic.run_local_sgd(model, rank, 3) for rank in range(NUM_WORKERS)], axis=0)
         np.testing.assert_allclose(stack_models(result, version), np.tile(model, (NUM_WORKERS, 1)), rtol=0, atol=1e-5)
     assert {row["version"] for row in result.messages} >= {3, 6, 9} and not any(
         row["version"] % 3 for row in result.messages

@@ -9,7 +9,7 @@ import pytest
 
 from algorithms.dse_sgd import DSESGD, Hyper
 from testbed.api import Vector
-from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
 
 NUM_WORKERS = 5
 
@@ -31,15 +31,17 @@ def test_converges_to_fedavg_fixed_point(steps: int) -> None:
     weights = 1 - (1 - 0.2 * problem.curvature) ** steps
     expected = (weights * problem.optimum).sum(axis=0) / weights.sum(axis=0)
     for rank in range(NUM_WORKERS):
-        history = models(result, f"w{rank + 1}")
+        history = get_models(result, f"w{rank + 1}")
         np.testing.assert_allclose(history[max(history)], expected, rtol=0, atol=2e-4)
 
 
 def test_mixing_preserves_mean() -> None:
     result, problem = solve(DSESGD, Hyper(3), workers=NUM_WORKERS, horizon=2.0)
-    history = [{0: problem.initial, **models(result, f"w{rank + 1}")} for rank in range(NUM_WORKERS)]
+    history = [{0: problem.initial, **get_models(result, f"w{rank + 1}")} for rank in range(NUM_WORKERS)]
     for version in range(1, 8):
-        trained = [problem.after(local[version - 1].astype(np.float64), rank, 3) for rank, local in enumerate(history)]
+        trained = [
+            problem.run_local_sgd(local[version - 1].astype(np.float64), rank, 3) for rank, local in enumerate(history)
+        ]
         np.testing.assert_allclose(
             np.mean([local[version] for local in history], axis=0), np.mean(trained, axis=0), rtol=0, atol=1e-5
         )
@@ -50,7 +52,9 @@ def test_variance_reduction_cancels_batch_noise() -> None:
     exact, _ = solve(DSESGD, Hyper(4), workers=3, horizon=3.0)
     reduced, _ = solve(DSESGD, Hyper(4, True, renewal=0.0), workers=3, problem=NoisyQuadratic(3), horizon=3.0)
     for version in (1, 4, 9):
-        np.testing.assert_allclose(models(reduced, "w2")[version], models(exact, "w2")[version], rtol=0, atol=1e-4)
+        np.testing.assert_allclose(
+            get_models(reduced, "w2")[version], get_models(exact, "w2")[version], rtol=0, atol=1e-4
+        )
 
 
 def test_variance_reduction_doubles_step_time() -> None:

@@ -10,9 +10,9 @@ import pytest
 from testbed.api import Node
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmChoice
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 from tests.support.heterogeneous import SPEEDS, build_random_star
-from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
 
 
 @pytest.mark.parametrize(("name", "settings"), [
@@ -29,10 +29,10 @@ def test_replicas_agree_under_learning_rate_schedule(name: str, settings: dict[s
 
     problem = Quadratic(len(SPEEDS), dataclasses.replace(WORKLOAD, lr_cosine=100_000))
     result, _ = solve(
-        EveryReplica, from_plain(cls.Hyper, settings), workers=len(SPEEDS), problem=problem, speeds=SPEEDS,
+        EveryReplica, deserialise(cls.Hyper, settings), workers=len(SPEEDS), problem=problem, speeds=SPEEDS,
         network=build_random_star(len(SPEEDS)), step=0.0005, horizon=1.5,
     )  # fmt: skip
-    history = [models(result, f"w{rank + 1}") for rank in range(len(SPEEDS))]
+    history = [get_models(result, f"w{rank + 1}") for rank in range(len(SPEEDS))]
     common = set.intersection(*map(set, history))
     assert len(common) > 3
     for version in common:

@@ -9,14 +9,14 @@ from algorithms.esync import ESync, Hyper
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.support.quadratic import models, notes, solve
+from tests.support.quadratic import get_models, get_notes, solve
 
 LAN = star([(Channel(None, 1e-6), Channel(None, 1e-6))] * 4)
 """Network with negligible latency."""
 
 
 def get_step_counts(result: Trial) -> list[list[int]]:
-    step_counts = [[int(n) for n in notes(result, "steps", f"w{rank + 1}")] for rank in range(4)]
+    step_counts = [[int(n) for n in get_notes(result, "steps", f"w{rank + 1}")] for rank in range(4)]
     return [list(round) for round in zip(*step_counts, strict=False)]
 
 
@@ -34,11 +34,11 @@ def test_pipelined_update_contains_completed_steps() -> None:
     network = star([(Channel(None, 0.03), Channel(None, 0.03))] * 4)
     hyper = Hyper(query="pipelined")
     result, problem = solve(ESync, hyper, speeds=(8.04, 4.0, 2.0, 1.0), step=0.25, network=network, horizon=60.0)
-    history, rounds = models(result, "server"), get_step_counts(result)
+    history, rounds = get_models(result, "server"), get_step_counts(result)
     assert len(rounds) > 20
     for version, steps in enumerate(rounds[:20]):
         base = (history[version] if version else problem.initial).astype(np.float64)
-        mean = np.mean([problem.after(base, rank, n) for rank, n in enumerate(steps)], axis=0)
+        mean = np.mean([problem.run_local_sgd(base, rank, n) for rank, n in enumerate(steps)], axis=0)
         np.testing.assert_allclose(history[version + 1], mean, rtol=0, atol=1e-5)
 
 
@@ -82,10 +82,10 @@ def test_server_learning_rate() -> None:
     result, problem = solve(
         ESync, Hyper(server_lr=0.5), speeds=(8.04, 4.0, 2.0, 1.0), step=0.25, network=LAN, horizon=60.0
     )
-    history, rounds = models(result, "server"), get_step_counts(result)
+    history, rounds = get_models(result, "server"), get_step_counts(result)
     for version in range(1, 15):
         base = history[version].astype(np.float64)
-        deltas = [problem.after(base, rank, n) - base for rank, n in enumerate(rounds[version])]
+        deltas = [problem.run_local_sgd(base, rank, n) - base for rank, n in enumerate(rounds[version])]
         np.testing.assert_allclose(history[version + 1], base + 0.5 * np.mean(deltas, axis=0), rtol=0, atol=1e-5)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from algorithms.fedasync import FedAsync
 from algorithms.fedasync import Hyper as FedAsyncHyper
-from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve
 
 SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
 
@@ -18,18 +18,18 @@ SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
 def test_creates_one_version_per_update() -> None:
     result, _ = solve(FedAsync, FedAsyncHyper(local_steps=3), speeds=SLOWDOWNS, horizon=20.0)
     trained = [row for row in result.messages if row["tag"] == "trained"]
-    assert sorted(models(result, "server")) == list(range(len(trained) + 1))
-    assert len(notes(result, "staleness")) == len(trained) and min(notes(result, "staleness")) >= 0
+    assert sorted(get_models(result, "server")) == list(range(len(trained) + 1))
+    assert len(get_notes(result, "staleness")) == len(trained) and min(get_notes(result, "staleness")) >= 0
 
 
 def test_proximal_steps_use_workload_momentum() -> None:
     problem = Quadratic(1, dataclasses.replace(WORKLOAD, momentum=0.5))
     result, _ = solve(FedAsync, FedAsyncHyper(local_steps=2, alpha=1.0, proximal=0.3), workers=1, problem=problem)
     start = problem.initial.astype(np.float64)
-    velocity = problem.slope(start, 0)
+    velocity = problem.exact_grad(start, 0)
     first = start - 0.1 * velocity
-    velocity = 0.5 * velocity + problem.slope(first, 0) + 0.3 * (first - start)
-    np.testing.assert_allclose(models(result, "server")[1], first - 0.1 * velocity, rtol=0, atol=1e-6)
+    velocity = 0.5 * velocity + problem.exact_grad(first, 0) + 0.3 * (first - start)
+    np.testing.assert_allclose(get_models(result, "server")[1], first - 0.1 * velocity, rtol=0, atol=1e-6)
 
 
 @pytest.mark.parametrize(
@@ -60,22 +60,22 @@ def test_mixing_matches_reference() -> None:
     def train(initial: np.ndarray, rank: int) -> np.ndarray:
         model = initial
         for _ in range(2):
-            model = model - 0.1 * (problem.slope(model, rank) + 0.3 * (model - initial))
+            model = model - 0.1 * (problem.exact_grad(model, rank) + 0.3 * (model - initial))
         return model
 
-    history = models(result, "server")
+    history = get_models(result, "server")
     expected = start + 0.6 * (train(start, 0) - start)
     np.testing.assert_allclose(history[1], expected, rtol=0, atol=1e-6)
     second = expected + 0.6 * (train(expected, 0) - expected)
     np.testing.assert_allclose(history[2], second, rtol=0, atol=1e-6)
     third = second + 0.6 * 3**-0.5 * (train(start, 1) - second)  # staleness 2
     np.testing.assert_allclose(history[3], third, rtol=0, atol=1e-6)
-    assert notes(result, "staleness")[:3] == [0, 0, 2]
+    assert get_notes(result, "staleness")[:3] == [0, 0, 2]
 
 
 def test_model_stays_in_bounding_box() -> None:
     result, problem = solve(FedAsync, FedAsyncHyper(local_steps=3), speeds=SLOWDOWNS, horizon=20.0)
     low = np.minimum(problem.initial, problem.optimum.min(axis=0)) - 1e-4
     high = np.maximum(problem.initial, problem.optimum.max(axis=0)) + 1e-4
-    for snapshot in models(result, "server").values():  # lr h < 1: local steps never leave the box
+    for snapshot in get_models(result, "server").values():  # lr h < 1: local steps never leave the box
         assert (low <= snapshot).all() and (snapshot <= high).all()

@@ -17,7 +17,7 @@ from algorithms.scaffold import SCAFFOLD
 from algorithms.scaffold import Hyper as ScaffoldHyper
 from testbed.api import Algorithm
 from tests.support.gossip import ConstantGradient
-from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, notes, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, Reference, get_models, get_notes, solve
 
 LR, SPEEDS = 0.2, (1.0, 1.0, 2.0, 5.0)
 
@@ -41,7 +41,7 @@ def run_to_convergence(
     cls: type[Algorithm], hyper: object, speeds: tuple[float, ...] = (), seconds: float = 16.0
 ) -> Reference:
     result, _ = solve(cls, hyper, problem=build_problem(), speeds=speeds, horizon=seconds)
-    history = models(result, "server")
+    history = get_models(result, "server")
     return history[max(history)].astype(np.float64)
 
 
@@ -49,12 +49,14 @@ def test_fedprox_reduces_to_fedavg() -> None:
     result, _ = solve(FedProx, FedProxHyper(3, proximal=0.0, partial=False), speeds=SPEEDS)
     baseline, _ = solve(FedAvg, FedAvgHyper(3), speeds=SPEEDS)
     for version in (1, 2, 10):
-        np.testing.assert_allclose(models(result, "server")[version], models(baseline, "server")[version], atol=1e-5)
+        np.testing.assert_allclose(
+            get_models(result, "server")[version], get_models(baseline, "server")[version], atol=1e-5
+        )
 
 
 def test_stragglers_take_fewer_steps() -> None:
     result, _ = solve(FedProx, FedProxHyper(10), speeds=SPEEDS)
-    step_counts = [notes(result, "steps", f"w{rank + 1}") for rank in range(4)]
+    step_counts = [get_notes(result, "steps", f"w{rank + 1}") for rank in range(4)]
     assert [c_i[0] for c_i in step_counts] == [10] * 4
     assert [set(c_i[1:]) for c_i in step_counts] == [{10}, {10}, {5}, {2}]
 
@@ -85,7 +87,7 @@ def test_fednova_normalisation_factor(momentum: float, proximal: float, factor: 
     problem.workload = dataclasses.replace(WORKLOAD, lr=LR, momentum=momentum)
     hyper = FedProxHyper(3, proximal, normalise=True)
     result, _ = solve(FedProx, hyper, workers=2, problem=problem, speeds=(1.0, 3.0), horizon=3.0)
-    first, second, third = (models(result, "server")[version] for version in (1, 2, 3))
+    first, second, third = (get_models(result, "server")[version] for version in (1, 2, 3))
     np.testing.assert_allclose(problem.initial - first, LR * factor * problem.direction.mean(axis=0), atol=1e-5)
     for before, after in ((first, second), (second, third)):
         displacement = LR * (factor + 1) / 2 * problem.direction.mean(axis=0)
@@ -108,13 +110,13 @@ def test_fedavg_m_fixed_point() -> None:
 def test_scaffold_first_two_rounds() -> None:
     """The first correction is the global minus the local mean gradient of round 1."""
     result, problem = solve(SCAFFOLD, ScaffoldHyper(3), problem=build_problem())
-    history, start = models(result, "server"), build_problem().initial.astype(np.float64)
-    trained = np.array([problem.after(start, rank, 3) for rank in range(4)])
+    history, start = get_models(result, "server"), build_problem().initial.astype(np.float64)
+    trained = np.array([problem.run_local_sgd(start, rank, 3) for rank in range(4)])
     np.testing.assert_allclose(history[1], trained.mean(axis=0), atol=1e-5)
     c_i = (start - trained) / (3 * LR)
     corrected = np.tile(trained.mean(axis=0), (4, 1))
     for _ in range(3):
-        grads = np.array([problem.slope(model, rank) for rank, model in enumerate(corrected)])
+        grads = np.array([problem.exact_grad(model, rank) for rank, model in enumerate(corrected)])
         corrected = corrected - LR * (grads - c_i + c_i.mean(axis=0))
     np.testing.assert_allclose(history[2], corrected.mean(axis=0), atol=1e-5)
 
@@ -125,7 +127,7 @@ def test_fedbuff_weights_buffered_updates_by_staleness() -> None:
     result, _ = solve(FedBuff, FedBuffHyper(3, buffer=3, server_lr=0.5), problem=problem, speeds=(1.0, 1.3, 1.7, 9.1))
     updates = [row for row in result.notes if row["name"] == "staleness"]
     assert {0, 1} < {row["value"] for row in updates}
-    model, history = problem.initial.astype(np.float64), models(result, "server")
+    model, history = problem.initial.astype(np.float64), get_models(result, "server")
     for version in range(1, 30):
         for row in updates[3 * version - 3 : 3 * version]:
             delta = 3 * WORKLOAD.lr * problem.direction[int(row["peer"][1:]) - 1]

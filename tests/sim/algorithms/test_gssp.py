@@ -14,7 +14,7 @@ from algorithms.ssp import Hyper as SSPHyper
 from testbed.network.model import Channel, Network, Site
 from testbed.network.presets import two_racks
 from tests.support.gossip import ConstantGradient
-from tests.support.quadratic import WORKLOAD, models, solve
+from tests.support.quadratic import WORKLOAD, get_models, solve
 
 FAST_LAN = Channel(1e9, 0.0001)
 
@@ -27,7 +27,7 @@ def test_reduces_to_ssp_with_one_group() -> None:
     gssp, _ = solve(GSSP, GSSPHyper(bound=2), workers=3, network=network, speeds=speeds, horizon=4.0)
     ssp, _ = solve(SSP, SSPHyper(bound=2, cache=False), workers=3, network=network, speeds=speeds, horizon=4.0)
     (node,) = {snapshot.node for snapshot in gssp.snapshots}
-    actual, expected = models(gssp, node), models(ssp, "server")
+    actual, expected = get_models(gssp, node), get_models(ssp, "server")
     assert len(actual) > 50
     assert all(actual[version].tobytes() == expected[version].tobytes() for version in range(1, 50))
 

@@ -8,7 +8,7 @@ from algorithms.halos import HALoS, Hyper
 from testbed.api import DelayedNesterov
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
-from tests.support.quadratic import Quadratic, models, solve
+from tests.support.quadratic import Quadratic, get_models, solve
 
 RACKS = two_racks(4, Channel(1e9, 0.0001), (Channel(5e6, 0.100), Channel(5e6, 0.100)))
 SPEEDS = (1.0, 1.3, 1.7, 2.9)
@@ -33,8 +33,8 @@ def test_reduces_to_sgd_with_one_worker() -> None:
     )  # fmt: skip
     result, problem = solve(HALoS, hyper, workers=1, step=0.1)  # each merge completes before the next update
     for version in (1, 2, 20):
-        expected = problem.after(problem.initial.astype(np.float64), 0, 3 * version)
-        np.testing.assert_allclose(models(result, "server")[version], expected, rtol=0, atol=1e-5)
+        expected = problem.run_local_sgd(problem.initial.astype(np.float64), 0, 3 * version)
+        np.testing.assert_allclose(get_models(result, "server")[version], expected, rtol=0, atol=1e-5)
 
 
 def test_matches_reference() -> None:
@@ -46,10 +46,10 @@ def test_matches_reference() -> None:
     inner, outer = DelayedNesterov(0.4, 0.9, every=2), DelayedNesterov(0.15, 0.5, every=1)
     for version in (1, 2, 3, 4):
         for _ in range(2):
-            trained = problem.after(base.astype(np.float64), 0, 3).astype(np.float32)
+            trained = problem.run_local_sgd(base.astype(np.float64), 0, 3).astype(np.float32)
             inner.step(region, base - trained)
             base = region.copy()  # the reply precedes the merge
         outer.step(global_model, merged - region)
         region += np.float32(0.25) * (global_model - region)
         merged = region.copy()
-        np.testing.assert_allclose(models(result, "server")[version], global_model, rtol=1e-4, atol=1e-5)
+        np.testing.assert_allclose(get_models(result, "server")[version], global_model, rtol=1e-4, atol=1e-5)

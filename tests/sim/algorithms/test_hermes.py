@@ -9,7 +9,7 @@ import pytest
 
 from algorithms.hermes import Hermes, Hyper
 from testbed.engines.sim.trial import Trial
-from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, Reference, get_models, solve
 
 SPEEDS = (1.0, 1.1, 1.2, 1.3, 9.0)
 
@@ -34,13 +34,13 @@ def test_lenient_threshold_pushes_every_second_round(threshold: float) -> None:
 def test_server_weights_by_inverse_loss() -> None:
     """Version 1 is the first pushed model, and version 2 is a weighted mean of two."""
     result, problem = solve(Hermes, Hyper(1, -0.9), workers=2, speeds=(1.0, 1.5), horizon=3.0)
-    start, history = problem.initial.astype(np.float64), models(result, "server")
+    start, history = problem.initial.astype(np.float64), get_models(result, "server")
 
     def loss(model: Reference, rank: int) -> float:
-        return 0.5 * float(problem.slope(model, rank) @ (model - problem.optimum[rank]))
+        return 0.5 * float(problem.exact_grad(model, rank) @ (model - problem.optimum[rank]))
 
-    pushed = [problem.after(start, rank, 2) for rank in range(2)]
-    losses = [loss(problem.after(start, rank, 1), rank) for rank in range(2)]  # before the second step
+    pushed = [problem.run_local_sgd(start, rank, 2) for rank in range(2)]
+    losses = [loss(problem.run_local_sgd(start, rank, 1), rank) for rank in range(2)]  # before the second step
     np.testing.assert_allclose(history[1], pushed[0], atol=1e-5)
     np.testing.assert_allclose(history[2], np.average(pushed, axis=0, weights=1 / np.array(losses)), atol=1e-5)
 

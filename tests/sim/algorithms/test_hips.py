@@ -12,7 +12,7 @@ from algorithms.hips import HiPS, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
 from tests.support.gossip import ConstantGradient
-from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
 
 LINK = Channel(20e6, 0.010)
 NETWORK = two_racks(5, Channel(1e9, 0.0001), (LINK, LINK))  # three and two workers
@@ -22,23 +22,23 @@ NETWORK = two_racks(5, Channel(1e9, 0.0001), (LINK, LINK))  # three and two work
 def test_reduces_to_ssgd(momentum: float) -> None:
     problem = Quadratic(5, dataclasses.replace(WORKLOAD, momentum=momentum))
     result, _ = solve(HiPS, Hyper(), workers=5, problem=problem, network=NETWORK, horizon=4.0)
-    model, history = problem.initial.astype(np.float64), models(result, "server")
+    model, history = problem.initial.astype(np.float64), get_models(result, "server")
     velocity = np.zeros_like(model)
     for version in range(1, 20):
-        velocity = momentum * velocity + problem.mean_slope(model)
+        velocity = momentum * velocity + problem.mean_grad(model)
         model = model - WORKLOAD.lr * velocity
         np.testing.assert_allclose(history[version], model, rtol=0, atol=1e-5)
 
 
 def test_hierarchical_averaging_matches_reference() -> None:
     result, problem = solve(HiPS, Hyper(3, 2), workers=5, network=NETWORK, horizon=4.0)
-    model, history = problem.initial.astype(np.float64), models(result, "server")
+    model, history = problem.initial.astype(np.float64), get_models(result, "server")
     for version in range(1, 6):
         centres = []
         for ranks in ((0, 1, 2), (3, 4)):
             local = model
             for _ in range(2):
-                local = np.mean([problem.after(local, rank, 3) for rank in ranks], axis=0)
+                local = np.mean([problem.run_local_sgd(local, rank, 3) for rank in ranks], axis=0)
             centres.append(local)
         model = 0.6 * centres[0] + 0.4 * centres[1]
         np.testing.assert_allclose(history[version], model, rtol=0, atol=1e-5)

@@ -11,7 +11,7 @@ import pytest
 from algorithms.dpsgd import DPSGD
 from algorithms.hop import Hop, Hyper
 from testbed.engines.sim.trial import Trial
-from tests.support.quadratic import models, solve
+from tests.support.quadratic import get_models, solve
 
 NUM_WORKERS = 6
 SLOWDOWNS = (10.0, 1.0, 1.0, 1.1, 1.0, 1.0)
@@ -75,7 +75,7 @@ def test_reduces_to_dpsgd() -> None:
     hop, _ = solve(Hop, Hyper(backup=0, graph="ring"), workers=NUM_WORKERS, horizon=2.0)
     dpsgd, _ = solve(DPSGD, workers=NUM_WORKERS, horizon=2.0)
     for worker in ("w1", "w4"):
-        actual, expected = models(hop, worker), models(dpsgd, worker)
+        actual, expected = get_models(hop, worker), get_models(dpsgd, worker)
         assert len(actual) > 20
         for version in (1, 10, 20):
             np.testing.assert_allclose(actual[version], expected[version], rtol=0, atol=1e-5)

@@ -60,7 +60,7 @@ from algorithms.ssgd import SSGD
 from algorithms.ssp import SSP
 from algorithms.ssp import Hyper as SSPHyper
 from testbed.api import Algorithm
-from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
 
 SINGLE_WORKER_CASES: list[tuple[type[Algorithm[Any]], object, str, int]] = [
     (SSGD, None, "server", 1), (FedAvg, FedAvgHyper(local_steps=3), "server", 3), (ESync, None, "server", 1),
@@ -108,10 +108,10 @@ SYNCHRONOUS_CASES: list[tuple[type[Algorithm[Any]], object, str, int]] = [
 )
 def test_reduces_to_sgd_with_one_worker(cls: type[Algorithm[Any]], hyper: object, node: str, steps: int) -> None:
     result, problem = solve(cls, hyper, workers=1, horizon=20.0)
-    history = models(result, node)
+    history = get_models(result, node)
     model = problem.initial.astype(np.float64)
     for version in range(1, 21):
-        model = problem.after(model, 0, steps)
+        model = problem.run_local_sgd(model, 0, steps)
         np.testing.assert_allclose(history[version], model, rtol=0, atol=1e-5)
 
 
@@ -122,10 +122,10 @@ def test_reduces_to_ssgd(cls: type[Algorithm[Any]], hyper: object, node: str, ve
     # With equal speeds, pushes are simultaneous and only the first resulting version is recorded.
     speeds = (1.0, 1.1, 1.2, 1.3) if cls is SSP else ()
     result, problem = solve(cls, hyper, workers=4, horizon=20.0, speeds=speeds)
-    history = models(result, node)
+    history = get_models(result, node)
     model = problem.initial.astype(np.float64)
     for round in range(1, 21):
-        model = model - problem.workload.lr * problem.mean_slope(model)
+        model = model - problem.workload.lr * problem.mean_grad(model)
         np.testing.assert_allclose(history[versions * round], model, rtol=0, atol=1e-5)
 
 
@@ -135,9 +135,9 @@ def test_learning_rate_schedule_counts_global_samples(cls: type[Algorithm[Any]],
     """Ten rounds with four workers and a batch size of 16 process 640 samples."""
     problem = Quadratic(4, dataclasses.replace(WORKLOAD, lr_drops=((640, 0.1),)))
     result, _ = solve(cls, hyper, problem=problem, horizon=20.0)
-    history, model = models(result, node), problem.initial.astype(np.float64)
+    history, model = get_models(result, node), problem.initial.astype(np.float64)
     for round in range(1, 21):
         # SSGD and Allreduce step when the round's samples are counted, FedAvg's workers before.
         rate = 0.1 if round < 10 or (round == 10 and cls is FedAvg) else 0.01
-        model = model - rate * problem.mean_slope(model)
+        model = model - rate * problem.mean_grad(model)
         np.testing.assert_allclose(history[round], model, rtol=0, atol=1e-5)

@@ -14,19 +14,19 @@ from testbed.engines.sim.trial import trial
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from testbed.spec.run import Compute
-from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve
 
 
 def test_batch_sizes_follow_throughput() -> None:
     """A worker four times faster than the other three gets 64 * 4/7 = 36.6 of the 64 samples."""
     result, problem = solve(LBBSP, LBBSPHyper(), speeds=(4.0, 4.0, 4.0, 1.0), horizon=5.0)
-    sizes = [notes(result, "batch", f"w{rank + 1}") for rank in range(4)]
+    sizes = [get_notes(result, "batch", f"w{rank + 1}") for rank in range(4)]
     assert [row[0] for row in sizes] == [16] * 4
     assert [set(row[1:]) for row in sizes] == [{9}, {9}, {9}, {37}]
-    model, history = problem.initial.astype(np.float64), models(result, "server")
+    model, history = problem.initial.astype(np.float64), get_models(result, "server")
     for version in range(1, 11):
         weights = [16] * 4 if version == 1 else [9, 9, 9, 37]
-        grads = [problem.slope(model, rank) for rank in range(4)]
+        grads = [problem.exact_grad(model, rank) for rank in range(4)]
         model = model - WORKLOAD.lr * np.average(grads, axis=0, weights=weights)
         np.testing.assert_allclose(history[version], model, rtol=0, atol=1e-5)
 
@@ -38,8 +38,8 @@ def test_rebalancing_period_and_communication_time() -> None:
     sizes = {}
     for travel in (False, True):
         result, _ = solve(LBBSP, LBBSPHyper(every=10, memory=0.0, travel=travel), workers=2, network=network)
-        assert notes(result, "batch", "w1")[:10] == [16] * 10
-        sizes[travel] = notes(result, "batch", "w1")[10]
+        assert get_notes(result, "batch", "w1")[:10] == [16] * 10
+        sizes[travel] = get_notes(result, "batch", "w1")[10]
     assert sizes[False] == 16
     assert sizes[True] == pytest.approx(32 * 82 / (82 + 24), abs=1)  # 20 + 2 * 31 and 20 + 2 * 2 ms
 

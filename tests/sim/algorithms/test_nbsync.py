@@ -14,7 +14,7 @@ from testbed.api import Message, Node, Vector
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import star
-from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve
 
 SPEEDS = (1.0, 2.0, 3.0, 5.0)
 
@@ -27,21 +27,21 @@ def run(workers: int = 4, hyper: Hyper | None = None, delay: float = 0.1, **sett
 
 def get_step_counts(result: Trial, workers: int = 4) -> list[list[int]]:
     """Return n_i, indexed by round and worker."""
-    step_counts = [[int(n) for n in notes(result, "steps", f"w{rank + 1}")] for rank in range(workers)]
+    step_counts = [[int(n) for n in get_notes(result, "steps", f"w{rank + 1}")] for rank in range(workers)]
     return [list(round) for round in zip(*step_counts, strict=False)]
 
 
 def test_matches_reference() -> None:
     result, problem = run()
-    step_counts, history = get_step_counts(result), models(result, "server")
+    step_counts, history = get_step_counts(result), get_models(result, "server")
     assert len(set(step_counts[5])) > 1  # fast workers take more steps
     start = problem.initial.astype(np.float64)
-    first = [problem.after(start, rank, 1) for rank in range(4)]
+    first = [problem.run_local_sgd(start, rank, 1) for rank in range(4)]
     expected = [start, start + np.mean([x - start for x in first], axis=0)]
     for round in range(1, 15):
         # Round 1 continues from the first local step; later rounds start from the previous global model.
         bases = first if round == 1 else [expected[round - 1]] * 4
-        deltas = [problem.after(x, rank, step_counts[round][rank]) - x for rank, x in enumerate(bases)]
+        deltas = [problem.run_local_sgd(x, rank, step_counts[round][rank]) - x for rank, x in enumerate(bases)]
         expected.append(expected[round] + np.mean(deltas, axis=0))
     for version in range(1, 16):
         np.testing.assert_allclose(history[version], expected[version], rtol=0, atol=2e-5)
@@ -49,12 +49,14 @@ def test_matches_reference() -> None:
 
 def test_reduces_to_delayed_sgd_with_one_worker() -> None:
     result, problem = run(workers=1, hyper=Hyper(n_max=1), speeds=(1.0,))
-    history = models(result, "server")
+    history = get_models(result, "server")
     expected = [problem.initial.astype(np.float64)]
-    expected.append(problem.after(expected[0], 0, 1))
-    expected.append(expected[1] + problem.after(expected[1], 0, 1) - expected[1])  # step 2 continues from step 1
+    expected.append(problem.run_local_sgd(expected[0], 0, 1))
+    expected.append(
+        expected[1] + problem.run_local_sgd(expected[1], 0, 1) - expected[1]
+    )  # step 2 continues from step 1
     for version in range(2, 20):  # W_{r+1} = W_r - lr g(W_{r-1})
-        expected.append(expected[version] - problem.workload.lr * problem.slope(expected[version - 1], 0))
+        expected.append(expected[version] - problem.workload.lr * problem.exact_grad(expected[version - 1], 0))
     for version in range(1, 20):
         np.testing.assert_allclose(history[version], expected[version], rtol=0, atol=1e-5)
 
@@ -81,7 +83,7 @@ def test_worker_resumes_from_received_model() -> None:
 
     Instrumented.Hyper, Instrumented.roles = NBSync.Hyper, NBSync.roles
     result, _ = solve(Instrumented, speeds=SPEEDS, horizon=10.0)
-    history = {model.tobytes() for model in models(result, "server").values()}
+    history = {model.tobytes() for model in get_models(result, "server").values()}
     for pairs in observed.values():
         assert len(pairs) > 20
         assert all(x == y for x, y in zip(pairs[::2], pairs[1::2], strict=False)) and set(pairs) <= history
@@ -89,9 +91,9 @@ def test_worker_resumes_from_received_model() -> None:
 
 def test_server_learning_rate() -> None:
     result, problem = run(hyper=Hyper(server_lr=0.5))
-    step_counts, history = get_step_counts(result), models(result, "server")
+    step_counts, history = get_step_counts(result), get_models(result, "server")
     base = history[4].astype(np.float64)
-    deltas = [problem.after(base, rank, n) - base for rank, n in enumerate(step_counts[5])]
+    deltas = [problem.run_local_sgd(base, rank, n) - base for rank, n in enumerate(step_counts[5])]
     np.testing.assert_allclose(history[6], history[5] + 0.5 * np.mean(deltas, axis=0), rtol=0, atol=2e-5)
 
 
@@ -127,14 +129,14 @@ def test_one_update_in_flight_per_worker() -> None:
 
 def test_n_max_limits_local_steps() -> None:
     result, _ = run(hyper=Hyper(n_max=3), delay=0.8)
-    assert set(notes(result, "steps")) == {1.0, 3.0}
+    assert set(get_notes(result, "steps")) == {1.0, 3.0}
 
 
 def test_normalisation_by_step_count() -> None:
     result, problem = run(hyper=Hyper(normalise=True))
-    step_counts, history = get_step_counts(result), models(result, "server")
+    step_counts, history = get_step_counts(result), get_models(result, "server")
     base, version = history[4].astype(np.float64), 5
-    deltas = [(problem.after(base, rank, n) - base) / n for rank, n in enumerate(step_counts[version])]
+    deltas = [(problem.run_local_sgd(base, rank, n) - base) / n for rank, n in enumerate(step_counts[version])]
     expected = history[version] + np.mean(step_counts[version]) * np.mean(deltas, axis=0)
     np.testing.assert_allclose(history[version + 1], expected, rtol=0, atol=2e-5)
 
@@ -144,11 +146,11 @@ def test_long_rounds_oscillate_with_period_six() -> None:
     problem = Quadratic(1, curvature=(1.0, 1.0))
     problem.optimum[:] = 0.0
     result, _ = run(workers=1, speeds=(1.0,), problem=problem, delay=1.0)
-    (steps,) = set(notes(result, "steps")[2:])
+    (steps,) = set(get_notes(result, "steps")[2:])
     fraction = 1 - 0.9**steps
     root = np.roots([1.0, -1.0, fraction])[0]
     assert abs(root) == pytest.approx(np.sqrt(fraction)) and abs(np.angle(root, deg=True)) == pytest.approx(60, abs=0.5)
-    values = [float(snapshot[0]) for _, snapshot in sorted(models(result, "server").items())][5:]
+    values = [float(snapshot[0]) for _, snapshot in sorted(get_models(result, "server").items())][5:]
     assert len(values) > 10
     for x_prev, x, x_next in zip(values, values[1:], values[2:], strict=False):
         assert x_next == pytest.approx(x - fraction * x_prev, abs=1e-5)
@@ -160,15 +162,15 @@ def test_momentum_is_kept_or_reset() -> None:
     histories = {}
     for mode in ("keep", "reset"):
         result, _ = run(workers=1, hyper=Hyper(n_max=1, momentum=mode), speeds=(1.0,), problem=problem)
-        histories[mode] = models(result, "server")
+        histories[mode] = get_models(result, "server")
     start = problem.initial.astype(np.float64)
-    grad = problem.slope(start, 0)
+    grad = problem.exact_grad(start, 0)
     first = start - 0.1 * grad
-    second = first - 0.1 * (0.5 * grad + problem.slope(first, 0))
+    second = first - 0.1 * (0.5 * grad + problem.exact_grad(first, 0))
     for history in histories.values():  # the first switch comes after two steps
         np.testing.assert_allclose(history[2], second, rtol=0, atol=1e-5)
-    velocity = 0.5 * grad + problem.slope(first, 0)
-    with_momentum = second - 0.1 * (0.5 * velocity + problem.slope(first, 0))  # from base W_1 = first
-    without_momentum = second - 0.1 * problem.slope(first, 0)
+    velocity = 0.5 * grad + problem.exact_grad(first, 0)
+    with_momentum = second - 0.1 * (0.5 * velocity + problem.exact_grad(first, 0))  # from base W_1 = first
+    without_momentum = second - 0.1 * problem.exact_grad(first, 0)
     np.testing.assert_allclose(histories["keep"][3], with_momentum, rtol=0, atol=1e-5)
     np.testing.assert_allclose(histories["reset"][3], without_momentum, rtol=0, atol=1e-5)

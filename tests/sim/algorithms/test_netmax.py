@@ -27,7 +27,7 @@ from algorithms.netmax import (
 from testbed.network.model import Channel
 from testbed.network.presets import UNSHAPED, mesh, star
 from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
-from tests.support.quadratic import WORKLOAD, Quadratic, models, notes, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve
 
 LR = 0.1
 
@@ -207,7 +207,9 @@ def build_links() -> list[tuple[Channel, Channel]]:
 
 def test_workers_adopt_policy() -> None:
     result, _ = solve(NetMax, Hyper(period=20.0, grid=6), network=star(build_links()), horizon=400.0)
-    assert len(notes(result, "planned")) == 19 and min(notes(result, "planned")) > 0  # a report takes at most 1 s
+    assert (
+        len(get_notes(result, "planned")) == 19 and min(get_notes(result, "planned")) > 0
+    )  # a report takes at most 1 s
 
     def steps(begin: float, last: float) -> list[int]:
         """Count each worker's steps in a time interval."""
@@ -217,7 +219,7 @@ def test_workers_adopt_policy() -> None:
     # Initially all pulls by w4 take 1 s, but only a third of the others. The policy equalises the iteration rates.
     assert max(steps(0.0, 20.0)) > 1.5 * min(steps(0.0, 20.0))
     assert max(steps(100.0, 400.0)) < 1.35 * min(steps(100.0, 400.0))  # 25% tolerance plus sampling noise
-    assert max(notes(result, "weight")) <= 0.5 + 1e-6
+    assert max(get_notes(result, "weight")) <= 0.5 + 1e-6
     rows: dict[tuple[str, float], list[float]] = {}
     for note in result.notes:
         if note["name"] == "chance":
@@ -234,17 +236,17 @@ def test_slow_pull_does_not_block_monitor() -> None:
              for link in full.links]  # fmt: skip
     hyper = Hyper(period=5.0, grid=6, probe=0)
     result, _ = solve(NetMax, hyper, network=replace(full, links=tuple(links)), step=0.1, horizon=62.0)
-    assert len(notes(result, "planned")) == 12
+    assert len(get_notes(result, "planned")) == 12
     last = {row["peer"]: row["value"] for row in result.notes if row["name"] == "chance" and row["node"] == "w2"}
     assert last["w3"] < 0.01  # one such pull costs 200 iterations
 
 
 def test_uniform_peer_selection() -> None:
     result, _ = solve(NetMax, Hyper(period=0), network=star(build_links()), horizon=50.0)
-    assert not notes(result, "planned") and set(notes(result, "weight")) == {0.5}
+    assert not get_notes(result, "planned") and set(get_notes(result, "weight")) == {0.5}
     result, _ = solve(NetMax, Hyper(period=5.0, grid=6, peers="uniform"), network=star(build_links()), horizon=50.0)
-    assert set(np.round(notes(result, "chance"), 9)) == {0.0, round(1 / 3, 9)}
-    assert min(notes(result, "weight")) < 0.4 and max(notes(result, "weight")) == 0.5
+    assert set(np.round(get_notes(result, "chance"), 9)) == {0.0, round(1 / 3, 9)}
+    assert min(get_notes(result, "weight")) < 0.4 and max(get_notes(result, "weight")) == 0.5
 
 
 def test_idle_links_are_probed() -> None:
@@ -268,7 +270,7 @@ def test_reaches_consensus_without_gradients() -> None:
     """The consensus need not be the initial mean, which is preserved only in expectation."""
     problem = ConstantGradient(4, strength=0.0)
     result, _ = solve(with_perturbed_init(NetMax, 10**9), workers=4, problem=problem, horizon=30.0)
-    last = [history[max(history)] for rank in range(4) if (history := models(result, f"w{rank + 1}"))]
+    last = [history[max(history)] for rank in range(4) if (history := get_models(result, f"w{rank + 1}"))]
     spread = max(float(np.abs(model - last[0]).max()) for model in last)
     initial_spread = max(
         float(np.abs(perturb(problem.initial, rank) - perturb(problem.initial, 0)).max()) for rank in range(4)
@@ -280,8 +282,8 @@ def test_update_matches_reference() -> None:
     """w1 takes a gradient step, then mixes in the initial model of w2 with weight 1/2."""
     result, problem = solve(NetMax, workers=2, speeds=(1.0, 50.0), horizon=1.0)
     initial = problem.initial.astype(np.float64)
-    half = initial - LR * problem.slope(initial, 0)
-    np.testing.assert_allclose(models(result, "w1")[1], half - 0.5 * (half - initial), rtol=0, atol=1e-6)
+    half = initial - LR * problem.exact_grad(initial, 0)
+    np.testing.assert_allclose(get_models(result, "w1")[1], half - 0.5 * (half - initial), rtol=0, atol=1e-6)
 
 
 def test_learning_rate_change_triggers_policy_update() -> None:

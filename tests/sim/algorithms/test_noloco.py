@@ -7,7 +7,7 @@ import pytest
 
 from algorithms.noloco import Hyper, NoLoCo
 from testbed.engines.sim.trial import Trial
-from tests.support.quadratic import models, solve
+from tests.support.quadratic import get_models, solve
 
 TOLERANCE = {"rtol": 1e-4, "atol": 1e-5}
 
@@ -19,12 +19,12 @@ def get_pairs(result: Trial, version: int) -> set[tuple[str, str]]:
 def test_reduces_to_pairwise_averaging() -> None:
     hyper = Hyper(local_steps=3, outer_lr=1.0, outer_momentum=0.0, attraction=1.0)
     result, problem = solve(NoLoCo, hyper)
-    history = {worker: models(result, worker) for worker in ("w1", "w2", "w3", "w4")}
+    history = {worker: get_models(result, worker) for worker in ("w1", "w2", "w3", "w4")}
     for version in (2, 5):
         assert len(get_pairs(result, version)) == 4
         for source, target in get_pairs(result, version):
             trained = [
-                problem.after(history[worker][version - 1].astype(np.float64), int(worker[1]) - 1, 3)
+                problem.run_local_sgd(history[worker][version - 1].astype(np.float64), int(worker[1]) - 1, 3)
                 for worker in (source, target)
             ]
             np.testing.assert_allclose(history[source][version], np.mean(trained, axis=0), **TOLERANCE)
@@ -33,7 +33,7 @@ def test_reduces_to_pairwise_averaging() -> None:
 @pytest.mark.parametrize("attraction", [0.0, 0.7])
 def test_pair_mean_is_independent_of_attraction(attraction: float) -> None:
     result, problem = solve(NoLoCo, Hyper(local_steps=3, attraction=attraction))
-    history = {worker: {0: problem.initial, **models(result, worker)} for worker in ("w1", "w2", "w3", "w4")}
+    history = {worker: {0: problem.initial, **get_models(result, worker)} for worker in ("w1", "w2", "w3", "w4")}
     for version in (2, 3, 6):
         for pair in get_pairs(result, version):
             before, now, after = (
@@ -41,7 +41,7 @@ def test_pair_mean_is_independent_of_attraction(attraction: float) -> None:
                 for shift in (-2, -1, 0)
             )
             delta = np.mean(
-                [problem.after(base := history[worker][version - 1].astype(np.float64), int(worker[1]) - 1, 3) - base
+                [problem.run_local_sgd(base := history[worker][version - 1].astype(np.float64), int(worker[1]) - 1, 3) - base
                  for worker in pair], axis=0,
             )  # fmt: skip
             np.testing.assert_allclose(after, now + 0.5 * (now - before) + 0.7 * delta, **TOLERANCE)

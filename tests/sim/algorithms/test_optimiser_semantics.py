@@ -81,8 +81,8 @@ def test_dgc_scales_local_clipping_threshold() -> None:
 @pytest.mark.parametrize("first_batch", [None, 250])
 def test_dse_mvr_large_batches_have_no_duplicates(first_batch: int | None) -> None:
     objective, batches = build_objective(), []
-    gradient_of = objective.gradient_of
-    objective.gradient_of = lambda model, selected: batches.append(selected) or gradient_of(model, selected)
+    gradient_of = objective.compute_gradient
+    objective.compute_gradient = lambda model, selected: batches.append(selected) or gradient_of(model, selected)
     train("dse_sgd", objective, local_steps=3, variance_reduction=True, first_batch=first_batch)
     large = [batch for batch in batches if len(batch) > 16]
     assert len(large) >= 12

@@ -15,17 +15,17 @@ from algorithms.overlap_local_sgd import Hyper as OverlapLocalSGDHyper
 from algorithms.overlap_local_sgd import OverlapLocalSGD
 from testbed.api import Algorithm
 from testbed.engines.sim.trial import Trial
-from tests.support.quadratic import WORKLOAD, Quadratic, Reference, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, Reference, get_models, solve
 
 RANKS = range(4)
 
 
 def stack_models(result: Trial, version: int) -> Reference:
-    return np.stack([models(result, f"w{rank + 1}")[version] for rank in RANKS]).astype(np.float64)
+    return np.stack([get_models(result, f"w{rank + 1}")[version] for rank in RANKS]).astype(np.float64)
 
 
 def train_locally(problem: Quadratic, replicas: Reference, steps: int) -> Reference:
-    return np.stack([problem.after(replicas[rank], rank, steps) for rank in RANKS])
+    return np.stack([problem.run_local_sgd(replicas[rank], rank, steps) for rank in RANKS])
 
 
 def init_replicas(problem: Quadratic) -> Reference:
@@ -47,7 +47,7 @@ def test_dga_matches_reference(delay: int) -> None:
     result, problem = solve(DGA, DGAHyper(1, delay), horizon=4.0)
     model, grads = init_replicas(problem), list[Reference]()
     for version in range(1, 20):
-        grads.append(np.stack([problem.slope(model[rank], rank) for rank in RANKS]))
+        grads.append(np.stack([problem.exact_grad(model[rank], rank) for rank in RANKS]))
         model = model - WORKLOAD.lr * grads[-1]
         if version > delay:
             old = grads[version - 1 - delay]
@@ -77,7 +77,7 @@ def test_overlap_fedavg_matches_reference(compensation: float, momentum: float) 
         delta = stale + compensation * (model - before) * (deltas**2).mean(axis=0)
         velocity = momentum * (velocity + delta - stale) + delta
         before, model = model, model - velocity
-        np.testing.assert_allclose(models(result, "server")[version], model, rtol=0, atol=5e-5)
+        np.testing.assert_allclose(get_models(result, "server")[version], model, rtol=0, atol=5e-5)
 
 
 @pytest.mark.parametrize("cls", [DGA, OverlapLocalSGD, OverlapFedAvg])

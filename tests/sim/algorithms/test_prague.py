@@ -14,7 +14,7 @@ from testbed.network.model import Channel
 from testbed.network.presets import two_racks
 from testbed.spec.run import Jitter
 from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
-from tests.support.quadratic import models, notes, solve
+from tests.support.quadratic import get_models, get_notes, solve
 
 RACKS = two_racks(6, Channel(1e9, 1e-4), (Channel(50e6, 0.01), Channel(50e6, 0.01)))
 GENERATORS = [Hyper(), Hyper(generator="random"), Hyper(size=2), Hyper(size=5)]
@@ -65,7 +65,7 @@ def test_groups_run_in_global_order(hyper: Hyper) -> None:
 def test_members_end_with_identical_models() -> None:
     """Steps are much longer than messages, so all workers are idle before the next request."""
     result, _ = solve(Prague, Hyper(size=6), workers=6, speeds=(1, 1, 1, 2, 3, 5), step=0.2, horizon=40.0)
-    history = [models(result, f"w{rank + 1}") for rank in range(6)]
+    history = [get_models(result, f"w{rank + 1}") for rank in range(6)]
     for version in range(1, 20):
         assert len({x[version].tobytes() for x in history}) == 1
 
@@ -73,8 +73,8 @@ def test_members_end_with_identical_models() -> None:
 def test_singleton_groups_reduce_to_local_training() -> None:
     result, problem = solve(Prague, Hyper(size=1), workers=3)
     for rank in range(3):
-        expected = problem.after(problem.initial.astype(np.float64), rank, 20)
-        np.testing.assert_allclose(models(result, f"w{rank + 1}")[20], expected, rtol=0, atol=1e-5)
+        expected = problem.run_local_sgd(problem.initial.astype(np.float64), rank, 20)
+        np.testing.assert_allclose(get_models(result, f"w{rank + 1}")[20], expected, rtol=0, atol=1e-5)
 
 
 def test_converges_to_initial_mean_without_gradients() -> None:
@@ -82,7 +82,7 @@ def test_converges_to_initial_mean_without_gradients() -> None:
     result, _ = solve(with_perturbed_init(Prague, 10**9), Hyper(size=2), workers=6, problem=problem, horizon=15.0)
     mean = np.mean([perturb(problem.initial, rank) for rank in range(6)], axis=0)
     for rank in range(6):
-        history = models(result, f"w{rank + 1}")
+        history = get_models(result, f"w{rank + 1}")
         np.testing.assert_allclose(history[max(history)], mean, rtol=0, atol=1e-3)
 
 
@@ -91,10 +91,10 @@ def test_slowdown_filter_isolates_straggler(slowdown: float, lag: int) -> None:
     speeds = (1.0,) * 7 + (slowdown,)
     smart, _ = solve(Prague, Hyper(lag=lag), workers=8, speeds=speeds, step=0.2, horizon=40.0)
     random, _ = solve(Prague, Hyper(generator="random"), workers=8, speeds=speeds, step=0.2, horizon=40.0)
-    steps = {name: len(notes(result, "group", "w1")) for name, result in (("smart", smart), ("random", random))}
+    steps = {name: len(get_notes(result, "group", "w1")) for name, result in (("smart", smart), ("random", random))}
     assert steps["smart"] > 2 * steps["random"]
     equal, _ = solve(Prague, Hyper(lag=lag), workers=8, step=0.2, horizon=40.0)
-    assert steps["smart"] > 0.7 * len(notes(equal, "group", "w1"))
+    assert steps["smart"] > 0.7 * len(get_notes(equal, "group", "w1"))
 
 
 @pytest.mark.parametrize("seed", [1, 6])
@@ -105,7 +105,7 @@ def test_delayed_fast_worker_is_not_filtered(seed: int) -> None:
         Prague, workers=8, speeds=(1.0,) * 7 + (10.0,), step=0.2, horizon=50.0, network=racks, seed=seed,
         jitter=Jitter("lognormal", 0.1),
     )  # fmt: skip
-    steps = [len(notes(result, "group", f"w{rank + 1}")) for rank in range(8)]
+    steps = [len(get_notes(result, "group", f"w{rank + 1}")) for rank in range(8)]
     assert min(steps[:7]) > 0.9 * max(steps) and steps[7] <= 50 / (0.2 * 10)
 
 

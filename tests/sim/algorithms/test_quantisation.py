@@ -16,7 +16,7 @@ from algorithms.streaming_diloco import StreamingDiLoCo
 from testbed.api import Algorithm
 from tests.support.expected_traffic import count_payload_bytes
 from tests.support.gossip import ConstantGradient
-from tests.support.quadratic import models, solve
+from tests.support.quadratic import get_models, solve
 
 AVERAGING = {"outer_lr": 1.0, "outer_momentum": 0.0}
 CASES: list[tuple[type[Algorithm[Any]], Any, dict[str, Any]]] = [
@@ -43,7 +43,7 @@ def test_error_feedback_bounds_quantisation_error(
     problem, error = ConstantGradient(1), {}
     for feedback in (True, False):
         result, _ = solve(cls, hyper(**settings, bits=2, feedback=feedback), problem=problem, workers=1)
-        displacement = (problem.initial - models(result, "w1")[100]) / 0.1
+        displacement = (problem.initial - get_models(result, "w1")[100]) / 0.1
         error[feedback] = np.abs(displacement - 100 * problem.direction[0]).max()
     bin_width = np.abs(problem.direction).max()
     assert error[True] < 2 * bin_width  # the residual is at most about one bin

@@ -7,7 +7,7 @@ import pytest
 
 from algorithms.sgp import SGP, Hyper
 from tests.support.gossip import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
-from tests.support.quadratic import WORKLOAD, models, solve
+from tests.support.quadratic import WORKLOAD, get_models, solve
 
 
 def test_three_pushes_average_eight_workers_exactly() -> None:
@@ -15,7 +15,7 @@ def test_three_pushes_average_eight_workers_exactly() -> None:
     result, _ = solve(with_perturbed_init(SGP, 3), Hyper(), workers=8, problem=problem, horizon=5.0)
     mean = np.mean([perturb(problem.initial, rank) for rank in range(8)], axis=0)
     for rank in range(8):
-        np.testing.assert_allclose(models(result, f"w{rank + 1}")[3], mean, rtol=0, atol=1e-6)
+        np.testing.assert_allclose(get_models(result, f"w{rank + 1}")[3], mean, rtol=0, atol=1e-6)
 
 
 @pytest.mark.parametrize(("workers", "overlap"), [(5, 0), (5, 1), (4, 3)])
@@ -32,7 +32,7 @@ def test_converges_to_initial_mean_with_delayed_messages(workers: int, overlap: 
     )
     mean = np.mean([perturb(problem.initial, rank) for rank in range(workers)], axis=0)
     for rank in range(workers):
-        np.testing.assert_allclose(models(result, f"w{rank + 1}")[FINAL_VERSION], mean, rtol=0, atol=1e-5)
+        np.testing.assert_allclose(get_models(result, f"w{rank + 1}")[FINAL_VERSION], mean, rtol=0, atol=1e-5)
 
 
 def test_mixing_preserves_sum() -> None:
@@ -40,7 +40,9 @@ def test_mixing_preserves_sum() -> None:
     problem = ConstantGradient(4)
     result, _ = solve(with_perturbed_init(SGP, 40), Hyper(), problem=problem, horizon=20.0)
     total = sum(perturb(problem.initial, rank) - 40 * WORKLOAD.lr * problem.direction[rank] for rank in range(4))
-    np.testing.assert_allclose(sum(models(result, f"w{rank + 1}")[40] for rank in range(4)), total, rtol=0, atol=1e-4)
+    np.testing.assert_allclose(
+        sum(get_models(result, f"w{rank + 1}")[40] for rank in range(4)), total, rtol=0, atol=1e-4
+    )
 
 
 def test_overlap_hides_communication() -> None:
@@ -48,6 +50,6 @@ def test_overlap_hides_communication() -> None:
     steps = {}
     for overlap in (0, 1):
         result, _ = solve(SGP, Hyper(overlap), step=0.05, horizon=20.0)
-        steps[overlap] = max(models(result, "w1"))
+        steps[overlap] = max(get_models(result, "w1"))
     assert steps[1] == pytest.approx(20 / 0.050, rel=0.02)
     assert steps[0] == pytest.approx(20 / 0.072, rel=0.03)

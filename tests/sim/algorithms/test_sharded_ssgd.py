@@ -11,7 +11,7 @@ from algorithms.sharded_ssgd import Hyper as ShardedHyper
 from algorithms.sharded_ssgd import ShardedSSGD
 from testbed.network.model import Channel, Link, Network, Placement, Site
 from testbed.spec.run import FlowModel
-from tests.support.quadratic import WORKLOAD, Quadratic, models, solve
+from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
 
 
 def test_shards_follow_minimum_throughput() -> None:
@@ -36,7 +36,7 @@ def test_rebalancing_shortens_rounds() -> None:
     times = {snapshot.version: snapshot.time for snapshot in result.snapshots}
     model = problem.initial.astype(np.float64)
     for version in range(1, 10):  # sharding does not affect the model
-        model = problem.after(model, 0, 1)
-        np.testing.assert_allclose(models(result, "w1")[version], model, rtol=0, atol=1e-5)
+        model = problem.run_local_sgd(model, 0, 1)
+        np.testing.assert_allclose(get_models(result, "w1")[version], model, rtol=0, atol=1e-5)
     assert times[3] / 3 == pytest.approx(4.0 * 1514 / 1448, rel=0.05)
     assert (times[9] - times[6]) / 3 == pytest.approx(1.6 * 1514 / 1448, rel=0.1)

@@ -7,7 +7,7 @@ import numpy as np
 from algorithms.slim_dp import Hyper as SlimDPHyper
 from algorithms.slim_dp import SlimDP
 from tests.support.gossip import ConstantGradient
-from tests.support.quadratic import WORKLOAD, models, solve
+from tests.support.quadratic import WORKLOAD, get_models, solve
 
 LR = WORKLOAD.lr
 
@@ -43,7 +43,7 @@ def test_full_synchronisation_includes_all_updates() -> None:
     """With constant gradients, the server model is exact after each full synchronisation."""
     problem = ConstantGradient(4, strength=0.1)
     result, _ = solve(SlimDP, SlimDPHyper(every=4), problem=problem)
-    history = {0: problem.initial, **models(result, "server")}
+    history = {0: problem.initial, **get_models(result, "server")}
     for version in range(1, 17):
         num_updated = np.count_nonzero(history[version] != history[version - 1])
         assert num_updated == 195 if version % 4 else num_updated >= 650 - 195

@@ -27,7 +27,7 @@ def run_large_batch_sgd(workers: int, steps: int, momentum: float = 0.0) -> np.n
     velocity = np.zeros_like(model)
     for step in range(steps):
         batch = np.concatenate([reference._batches[rank][step] for rank in range(workers)])
-        gradient, _ = reference.gradient_of(model.astype(np.float32), batch)
+        gradient, _ = reference.compute_gradient(model.astype(np.float32), batch)
         velocity = momentum * velocity + gradient
         model -= WORKLOAD.lr * velocity
     return model

@@ -14,7 +14,7 @@ from testbed.api import Clocks, Gradient, Node, Vector
 from testbed.network.model import Channel
 from testbed.network.presets import star
 from tests.support.gossip import ConstantGradient
-from tests.support.quadratic import models, notes, solve
+from tests.support.quadratic import get_models, get_notes, solve
 
 SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
 
@@ -23,7 +23,7 @@ SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
 def test_enforces_staleness_bound(bound: int) -> None:
     result, _ = solve(SSP, SSPHyper(bound=bound), speeds=SLOWDOWNS, horizon=30.0)
     # A worker may start a step with a lead of `bound`, and ends it with a lead of `bound + 1`.
-    assert max(notes(result, "gap")) == bound + 1
+    assert max(get_notes(result, "gap")) == bound + 1
 
 
 def test_replies_satisfy_bound() -> None:
@@ -45,7 +45,7 @@ def test_matches_asgd_without_straggler() -> None:
     speeds = (1.0, 1.01, 1.02, 1.03)
     ssp, _ = solve(SSP, SSPHyper(bound=1000, cache=False), speeds=speeds)
     asgd, _ = solve(ASGD, speeds=speeds)
-    actual, expected = models(ssp, "server"), models(asgd, "server")
+    actual, expected = get_models(ssp, "server"), get_models(asgd, "server")
     assert actual.keys() == expected.keys()
     assert all(actual[version].tobytes() == expected[version].tobytes() for version in actual)
 
@@ -101,5 +101,5 @@ def test_extra_steps_are_bounded() -> None:
     gaps = {}
     for extra in (0, 4):
         result, _ = solve(SSP, SSPHyper(bound=1, extra=extra), speeds=(1.0, 1.3, 1.7, 4.1), horizon=20.0)
-        gaps[extra] = max(notes(result, "gap"))
+        gaps[extra] = max(get_notes(result, "gap"))
     assert gaps[0] == 2 < gaps[4] <= 1 + 4 + 1

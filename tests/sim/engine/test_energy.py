@@ -11,9 +11,9 @@ from testbed.analysis.measures.energy import build_energy_frame, compute_energy,
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.sections.power import Power
-from tests.support.frame_factory import recorded
+from tests.support.frame_factory import make_run_results
 from tests.support.quadratic import solve
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 STEP, MEGABYTES = 0.02, 2648e-6
 """Step time in seconds, and the size in MB of a message with 650 parameters."""
@@ -26,9 +26,9 @@ def test_energy_matches_analytic_value() -> None:
         name: [tuple(row.get(column) for column in TABLES[name]) for row in getattr(trial, name)]
         for name in ("spans", "messages")
     }
-    run = replace(run_spec("ssgd", 1), horizon=Horizon(2.0, 0.1, 0.8))
+    run = replace(make_run_spec("ssgd", 1), horizon=Horizon(2.0, 0.1, 0.8))
     power = dict.fromkeys(("w1", "w2"), Power(computing=10, waiting=3, sent=5e-6, received=4e-6))
-    results = replace(recorded(run, **rows), power=power)
+    results = replace(make_run_results(run, **rows), power=power)
     times = {snapshot.version: snapshot.time for snapshot in trial.snapshots}
     for version in (1, 10, max(times)):
         compute_time = version * STEP

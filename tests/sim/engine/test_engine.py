@@ -16,7 +16,7 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.sim.forkserver import MP_CONTEXT, start_server
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from tests.support.small_runs import make_scenario_run, make_small_run
@@ -36,18 +36,18 @@ def build_runs() -> list[RunSpec]:
 
 
 def execute_runs(results: Path) -> int:
-    return SimEngine(lambda progress: None).run([(run, RunFolder.for_run(results, run)) for run in build_runs()])
+    return SimEngine(lambda progress: None).run([(run, RunDir.for_run(results, run)) for run in build_runs()])
 
 
 @pytest.mark.parametrize("index", range(2))
 @pytest.mark.parametrize("name", sorted(TABLES))
-def test_results_are_independent_of_hash_seed(repeated_runs: list[list[RunFolder]], name: str, index: int) -> None:
-    first, second = (directories[index].table(name).read_bytes() for directories in repeated_runs)
+def test_results_are_independent_of_hash_seed(repeated_runs: list[list[RunDir]], name: str, index: int) -> None:
+    first, second = (directories[index].table_path(name).read_bytes() for directories in repeated_runs)
     assert first == second
 
 
 @pytest.fixture(scope="module")
-def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFolder]]:
+def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunDir]]:
     """Run directories from two processes with different hash seeds."""
     run_dirs = []
     for seed in ("1", "77"):
@@ -57,7 +57,7 @@ def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunFold
         subprocess.run(
             [sys.executable, str(directory / "script.py"), str(directory)], env=environment, check=True, timeout=120
         )
-        run_dirs.append([RunFolder.for_run(directory, run) for run in build_runs()])
+        run_dirs.append([RunDir.for_run(directory, run) for run in build_runs()])
     assert all(directory.done for directories in run_dirs for directory in directories)
     return run_dirs
 
@@ -86,7 +86,7 @@ def test_suspension_does_not_count_towards_timeout(tmp_path: Path, monkeypatch: 
             monkeypatch.setattr(time, "monotonic", lambda: clock() + 100_000)
 
     run = make_small_run("ssgd", engine="sim")
-    assert SimEngine(on_progress, timeout=1000).run([(run, RunFolder.for_run(tmp_path, run))]) == 0
+    assert SimEngine(on_progress, timeout=1000).run([(run, RunDir.for_run(tmp_path, run))]) == 0
     assert updates[-1].state == "done"
     assert updates[-1].machine_seconds < 1000
 
@@ -96,7 +96,7 @@ def test_failed_run_is_reported_and_isolated(tmp_path: Path) -> None:
     divergent = dataclasses.replace(good.workload, lr=1e30)
     bad = dataclasses.replace(good, workload=divergent, algorithm=AlgorithmChoice("ssgd", "bad", {}))
     updates: list[Progress] = []
-    jobs = [(run, RunFolder.for_run(tmp_path, run)) for run in (bad, good)]
+    jobs = [(run, RunDir.for_run(tmp_path, run)) for run in (bad, good)]
     assert SimEngine(updates.append).run(jobs) == 1
     assert jobs[1][1].done and "the loss is nan" in (jobs[0][1].failure or "")
     assert {(progress.label, progress.state) for progress in updates} >= {("bad", "failed"), ("ssgd", "done")}

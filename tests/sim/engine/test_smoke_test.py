@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -95,7 +95,7 @@ def write_experiment(directory: Path, **algorithms: str) -> None:
 def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
     write_experiment(tmp_path, busy=BUSY_LOOP, late=FAILS_LATE)
     for arguments in (["check", "x.yaml"], ["run", "x.yaml", "--engine", "sim"]):
-        result = command(tmp_path, *arguments)
+        result = run_cli(tmp_path, *arguments)
         assert (result.returncode, result.stdout) == (2, "")
         line = f"{tmp_path}/late.py:11: trying the algorithm failed with KeyError: 'momentum'\n"
         assert result.stderr == line
@@ -104,7 +104,7 @@ def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
 
 def test_slow_and_blocking_algorithms_pass(tmp_path: Path) -> None:
     write_experiment(tmp_path, busy=BUSY_LOOP, waits=BLOCKING, long_running=LONG_RUNNING)
-    result = command(tmp_path, "check", "x.yaml")
+    result = run_cli(tmp_path, "check", "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
 
 
@@ -112,7 +112,7 @@ def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
     write_experiment(tmp_path, broken_handler=BROKEN_HANDLER)
     with (tmp_path / "x.yaml").open("a") as file:
         file.write("failures: {w1: 100 ms}\n")
-    assert command(tmp_path, "check", "x.yaml").returncode == 0
+    assert run_cli(tmp_path, "check", "x.yaml").returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -126,6 +126,6 @@ def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
 def test_reports_invalid_api_call(call: str, message: str, tmp_path: Path) -> None:
     """The error is detected even though importing PyTorch takes longer than the smoke test's time limit."""
     write_experiment(tmp_path, wrong=INVALID_CALL.replace("CALL", call))
-    result = command(tmp_path, "check", "x.yaml")
+    result = run_cli(tmp_path, "check", "x.yaml")
     assert result.returncode == 2
     assert f"{tmp_path}/wrong.py:9: trying the algorithm failed with " in result.stderr and message in result.stderr

@@ -12,12 +12,12 @@ from testbed.analysis.measures.summary import summarise
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.record.results import Results, load_results
 from testbed.spec.run import AlgorithmChoice
-from tests.support.result_factory import MadeUp
+from tests.support.result_factory import FakeRun
 
 
 def make_results(path: Path, *choices: AlgorithmChoice) -> Results:
     for choice in choices:
-        MadeUp(choice.label, 1, [(10.0, 0.9)]).write(path)
+        FakeRun(choice.label, 1, [(10.0, 0.9)]).write(path)
     results = load_results(path, "demo")
     specs = {(choice.label, 1): replace(results.specs[choice.label, 1], algorithm=choice) for choice in choices}
     return replace(results, specs=specs)

@@ -44,7 +44,7 @@ def test_time_to_target_is_start_of_sustained_crossing(sustain, expected):
         evaluations = Evaluations(make_small_run(horizon=Horizon(10, 1, 0.8, sustain=sustain)))
         for time in random.Random(seed).sample(list(scores), len(scores)):
             evaluations.add(make_row(time, "server", scores[time]) | {"by_worker": [(0, 0)] * 3})
-        assert evaluations.reached == (expected is not None)
+        assert evaluations.target_reached == (expected is not None)
 
 
 @pytest.mark.parametrize(("score", "expected"), [("consensus", [0.1, 0.9]), ("workers", [0.1, 0.5])])

@@ -18,7 +18,7 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.importers.measurements import load_measurements
 from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.support.result_factory import MadeUp, star
+from tests.support.result_factory import FakeRun, build_star
 
 VALUES = ("a$_$b", "$5 to $9", r"$\mathdefault{_}$")
 EXPERIMENT = """
@@ -37,7 +37,7 @@ def render_texts(figure: Figure) -> str:
 
 
 def test_dollar_signs_are_not_parsed_as_formulas(tmp_path: Path) -> None:
-    MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(tmp_path, replace(star(), name="net$_$"))
+    FakeRun("fedavg", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(tmp_path, replace(build_star(), name="net$_$"))
     results = load_results(tmp_path, "demo")
     assert r"net\$_\$" in render_texts(plot_time_to_accuracy(results))
     summary = summarise_sweep("x", [({"$^$": value, "panel": "$_$"}, results) for value in VALUES])

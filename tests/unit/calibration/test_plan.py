@@ -10,7 +10,7 @@ from testbed.calibration.plan import PROBE_FILES, build_probes, find_slowest_pai
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import Failure
-from tests.support.result_factory import run_spec, star
+from tests.support.result_factory import build_star, make_run_spec
 
 MODEL_BYTES = 1_000_000
 
@@ -34,14 +34,14 @@ def make_mesh(back: float = 5e6) -> Network:
 
 
 def test_selects_first_seed() -> None:
-    runs = [run_spec(label, seed) for label in ("ssgd", "fedavg") for seed in (4, 2)]
-    assert select_first_seed(runs) == [run_spec("ssgd", 4), run_spec("fedavg", 4)]
+    runs = [make_run_spec(label, seed) for label in ("ssgd", "fedavg") for seed in (4, 2)]
+    assert select_first_seed(runs) == [make_run_spec("ssgd", 4), make_run_spec("fedavg", 4)]
 
 
 def test_slowest_pair_of_star() -> None:
-    assert find_slowest_pair(star((100e6, 10e6))) == ("w1", "ps")
+    assert find_slowest_pair(build_star((100e6, 10e6))) == ("w1", "ps")
     # Both workers have the same bandwidth, but w1 has twice the RTT.
-    assert find_slowest_pair(star((10e6, 10e6))) == ("w0", "ps")
+    assert find_slowest_pair(build_star((10e6, 10e6))) == ("w0", "ps")
 
 
 def test_slowest_pair_breaks_ties_by_rtt() -> None:
@@ -55,7 +55,7 @@ def test_slowest_pair_is_directional() -> None:
 def test_single_host_has_no_probes() -> None:
     network = Network("alone", (Site("a", ("w0",)),), (), ("w0",))
     assert find_slowest_pair(network) is None
-    assert build_probes(run_spec("ssgd", 1, network=network), MODEL_BYTES) == []
+    assert build_probes(make_run_spec("ssgd", 1, network=network), MODEL_BYTES) == []
 
 
 def test_idle_hosts_are_not_probed() -> None:
@@ -66,7 +66,7 @@ def test_idle_hosts_are_not_probed() -> None:
 
 
 def test_star_probe_placement() -> None:
-    run = replace(run_spec("fedavg", 3, "demo-sim"), engine="sim", failures=(Failure("w0", 5.0),))
+    run = replace(make_run_spec("fedavg", 3, "demo-sim"), engine="sim", failures=(Failure("w0", 5.0),))
     push, pull, incast = build_probes(run, MODEL_BYTES)
     placements = [{role.role: role.hosts for role in probe.network.roles} for probe in (push, pull, incast)]
     assert placements == [{"left": ("w0",), "right": ("ps",)}, {"left": ("w0",), "right": ("ps",)}, {"sink": ("ps",)}]
@@ -81,7 +81,7 @@ def test_star_probe_placement() -> None:
 
 
 def test_probe_timeout() -> None:
-    push, pull, incast = build_probes(run_spec("ssgd", 1), MODEL_BYTES)
+    push, pull, incast = build_probes(make_run_spec("ssgd", 1), MODEL_BYTES)
     # 10 MB at 10 Mbit/s take 8 s, ten RTTs of 20 ms take 0.2 s, and the margin is 1 s.
     assert push.horizon.time == pull.horizon.time == pytest.approx(10 * (8 + 0.2 + 1))
     # 20 MB at the lowest rate, plus ten RTTs of the farthest worker (40 ms).
@@ -91,11 +91,13 @@ def test_probe_timeout() -> None:
 @pytest.mark.parametrize(("size", "messages"), [(1000, 10), (2_000_000, 5), (3_000_000, 3), (90_000_000, 1)])
 def test_message_count_decreases_with_model_size(size: int, messages: int) -> None:
     """Two senders share a budget of 20 MB."""
-    assert [probe.algorithm.hyper["messages"] for probe in build_probes(run_spec("ssgd", 1), size)] == [messages] * 3
+    assert [probe.algorithm.hyper["messages"] for probe in build_probes(make_run_spec("ssgd", 1), size)] == [
+        messages
+    ] * 3
 
 
 def test_incast_sink_defaults_to_first_worker() -> None:
-    incast = build_probes(run_spec("ssgd", 1, network=make_mesh()), MODEL_BYTES)[-1]
+    incast = build_probes(make_run_spec("ssgd", 1, network=make_mesh()), MODEL_BYTES)[-1]
     assert [(role.role, role.hosts) for role in incast.network.roles] == [("sink", ("w0",))]
     assert incast.algorithm.hyper == {"messages": 10, "idle": "w0"}
     # 20 MB at the 5 Mbit/s of w2 take 32 s, and its RTT is 30 ms.

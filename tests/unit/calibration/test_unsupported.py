@@ -15,19 +15,19 @@ from testbed.network.model import Channel, Network, Tcp
 from testbed.network.presets import ring, star
 from testbed.record import load_results
 from testbed.spec.run import FlowModel, RunSpec
-from tests.support.result_factory import MadeUp, run_spec
+from tests.support.result_factory import FakeRun, make_run_spec
 
 PLAIN = Channel(10e6, 0.01)
 
 
 def with_link(**settings: object) -> RunSpec:
     """Build a two-link run with `settings` applied to one direction of the second link."""
-    return run_spec("ssgd", 1, network=star([(PLAIN, PLAIN), (PLAIN, replace(PLAIN, **settings))]))  # type: ignore[arg-type]
+    return make_run_spec("ssgd", 1, network=star([(PLAIN, PLAIN), (PLAIN, replace(PLAIN, **settings))]))  # type: ignore[arg-type]
 
 
 def with_event(network: Network, kind: str = "moment", **params: float) -> RunSpec:
     pair = (network.links[0].a, network.links[0].b)
-    return replace(run_spec("ssgd", 1, network=network), events=(Event(kind, (pair,), params),))
+    return replace(make_run_spec("ssgd", 1, network=network), events=(Event(kind, (pair,), params),))
 
 
 def test_plain_network_is_fully_supported() -> None:
@@ -76,7 +76,7 @@ def test_loss_is_supported_except_with_bbr() -> None:
 def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:
     """Older results have no stored list, so all packet-level settings are assumed to be ignored."""
     run = replace(with_link(loss=0.01, jitter=0.001), engine="sim")
-    run_dir = MadeUp("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
+    run_dir = FakeRun("ssgd", 1, [(10.0, 0.5)], engine="sim").write(tmp_path, run.network)
     assert read_ignored_settings(run, run_dir.path) == ["loss", "jitter"]
     assert format_sim_caveat(load_results(tmp_path, "demo")).endswith("; not simulated: loss, jitter")
     (run_dir.path / "env.json").write_text(json.dumps({"left_out": ["jitter"]}))

@@ -14,12 +14,12 @@ from testbed.cluster.code_bundle import pack, unpack
 from testbed.cluster.fingerprint import find_mismatch
 from testbed.cluster.result_transfer import store_results
 from testbed.engines.virtual.cpu_affinity import CoreLease
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import AlgorithmChoice, RunSpec
 from testbed.spec.user_code import load_function
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +30,7 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def make_custom_run(folder: Path) -> RunSpec:
     """Return a run with a custom algorithm, dataset and model."""
-    run = run_spec("idea", 1)
+    run = make_run_spec("idea", 1)
     workload = replace(run.workload, data=f"{folder}/mine.py:load", model=f"{folder}/mine.py:net")
     return replace(run, workload=workload, algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py"))
 
@@ -73,7 +73,7 @@ def test_module_bundle_includes_package(tmp_path: Path, monkeypatch: pytest.Monk
     for module in ("__init__.py", "mine.py", "deep.py"):
         (tmp_path / "packed" / module).write_text(f"# {module}\n")
     monkeypatch.syspath_prepend(tmp_path)
-    run = run_spec("ssgd", 1)
+    run = make_run_spec("ssgd", 1)
     [bundle] = pack(replace(run, workload=replace(run.workload, data=f"{name}:load")))
     assert set(bundle.files) == {"packed/__init__.py", "packed/mine.py", "packed/deep.py"}
     assert bundle.files[f"packed/{file}"] == f"# {file}\n".encode()
@@ -81,13 +81,13 @@ def test_module_bundle_includes_package(tmp_path: Path, monkeypatch: pytest.Monk
 
 def test_dry_run_reports_local_estimate(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    result = command(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run", "--cluster", "tcp://127.0.0.1:1")
+    result = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run", "--cluster", "tcp://127.0.0.1:1")
     assert result.returncode == 0 and "6 runs, about " in result.stdout
     assert result.stdout.endswith("the estimate is for this machine; tcp://127.0.0.1:1 was not contacted\n")
 
 
 def test_built_in_run_has_no_bundles() -> None:
-    run = run_spec("ssgd", 1)
+    run = make_run_spec("ssgd", 1)
     assert pack(run) == [] and unpack(run, []) == run
 
 
@@ -108,8 +108,8 @@ def test_reports_first_fingerprint_mismatch(remote: dict[str, str], expected: st
 
 
 def test_received_results_replace_failed_run(tmp_path: Path) -> None:
-    run = run_spec("ssgd", 1)
-    folder = RunFolder.for_run(tmp_path, run)
+    run = make_run_spec("ssgd", 1)
+    folder = RunDir.for_run(tmp_path, run)
     folder.fail("interrupted")
     remote = {"DONE": b"", "metrics.parquet": b"rows", "spec.yaml": b"remote paths", "env.json": b"{}"}
     store_results(run, folder, remote)
@@ -147,7 +147,7 @@ def test_core_lease_is_exclusive_across_processes() -> None:
 )
 def test_rejects_invalid_cluster_options(tmp_path: Path, engine: str, address: str, expected: str) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    result = command(tmp_path, "run", "x.yaml", "--engine", engine, "--cluster", address)
+    result = run_cli(tmp_path, "run", "x.yaml", "--engine", engine, "--cluster", address)
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr.startswith(expected)
     assert not (tmp_path / "results").exists()

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from tests.support.cli_cases import EXPERIMENT, expect_error
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 KERNEL = {"TESTBED_KERNEL": sys.executable}
 """Any executable will do: validation fails before the kernel is started."""
@@ -65,8 +65,8 @@ def test_rejects_unwritable_results_directory(tmp_path: Path) -> None:
 def test_rejects_conflicting_runs_on_either_engine(tmp_path: Path, path: str) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     results, label = Path(path).parent, Path(path).name
-    run = replace(run_spec(label, 1), experiment=results.name)
-    folder = RunFolder.for_run(tmp_path / "results" / results.parent, run)
+    run = replace(make_run_spec(label, 1), experiment=results.name)
+    folder = RunDir.for_run(tmp_path / "results" / results.parent, run)
     folder.begin(run, {})
     folder.finish()
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", **KERNEL)

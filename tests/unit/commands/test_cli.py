@@ -15,19 +15,19 @@ from typer.testing import CliRunner
 from testbed.cli import app
 from testbed.commands.options import Engine
 from testbed.node.algorithm_loader import build_catalogue, list_algorithm_names
-from testbed.record.run_dir import DirectoryLockedError, ResultsDirectoryError, RunFolder, lock_experiment
+from testbed.record.run_dir import DirectoryLockedError, ResultsDirectoryError, RunDir, lock_experiment
 from testbed.spec.engines import ENGINES
 from testbed.spec.expand import expand, with_engine
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.run import RunSpec
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
-from tests.support.result_factory import three_against_three
+from tests.support.result_factory import write_demo_results
 
 
 def test_check_summarises_valid_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    result = command(tmp_path, "check", "x.yaml")
+    result = run_cli(tmp_path, "check", "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
     assert "6 runs of ssgd, fedavg over 3 seeds, 2 workers" in " ".join(result.stdout.split())
     assert "on the virtual engine" in " ".join(result.stdout.split())
@@ -35,10 +35,10 @@ def test_check_summarises_valid_file(tmp_path: Path) -> None:
 
 def test_engine_override_uses_separate_results(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    result = command(tmp_path, "check", "x.yaml", "--engine", "sim")
+    result = run_cli(tmp_path, "check", "x.yaml", "--engine", "sim")
     assert "on the sim engine" in " ".join(result.stdout.split())
     (tmp_path / "results" / "x" / "ssgd" / "seed=1").mkdir(parents=True)
-    result = command(tmp_path, "report", "x.yaml", "--engine", "sim")
+    result = run_cli(tmp_path, "report", "x.yaml", "--engine", "sim")
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr == (
         "results/x-sim does not exist, but results/x does: omit --engine, "
@@ -53,7 +53,7 @@ def test_sim_engine_needs_no_kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         def __init__(self, on_progress: object, *, jobs: int | None, timeout: float) -> None:
             calls.extend([jobs, timeout])
 
-        def run(self, work: list[tuple[RunSpec, RunFolder]]) -> int:
+        def run(self, work: list[tuple[RunSpec, RunDir]]) -> int:
             calls.extend(sorted({(run.engine, str(folder.path.parents[1])) for run, folder in work}))
             return len(work)
 
@@ -79,22 +79,22 @@ def test_engine_suffix_is_added_only_for_overrides(tmp_path: Path) -> None:
 
 
 def test_algorithms_lists_summaries_and_details(tmp_path: Path) -> None:
-    result = command(tmp_path, "algorithms")
+    result = run_cli(tmp_path, "algorithms")
     assert (result.returncode, result.stderr) == (0, "")
     assert "local_steps = 10" in result.stdout and "E: local steps per round." in result.stdout
     assert "algorithm 1." not in result.stdout
-    assert "algorithm 1." in command(tmp_path, "algorithms", "fedavg").stdout
-    names = [entry["name"] for entry in json.loads(command(tmp_path, "algorithms", "--json").stdout)]
+    assert "algorithm 1." in run_cli(tmp_path, "algorithms", "fedavg").stdout
+    names = [entry["name"] for entry in json.loads(run_cli(tmp_path, "algorithms", "--json").stdout)]
     assert names == list_algorithm_names()
 
 
 def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
-    result = command(tmp_path, "new", "algorithm", "idea")
+    result = run_cli(tmp_path, "new", "algorithm", "idea")
     assert (result.returncode, result.stderr) == (0, "")
     assert "algorithms: [./idea.py]" in result.stdout
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("[ssgd,", "[./idea.py,"))
-    assert "6 runs of idea, fedavg" in " ".join(command(tmp_path, "check", "x.yaml").stdout.split())
-    assert "local_steps = 5" in command(tmp_path, "algorithms", "ssgd", "./idea.py").stdout
+    assert "6 runs of idea, fedavg" in " ".join(run_cli(tmp_path, "check", "x.yaml").stdout.split())
+    assert "local_steps = 5" in run_cli(tmp_path, "algorithms", "ssgd", "./idea.py").stdout
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_invalid_input_exits_with_code_2(
     (tmp_path / "good.yaml").write_text(EXPERIMENT)
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("softmax", "softmaxx"))
     before = sorted(tmp_path.iterdir())
-    result = command(tmp_path, *arguments, **environment)
+    result = run_cli(tmp_path, *arguments, **environment)
     assert result.returncode == 2
     assert message in result.stderr
     assert "Traceback" not in result.stderr
@@ -152,14 +152,14 @@ def test_rejects_models_exceeding_guest_memory(tmp_path: Path) -> None:
     """20 workers and a server with 44.7 MB each."""
     heavy = EXPERIMENT.replace("workers: 2", "workers: 20").replace("softmax", "resnet18")
     (tmp_path / "x.yaml").write_text(heavy)
-    result = command(tmp_path, "check", "x.yaml")
+    result = run_cli(tmp_path, "check", "x.yaml")
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr.startswith("21 nodes with resnet18 need 939 MB for their models, but a guest has 500 MB;")
-    assert command(tmp_path, "check", "x.yaml", "--engine", "sim").returncode == 0
+    assert run_cli(tmp_path, "check", "x.yaml", "--engine", "sim").returncode == 0
 
 
 def test_report_rejects_missing_results(tmp_path: Path) -> None:
-    result = command(tmp_path, "report", "results/mine")
+    result = run_cli(tmp_path, "report", "results/mine")
     assert (result.returncode, result.stdout) == (2, "")
     assert "no results in results/mine; run the experiment first" in result.stderr
 
@@ -167,30 +167,30 @@ def test_report_rejects_missing_results(tmp_path: Path) -> None:
 def test_report_suggests_other_engine(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     (tmp_path / "results" / "x-sim" / "ssgd" / "seed=1").mkdir(parents=True)
-    result = command(tmp_path, "report", "x.yaml")
+    result = run_cli(tmp_path, "report", "x.yaml")
     prefix = "results/x does not exist, but results/x-sim does: use --engine sim"
     assert (result.returncode, result.stderr) == (2, f"{prefix}, or run it first: testbed run x.yaml\n")
     (tmp_path / "results" / "x" / "trials" / "lr=0.1" / "ssgd" / "seed=1001").mkdir(parents=True)
-    stderr = command(tmp_path, "report", "x.yaml").stderr
+    stderr = run_cli(tmp_path, "report", "x.yaml").stderr
     prefix = prefix.replace("exist", "contain any runs")
     assert stderr == f"{prefix}, or run it first: testbed run x.yaml\n"
 
 
 def test_report_rejects_unwritable_output(tmp_path: Path) -> None:
-    three_against_three(tmp_path / "results")
+    write_demo_results(tmp_path / "results")
     (tmp_path / "results" / "demo" / "report.html").mkdir()
-    result = command(tmp_path, "report", "results/demo")
+    result = run_cli(tmp_path, "report", "results/demo")
     assert result.returncode == 2
     assert "report.html cannot be written: Is a directory; " in result.stderr and "Traceback" not in result.stderr
 
 
 def test_trace_does_not_overwrite_other_files(tmp_path: Path) -> None:
-    three_against_three(tmp_path / "results")
+    write_demo_results(tmp_path / "results")
     (tmp_path / "mine.txt").write_text("years of work")
-    result = command(tmp_path, "trace", "results/demo", "--out", "mine.txt")
+    result = run_cli(tmp_path, "trace", "results/demo", "--out", "mine.txt")
     assert result.returncode == 2 and "mine.txt exists and is not a timeline" in result.stderr
     assert (tmp_path / "mine.txt").read_text() == "years of work"
-    assert [command(tmp_path, "trace", "results/demo").returncode for _ in range(2)] == [0, 0]
+    assert [run_cli(tmp_path, "trace", "results/demo").returncode for _ in range(2)] == [0, 0]
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="chown requires root")
@@ -198,7 +198,7 @@ def test_sudo_results_are_owned_by_caller(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("1..3", "1"))
     os.chown(tmp_path, 1234, 1235)
     cache = Path.home() / ".cache"
-    result = command(tmp_path, "run", "x.yaml", "--engine", "sim", SUDO_UID="1234", SUDO_GID="1235")
+    result = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim", SUDO_UID="1234", SUDO_GID="1235")
     assert result.returncode == 0, result.stderr
     assert (tmp_path / "results" / "x-sim" / "report.html").exists()
     paths = [tmp_path / "results", *(tmp_path / "results").rglob("*")]

@@ -20,12 +20,12 @@ from testbed.workload.datasets.download import run_downloader
 from testbed.workload.datasets.idx import IDX_NAMES
 from testbed.workload.datasets.mnist import read_mnist
 from testbed.workload.datasets.registry import DATASETS, INSTALLERS, install_dataset, load_dataset
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.unit.test_setup import SETUP, Machine
 
 
 def test_list_shows_all_datasets_and_install_hints(tmp_path: Path) -> None:
-    result = command(tmp_path, "data", "list", XDG_CACHE_HOME=str(tmp_path))
+    result = run_cli(tmp_path, "data", "list", XDG_CACHE_HOME=str(tmp_path))
     assert (result.returncode, result.stderr) == (0, "")
     table, *missing = result.stdout.split("\n\n")
     rows = [line.split() for line in table.splitlines()[1:] if not line.startswith(" ")]
@@ -58,7 +58,7 @@ def test_get_rejects_invalid_input_in_one_line(
 
 
 def test_get_continues_after_error(tmp_path: Path) -> None:
-    result = command(tmp_path, "data", "get", "minst", "linear")
+    result = run_cli(tmp_path, "data", "get", "minst", "linear")
     assert (result.returncode, result.stdout) == (2, "linear is already installed\n")
     assert result.stderr.startswith('"minst" is not a dataset') and len(result.stderr.splitlines()) == 1
 
@@ -97,17 +97,17 @@ def test_mnist_accepts_7zip_file_names(tmp_path: Path, monkeypatch: pytest.Monke
 
 def test_detects_corrupt_cache_before_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source = DATASETS["mnist"]
-    if source.missing():
-        pytest.skip(source.missing())
+    if source.check():
+        pytest.skip(source.check())
     inputs = load_dataset("mnist").test_inputs
     assert inputs.shape == (10_000, 28, 28)
     assert inputs.mean() / 255 == pytest.approx(0.1325, abs=1e-4)  # the published mean of the test set
     shutil.copytree(get_array_path("mnist/test_inputs").parent, tmp_path / "wan-testbed" / "data" / "mnist")
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    assert source.missing() == ""
+    assert source.check() == ""
     corrupt = tmp_path / "wan-testbed" / "data" / "mnist" / "test_labels.npy"
     corrupt.write_bytes(corrupt.read_bytes()[:-1])
-    assert source.missing() == f"{corrupt} is corrupt; get it with: testbed data get mnist"
+    assert source.check() == f"{corrupt} is corrupt; get it with: testbed data get mnist"
 
 
 def test_rebuilds_corrupt_cached_array(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

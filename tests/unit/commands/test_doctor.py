@@ -109,8 +109,8 @@ def test_detects_missing_and_outdated_packages(monkeypatch: pytest.MonkeyPatch) 
     ]
     monkeypatch.setattr(dependencies, "_read_requirements", lambda: requirements)
     check = dependencies.check_python()
-    assert not check.met
-    old, missing = check.found.split(", ")
+    assert not check.passed
+    old, missing = check.detail.split(", ")
     assert old.startswith("rich ") and old.endswith(" does not satisfy >=999")
     assert missing == "no-such-package is not installed"
 

@@ -15,14 +15,14 @@ from rich.console import Console
 from testbed.analysis.figures.network_map import plot_network
 from testbed.spec.network.topology import parse_partial_topology
 from testbed.terminal.network_table import render_network
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 
 TOPOLOGIES = Path(__file__).parents[3] / "topologies"
 
 
 def test_list_includes_every_topology(tmp_path: Path) -> None:
-    result = command(tmp_path, "network", "list", COLUMNS="80")
+    result = run_cli(tmp_path, "network", "list", COLUMNS="80")
     lines = result.stdout.splitlines()[1:]
     assert [line.split()[0] for line in lines] == sorted(path.stem for path in TOPOLOGIES.glob("*.yaml"))
     aws = next(line for line in lines if line.startswith("aws13 "))
@@ -42,7 +42,7 @@ def test_summary_fits_80_columns(name: str) -> None:
 
 
 def test_show_prints_rtts_and_writes_map(tmp_path: Path) -> None:
-    result = command(tmp_path, "network", "show", "aws10", "--output", "maps", COLUMNS="80")
+    result = run_cli(tmp_path, "network", "show", "aws10", "--output", "maps", COLUMNS="80")
     (london,) = [line.split() for line in result.stdout.splitlines() if line.startswith("5 london") and "262" in line]
     assert london[-1] == "262"  # RTT to sydney (last column) in aws10.csv
     assert result.stdout.splitlines()[-2:] == ["maps/aws10.png", "maps/aws10.svg"]
@@ -54,7 +54,7 @@ def test_intra_site_rtt_requires_lan_delay(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(
         f"sites: {{a: {{hosts: [w1, w2]}}, b: {{hosts: [w3, w4], lan: {{delay: 1 ms}}}}}}\n{links}"
     )
-    lines = command(tmp_path, "network", "show", "mine.yaml").stdout.splitlines()
+    lines = run_cli(tmp_path, "network", "show", "mine.yaml").stdout.splitlines()
     first = lines.index("RTT in ms")
     assert [line.split() for line in lines[first + 2 : first + 4]] == [["1", "a", "·", "9"], ["2", "b", "9", "4"]]
 
@@ -62,18 +62,18 @@ def test_intra_site_rtt_requires_lan_delay(tmp_path: Path) -> None:
 def test_check_reports_line_and_writes_nothing(tmp_path: Path) -> None:
     file = tmp_path / "mine.yaml"
     file.write_text("sites: {a: {hosts: [s]}, b: {hosts: [w1]}}\nlinks:\n- {between: [a, b], rate: 10, delay: 1 ms}")
-    result = command(tmp_path, "network", "check", "mine.yaml")
+    result = run_cli(tmp_path, "network", "check", "mine.yaml")
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr.startswith("mine.yaml:3: links[0].rate: 10 has no unit")
     assert len(result.stderr.splitlines()) == 1
     file.write_text(file.read_text().replace("rate: 10", "rate: 10 kbit/s"))
-    result = command(tmp_path, "network", "check", "mine.yaml")
+    result = run_cli(tmp_path, "network", "check", "mine.yaml")
     assert result.stdout == "mine.yaml: mine: 2 sites, 1 link, 2 workers\n"
     assert list(tmp_path.iterdir()) == [file]
 
 
 def test_rejects_unknown_network(tmp_path: Path) -> None:
-    result = command(tmp_path, "network", "show", "aws31")
+    result = run_cli(tmp_path, "network", "show", "aws31")
     assert result.returncode == 2
     assert result.stderr.startswith('"aws31" is not a built-in network; did you mean "aws13"?')
     assert not list(tmp_path.iterdir())
@@ -85,12 +85,12 @@ def test_resolves_relative_file_and_enforces_site_limit(tmp_path: Path) -> None:
     inline = EXPERIMENT.splitlines()[1]
     experiment = tmp_path / "sub" / "one.yaml"
     experiment.write_text(EXPERIMENT.replace(inline, "network: ./mine.yaml"))
-    assert "3 workers" in command(tmp_path, "check", "sub/one.yaml").stdout
+    assert "3 workers" in run_cli(tmp_path, "check", "sub/one.yaml").stdout
     experiment.write_text(EXPERIMENT.replace(inline, "network: {use: gabriel/275/0, rate: 1 Gbit/s}"))
-    result = command(tmp_path, "check", "sub/one.yaml")
+    result = run_cli(tmp_path, "check", "sub/one.yaml")
     assert (result.returncode, result.stdout) == (2, "")
     assert "275 sites, but the virtual engine supports 256" in result.stderr
-    assert "275 workers" in command(tmp_path, "check", "sub/one.yaml", "--engine", "sim").stdout
+    assert "275 workers" in run_cli(tmp_path, "check", "sub/one.yaml", "--engine", "sim").stdout
 
 
 @pytest.mark.parametrize("name", ["aws10", "aws13", "ibm10", "homes", "abilene"])

@@ -13,7 +13,7 @@ import pytest
 from testbed.node.algorithm_loader import algorithm_of_file
 from testbed.runner.loading import read_experiment
 from testbed.templates.generate import Scaffold, TemplateError, create_algorithm, create_experiment
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -117,9 +117,9 @@ def test_rejects_unwritable_directory(tmp_path: Path) -> None:
 
 
 def test_new_experiment_passes_check(tmp_path: Path) -> None:
-    result = command(tmp_path, "new", "experiment", "a first one")
+    result = run_cli(tmp_path, "new", "experiment", "a first one")
     assert result.returncode == 0 and "testbed run 'a first one.yaml' --engine sim" in result.stdout
-    assert command(tmp_path, "check", "a first one.yaml").returncode == 0
+    assert run_cli(tmp_path, "check", "a first one.yaml").returncode == 0
     experiment = read_experiment(tmp_path / "a first one.yaml").first
     assert (experiment.controls, experiment.horizon.sustain) == (["local"], 3)
 
@@ -144,6 +144,6 @@ def test_new_experiment_falls_back_to_bundled_dataset(
 )
 def test_new_experiment_rejects_invalid_arguments(arguments: list[str], message: str, tmp_path: Path) -> None:
     (tmp_path / "existing.yaml").write_text("mine")
-    result = command(tmp_path, "new", "experiment", *arguments)
+    result = run_cli(tmp_path, "new", "experiment", *arguments)
     assert (result.returncode, result.stdout) == (2, "") and result.stderr.startswith(message)
     assert [path.name for path in tmp_path.iterdir()] == ["existing.yaml"]

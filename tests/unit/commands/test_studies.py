@@ -14,7 +14,7 @@ from testbed.cluster.validation import require_reproducible
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 SMALL = """\
@@ -96,7 +96,7 @@ def finished_experiment(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("finished")
     (folder / "x.yaml").write_text(SMALL + TUNE)
     (folder / "c.yaml").write_text(CLAIM)
-    result = command(folder, "run", "x.yaml")
+    result = run_cli(folder, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     return folder
 
@@ -108,7 +108,7 @@ def folder(finished_experiment: Path, tmp_path: Path) -> Path:
 
 
 def test_claims_supports_experiment_without_matrix(folder: Path) -> None:
-    result = command(folder, "claims", "c.yaml")
+    result = run_cli(folder, "claims", "c.yaml")
     assert (result.returncode, result.stderr) == (0, "")
     original = folder / "results" / "x" / "time_to_accuracy.png"
     assert (folder / "results" / "c-x.png").read_bytes() == original.read_bytes()
@@ -117,15 +117,15 @@ def test_claims_supports_experiment_without_matrix(folder: Path) -> None:
 def test_claims_replaces_page_with_legacy_title(folder: Path) -> None:
     page = folder / "results" / "c.md"
     page.write_text("# Published claims, and what comes out here\n\nOutdated.\n")
-    assert command(folder, "claims", "c.yaml").returncode == 0
+    assert run_cli(folder, "claims", "c.yaml").returncode == 0
     assert "## Experiments" in page.read_text() and "what comes out here" not in page.read_text()
 
 
 def test_atlas_replaces_page_with_legacy_title(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(SMALL + "matrix: {network.links.rate: [5 Mbit/s, 10 Mbit/s]}\n")
     (tmp_path / "page.md").write_text("# Which algorithm on which network?\n\nOutdated.\n")
-    assert command(tmp_path, "run", "x.yaml").returncode == 0
-    assert command(tmp_path, "atlas", "x.yaml", "--output", "page.md").returncode == 0
+    assert run_cli(tmp_path, "run", "x.yaml").returncode == 0
+    assert run_cli(tmp_path, "atlas", "x.yaml", "--output", "page.md").returncode == 0
     assert (tmp_path / "page.md").read_text().startswith("# Algorithm rankings by network\n")
 
 
@@ -133,18 +133,18 @@ def test_gallery_shows_question_result_figure_and_command(folder: Path) -> None:
     (folder / "x.yaml").write_text(
         f"# x.yaml\n# Which is fastest,\n# and why?\n#\n# More.\n{(folder / 'x.yaml').read_text()}"
     )
-    result = command(folder, "gallery", "x.yaml")
+    result = run_cli(folder, "gallery", "x.yaml")
     assert (result.returncode, result.stdout, result.stderr) == (0, "gallery.md\n", "")
     title, _, name, question, answer, figure, last = (folder / "gallery.md").read_text().strip().split("\n\n")
     assert (title, name, question) == ("# Gallery", "## x", "*Which is fastest, and why?*")
-    assert answer.replace("\n", " ") in command(folder, "report", "x.yaml").stdout.replace("\n", " ")
+    assert answer.replace("\n", " ") in run_cli(folder, "report", "x.yaml").stdout.replace("\n", " ")
     assert figure == "![x: accuracy over time](gallery/x.png)"
     original = folder / "results" / "x" / "time_to_accuracy.png"
     assert (folder / "gallery" / "x.png").read_bytes() == original.read_bytes()
     assert last == "`testbed run x.yaml` (2 runs on the sim engine and 4 learning rate trials)"
     (folder / "y.yaml").write_bytes((folder / "x.yaml").read_bytes())
     (folder / "results" / "x").rename(folder / "results" / "y")
-    assert command(folder, "gallery", "y.yaml").returncode == 0
+    assert run_cli(folder, "gallery", "y.yaml").returncode == 0
     page = (folder / "gallery.md").read_text()
     assert page.count("## x\n") == page.count("## y\n") == 1 and f"\n\n{question}\n\n{answer}\n\n{figure}\n\n" in page
     (folder / "gallery.md").write_text("My own notes.")
@@ -161,14 +161,14 @@ def test_corrupt_trial_blocks_learning_rate_selection(folder: Path) -> None:
     message = expect_error(folder, "report", "x.yaml")
     assert message.startswith(f"{TRIAL}/metrics.parquet is corrupt: ")
     assert message.endswith("; rerun the experiment to repeat that trial\n")
-    assert command(folder, "run", "x.yaml").returncode == 0
+    assert run_cli(folder, "run", "x.yaml").returncode == 0
 
 
 def test_claims_omits_discussion_with_engine_override(folder: Path) -> None:
     (folder / "c.yaml").write_text(CLAIM.replace("}}]", "}, why: Because of the rain.}]"))
-    assert command(folder, "claims", "c.yaml").returncode == 0
-    assert command(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
-    assert command(folder, "claims", "c.yaml", "--engine", "sim").returncode == 0
+    assert run_cli(folder, "claims", "c.yaml").returncode == 0
+    assert run_cli(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
+    assert run_cli(folder, "claims", "c.yaml", "--engine", "sim").returncode == 0
     pages = [(folder / "results" / name).read_text() for name in ("c.md", "c-sim.md")]
     assert ["Because of the rain." in page for page in pages] == [True, False]
     assert "2 runs on the sim engine and 4 trials on the sim engine, " in pages[0]

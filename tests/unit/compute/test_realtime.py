@@ -29,7 +29,7 @@ def objective() -> Objective:
     import torch
 
     torch.set_num_threads(1)
-    result = Objective.of(make_run())
+    result = Objective.from_run(make_run())
     result.warm_up()
     return result
 
@@ -87,7 +87,7 @@ def test_reply_survives_cancellation(objective: Objective, slots: list[Slot]) ->
 def test_run_without_completed_steps_is_degraded(slots: list[Slot]) -> None:
     warnings = TimingMonitor().summarise(slots)["degraded"]
     assert warnings == ["no worker completed a step: the machine is too slow or the run is too short"]
-    slots[0].integers[Slot.STEPS_DUE] = 1
+    slots[0].header[Slot.TIMED_STEPS] = 1
     assert TimingMonitor().summarise(slots)["degraded"] == []
 
 

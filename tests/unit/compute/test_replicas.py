@@ -13,7 +13,7 @@ from testbed.record.tables import MEAN
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Failure, Workload
 from testbed.workload.objective import NonFiniteError, Objective
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 OBJECTIVE = Objective(Workload("digits", "softmax", 16, 0.1), 2, 1)
 
@@ -38,7 +38,7 @@ def test_evaluates_mean_and_each_replica() -> None:
     for row, model in ((mean, base + ones), (first, base + 3 * ones)):
         expected = OBJECTIVE.evaluate(model, 0, 359)
         assert row.loss == pytest.approx(expected.losses.sum() / 359, rel=1e-5)
-        assert row.accuracy == pytest.approx(expected.hits.sum() / 359)
+        assert row.accuracy == pytest.approx(expected.correct.sum() / 359)
     assert {row.time for row in (mean, first, second)} == {12.0}
 
 
@@ -58,7 +58,9 @@ def test_non_finite_error_names_worker() -> None:
 
 
 def test_captures_latest_replicas_of_live_workers() -> None:
-    run = dataclasses.replace(run_spec("adpsgd", 1), failures=(Failure("w0", 30.0),), horizon=Horizon(40.0, 2.0, 0.8))
+    run = dataclasses.replace(
+        make_run_spec("adpsgd", 1), failures=(Failure("w0", 30.0),), horizon=Horizon(40.0, 2.0, 0.8)
+    )
     latest = LatestReplicas(run)
     assert latest.capture(2.0, 0) is None
     for time, node, version in ((1.0, "w1", 1), (1.5, "w0", 1), (1.9, "w1", 2)):
@@ -72,10 +74,10 @@ def test_captures_latest_replicas_of_live_workers() -> None:
 
 def test_every_fifth_and_last_evaluation_is_per_worker() -> None:
     horizon = Horizon(time=23.0, evaluate_every=2.0, target=0.8)
-    assert list(horizon.instants()) == [2.0 * index for index in range(1, 12)]
-    assert [time for time in horizon.instants() if horizon.evaluates_each_worker(time)] == [10.0, 20.0, 22.0]
+    assert list(horizon.iter_eval_times()) == [2.0 * index for index in range(1, 12)]
+    assert [time for time in horizon.iter_eval_times() if horizon.evaluates_each_worker(time)] == [10.0, 20.0, 22.0]
 
 
 def test_last_evaluation_is_at_horizon() -> None:
     """In floating point, 3 * 0.4 > 1.2."""
-    assert list(Horizon(1.2, 0.4, 0.8).instants()) == [0.4, 0.8, 1.2]
+    assert list(Horizon(1.2, 0.4, 0.8).iter_eval_times()) == [0.4, 0.8, 1.2]

@@ -35,7 +35,7 @@ class FakeKernel:
     """Python stand-in for the guest's doorbell device."""
 
     def __init__(self, handles: ServiceHandles) -> None:
-        fd = os.open(handles.memory, os.O_RDWR)
+        fd = os.open(handles.shm_path, os.O_RDWR)
         self.slots = SLOTS.map(fd)
         os.close(fd)
         self._handles = handles
@@ -43,10 +43,10 @@ class FakeKernel:
     def run_job(self, index: int, kind: Job, **fields: int) -> Slot:
         """Submit a job and wait up to 20 s for the response."""
         slot = self.slots[index]
-        slot.integers[Slot.KIND] = kind
+        slot.header[Slot.KIND] = kind
         slot.floats[Slot.LR] = WORKLOAD.lr
         for field, value in fields.items():
-            slot.integers[getattr(Slot, field)] = value
+            slot.header[getattr(Slot, field)] = value
         os.write(self._handles.request_fd, struct.pack("I", index))
         with selectors.DefaultSelector() as selector:
             selector.register(self._handles.response_fd, selectors.EVENT_READ)
@@ -86,9 +86,9 @@ def test_job_results_match_objective(kernel: FakeKernel) -> None:
     objective = Objective(WORKLOAD, workers=2, seed=3)
     first = kernel.run_job(0, Job.INITIAL, RANK=1)
     assert first.output.tobytes() == objective.initial.tobytes()
-    assert first.integers[Slot.SAMPLES] == 719
+    assert first.header[Slot.SAMPLES] == 719
     kernel.slots[0].input[:] = objective.initial
-    kernel.slots[0].integers[Slot.OFFSET] = 32
+    kernel.slots[0].header[Slot.OFFSET] = 32
     gradient = kernel.run_job(0, Job.GRADIENT, RANK=1, BATCH=8)
     expected, loss = objective.gradient(objective.initial, 1, 32)
     assert gradient.output.tobytes() == expected.tobytes()
@@ -117,16 +117,16 @@ def test_reports_evaluation_and_completion(service: ComputeService, kernel: Fake
 def test_non_finite_model_fails_job(kernel: FakeKernel, kind: Job) -> None:
     kernel.slots[0].input[:] = np.nan
     slot = kernel.run_job(0, kind, RANK=0)
-    assert slot.integers[Slot.STATUS] == Status.FAILED
+    assert slot.header[Slot.STATUS] == Status.FAILED
     assert "failed" in slot.text and ("nan" in slot.text or "not finite" in slot.text)
     kernel.slots[0].input[:] = 0
-    assert kernel.run_job(0, Job.GRADIENT, RANK=0).integers[Slot.STATUS] == Status.OK
+    assert kernel.run_job(0, Job.GRADIENT, RANK=0).header[Slot.STATUS] == Status.OK
 
 
 def test_invalid_rank_fails_job(kernel: FakeKernel) -> None:
     kernel.slots[0].input[:] = 0
     slot = kernel.run_job(0, Job.GRADIENT, RANK=9)
-    assert slot.integers[Slot.STATUS] == Status.FAILED
+    assert slot.header[Slot.STATUS] == Status.FAILED
     assert "gradient failed" in slot.text
 
 
@@ -149,17 +149,17 @@ def test_slots_are_disjoint_and_page_aligned(tmp_path: Path, size: int, stateful
     with (tmp_path / "slots").open("w+b") as file:
         file.truncate(layout.size)
         slots = layout.map(file.fileno())
-    vectors = [(slot.input, slot.output, slot.moments) for slot in slots]
+    vectors = [(slot.input, slot.output, slot.optimiser_state) for slot in slots]
     moments = 2 * size * stateful
     assert [tuple(map(len, arrays)) for arrays in vectors] == [(size, size, moments), (size, 0, 0)] * 2 + [(0, 0, 0)]
     for index, slot in enumerate(slots):
         for position, vector in enumerate(vectors[index]):
             vector[:] = 10 * index + position
         slot.text = f"slot {index}"
-        slot.integers[:], slot.floats[:] = index, index
+        slot.header[:], slot.floats[:] = index, index
     for index, slot in enumerate(slots):
         assert all((vector == 10 * index + position).all() for position, vector in enumerate(vectors[index]))
-        assert slot.text == f"slot {index}" and (slot.integers == index).all()
+        assert slot.text == f"slot {index}" and (slot.header == index).all()
         assert layout.get_offset(index) % PAGE_SIZE == 0
 
 
@@ -180,7 +180,7 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
     }
     for kernel in kernels.values():
         kernel.slots[1].input[:] = 0
-        assert kernel.run_job(1, Job.SNAPSHOT).integers[Slot.STATUS] == Status.OK
+        assert kernel.run_job(1, Job.SNAPSHOT).header[Slot.STATUS] == Status.OK
         kernel.close()
     messages = collect_messages(service, num_finished=4)
     assert [message["failed"] for message in messages if "failed" in message] == [

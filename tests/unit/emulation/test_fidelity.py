@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from testbed.emulation import probe
-from testbed.emulation.fidelity import ProbeSettings, measure
+from testbed.emulation.fidelity import ProbeSettings, measure_fidelity
 from testbed.emulation.probe import Goodput, RoundTrip, find_mismatches, format_mismatches, select_bottleneck_pairs
 from testbed.engines.emulated.byte_accounting import reconcile
 from testbed.engines.emulated.port_monitor import UtilisationMeter
@@ -15,7 +15,7 @@ from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
 from testbed.network.planner import plan_network
 from testbed.network.presets import UNSHAPED, mesh
 from testbed.spec.run import Fidelity
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 
 def test_bottleneck_sampling_is_seeded() -> None:
@@ -51,7 +51,7 @@ def test_retries_rtt_outside_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
         plan_network(mesh(2, UNSHAPED, (Channel(), Channel())), Tcp()),
         Fidelity(round_trip=1e-3, flows=0),
     )
-    record, mismatches = measure(None, network, tolerance, 1, settings=ProbeSettings(attempts=3))
+    record, mismatches = measure_fidelity(None, network, tolerance, 1, settings=ProbeSettings(attempts=3))
     assert record["round_trips"][0]["measured"] == 0.0402 and mismatches == []
 
 
@@ -85,7 +85,7 @@ def test_port_bytes_equal_tcp_bytes_plus_headers() -> None:
     )
     links = [{"port": port, "time": time, "bytes": size, "queue": 0} for port, time, size in samples]
     hosts = {"w1": "w1", "w2": "w2", "w3": "w3", "server@w1": "w1"}
-    run = replace(run_spec("ssgd", 1), network=network)
+    run = replace(make_run_spec("ssgd", 1), network=network)
     totals = reconcile(run, hosts, connections, [{"bytes": 170_000}], links)
     assert (totals["messages"], totals["tcp"], totals["sent_again"]) == (170_000, 173_760, 1448)
     ports = {port["port"]: port for port in totals["ports"]}

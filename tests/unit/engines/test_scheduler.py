@@ -10,9 +10,9 @@ import pytest
 from testbed.compute.service import ComputeServiceError
 from testbed.engines.scheduler import ProgressCallback, RunHandle, schedule_runs
 from testbed.record.progress import Progress
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ComputeServiceError("killed"), "ctrl_c": KeyboardInterrupt()}
 
@@ -20,13 +20,13 @@ ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ComputeServiceError("k
 class FakeRun(RunHandle):
     """A run whose behaviour is selected by the name of its directory."""
 
-    def __init__(self, run: RunSpec, run_dir: RunFolder, running: Sequence[RunHandle]) -> None:
+    def __init__(self, run: RunSpec, run_dir: RunDir, running: Sequence[RunHandle]) -> None:
         super().__init__(run, run_dir)
         self.name = run_dir.path.name
         assert len(running) < 2
 
     def start(self) -> None:
-        self.folder.path.mkdir()
+        self.run_dir.path.mkdir()
         if self.name == "bad_start":
             raise OSError("start")
         self.updates.append(Progress(self.name, 1, "starting"))
@@ -35,22 +35,22 @@ class FakeRun(RunHandle):
         if self.name in ERRORS:
             raise ERRORS[self.name]
         if self.name == "ok":
-            self.folder.finish()
+            self.run_dir.finish()
             self.finished = True
 
     def time_out(self, timeout: float) -> None:
         self.fail(f"timeout {timeout}")
 
     def fail(self, reason: str) -> None:
-        self.folder.fail(reason.splitlines()[0])
+        self.run_dir.fail(reason.splitlines()[0])
         self.finished = True
 
     def close(self) -> None:
-        (self.folder.path / "closed").touch(exist_ok=False)
+        (self.run_dir.path / "closed").touch(exist_ok=False)
 
 
 def schedule(root: Path, *names: str, timeout: float = 60, on_progress: ProgressCallback = lambda _: None) -> int:
-    work = [(run_spec("ssgd", 1), RunFolder(root / name)) for name in names]
+    work = [(make_run_spec("ssgd", 1), RunDir(root / name)) for name in names]
     return schedule_runs(work, FakeRun, on_progress, 2, timeout)
 
 

@@ -14,9 +14,9 @@ import pytest
 from testbed.images.docker_export import import_image
 from testbed.images.errors import ImageError
 from testbed.images.image import prepare_image
-from tests.support.image_archive import layer, write_archive, write_oci
+from tests.support.image_archive import build_layer, write_archive, write_oci
 
-LAYERS = [layer({"greeting": b"hello"})]
+LAYERS = [build_layer({"greeting": b"hello"})]
 
 
 @pytest.fixture(autouse=True)

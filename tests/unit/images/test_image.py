@@ -11,20 +11,20 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.host.cleanup import find_orphans
-from testbed.images.cache import GZIP
+from testbed.images.cache import GZIP_MAGIC
 from testbed.images.errors import ImageError
 from testbed.images.image import Image, prepare_image
 from testbed.images.symlinks import which
-from tests.support.image_archive import layer, write_archive, write_oci
+from tests.support.image_archive import build_layer, write_archive, write_oci
 
-BASE = layer(
+BASE = build_layer(
     {
         "usr/bin/sh": b"old", "usr/bin/ls": b"ls", "bin": "usr/bin", "etc/conf/a": b"a", "etc/conf/b": b"b",
         "etc/gone": b"", "sbin": "/usr/bin",
     },
-    folders=["usr", "usr/bin"],
+    directories=["usr", "usr/bin"],
 )  # fmt: skip
-CHANGES = layer({"bin/sh": b"new", "etc/gone": None, "etc/conf/c": b"c", "etc/conf/.wh..wh..opq": b""})
+CHANGES = build_layer({"bin/sh": b"new", "etc/gone": None, "etc/conf/c": b"c", "etc/conf/.wh..wh..opq": b""})
 
 
 @pytest.fixture(autouse=True)
@@ -67,7 +67,7 @@ def test_extraction_is_confined_to_rootfs(tmp_path: Path, cache: Path) -> None:
     outside.mkdir()
     (outside / "existing").write_text("unchanged")
     up = "../" * 20
-    hostile = layer(
+    hostile = build_layer(
         {
             f"{up}{outside}/one": b"1", f"{outside}/two": b"2", "link": str(outside), "link/existing": b"3",
             "up": f"{up}{outside}", "up/existing": None, "a/.wh..": b"", "a/.wh...": b"", "a/.wh.": b"",
@@ -102,7 +102,7 @@ def test_rejects_invalid_images(tmp_path: Path, cache: Path) -> None:
     assert get_error(tmp_path / "text.tar").startswith("text.tar is not an image archive; ")
     assert get_error(tmp_path / "empty").startswith("invalid image empty: missing index.json; ")
     image = write_oci(tmp_path / "image", [BASE, CHANGES])
-    blob = next(path for path in (image / "blobs/sha256").iterdir() if path.read_bytes()[:2] == GZIP)
+    blob = next(path for path in (image / "blobs/sha256").iterdir() if path.read_bytes()[:2] == GZIP_MAGIC)
     original = blob.read_bytes()
     for corrupt in (original[:-20], original[:40] + b"\0" + original[41:]):
         blob.write_bytes(corrupt)

@@ -17,7 +17,7 @@ from testbed.network.planner import plan_network
 from testbed.network.presets import star
 from testbed.spec.network.topology import parse_topology
 from testbed.spec.parsing.diagnostics import to_diagnostics
-from tests.support.result_factory import changes
+from tests.support.result_factory import list_link_changes
 
 FOREVER = math.inf
 NETWORK = Network(
@@ -32,7 +32,7 @@ def list_rates(changes: tuple[Change, ...]) -> list[tuple[float, str, float | No
 
 
 def test_expiring_effect_reverts_only_its_change() -> None:
-    slow, slower = Effect(10, 40, "a", "b", slow=2), Effect(20, 30, "b", "a", slow=5)
+    slow, slower = Effect(10, 40, "a", "b", slowdown=2), Effect(20, 30, "b", "a", slowdown=5)
     assert list_rates(build_timeline(NETWORK, [slower, slow], 100)) == [
         (10, "a", 5e6, 10e6), (20, "a", 1e6, 2e6), (30, "a", 5e6, 10e6), (40, "a", 10e6, 20e6),
     ]  # fmt: skip
@@ -43,9 +43,9 @@ def test_effect_overrides_only_given_fields() -> None:
     assert change == Change(5, Link("b", "c", Channel(8e6, 0.2, loss=0.01), Channel(8e6, 0.2, loss=0.01)))
     # An absolute rate overrides earlier slowdowns, and later slowdowns apply on top of it.
     effects = [
-        Effect(1, FOREVER, "a", "b", slow=4),
+        Effect(1, FOREVER, "a", "b", slowdown=4),
         Effect(2, FOREVER, "a", "b", rate=6e6),
-        Effect(3, FOREVER, "a", "b", slow=3),
+        Effect(3, FOREVER, "a", "b", slowdown=3),
     ]
     assert [rate for _, _, rate, _ in list_rates(build_timeline(NETWORK, effects, 100))] == [2.5e6, 6e6, 2e6]
 
@@ -61,18 +61,18 @@ def test_link_down_takes_precedence_and_traces_apply_first() -> None:
         (55, 0.01),
     ]
     steps = [Effect(start, start + 10, "b", "c", rate=rate, order=0) for start, rate in ((0, 8e6), (10, 4e6))]
-    slowed = build_timeline(NETWORK, [*steps, Effect(5, 15, "b", "c", slow=2)], 100)
+    slowed = build_timeline(NETWORK, [*steps, Effect(5, 15, "b", "c", slowdown=2)], 100)
     assert [(time, rate) for time, _, rate, _ in list_rates(slowed)] == [(5, 4e6), (10, 2e6), (15, 4e6), (20, 8e6)]
 
 
 def test_timeline_is_sorted_and_truncated() -> None:
     effects = [
-        Effect(50, 60, "a", "b", slow=2),
-        Effect(10, FOREVER, "b", "c", slow=2),
-        Effect(99, FOREVER, "a", "b", slow=9),
+        Effect(50, 60, "a", "b", slowdown=2),
+        Effect(10, FOREVER, "b", "c", slowdown=2),
+        Effect(99, FOREVER, "a", "b", slowdown=9),
     ]
     assert [time for time, *_ in list_rates(build_timeline(NETWORK, effects, 60))] == [10, 50]
-    assert build_timeline(NETWORK, [Effect(10, 20, "a", "b", slow=1.0)], 60) == ()
+    assert build_timeline(NETWORK, [Effect(10, 20, "a", "b", slowdown=1.0)], 60) == ()
 
 
 STAR_NETWORK = star([(Channel(1e6, 0.01), Channel(1e6, 0.01))] * 8)
@@ -85,7 +85,7 @@ def test_moving_slowdown_never_repeats_link() -> None:
     )
     assert len(effects) == 2000
     assert all(item.end == successor.start and item.a != successor.a for item, successor in pairwise(effects))
-    slow = [effect.slow for effect in effects]
+    slow = [effect.slowdown for effect in effects]
     # Uniform from 2 to 100: mean 51, standard error 98 / sqrt(12 * 2000).
     assert 2 <= min(slow) < 4 < 98 < max(slow) <= 100 and np.mean(slow) == pytest.approx(51, abs=4 * 0.63)
     assert {effect.a for effect in effects} == {f"site{i}" for i in range(1, 9)}
@@ -127,9 +127,9 @@ def test_plan_accounts_for_later_changes() -> None:
     (first, second) = with_peak_links(NETWORK, [Change(1, long), Change(2, fast)]).links
     assert (first.forward, first.backward) == (Channel(9e8, 0.5), Channel(9e8, 0.5))
     assert second == NETWORK.links[1]
-    assert plan_network(NETWORK, Tcp()).segments == 10
+    assert plan_network(NETWORK, Tcp()).gso_max_segs == 10
     lossy = Link("a", "b", Channel(1e6, 0.5, loss=0.1), Channel(1e6, 0.5))
-    assert plan_network(NETWORK, Tcp(), [Change(1, lossy)]).segments == 1
+    assert plan_network(NETWORK, Tcp(), [Change(1, lossy)]).gso_max_segs == 1
 
 
 STAR = {"preset": "star", "workers": 2, "links": {"rate": "8 Mbit/s", "delay": "5 ms"}}
@@ -140,7 +140,7 @@ def test_parses_events_and_seeds_expansion() -> None:
         {"at": "1 min", "between": ["hub", "site2"], "slow": 4, "lasts": "30 s"},
         {"at": "70 s", "between": ["site1", "hub"], "rate": "1 Mbit/s", "loss": "1%"},
     ]
-    result = changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
+    result = list_link_changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     lossy = Channel(1e6, 0.005, loss=0.01)
     slow, normal = Channel(2e6, 0.005), Channel(8e6, 0.005)
     assert result == (
@@ -149,14 +149,18 @@ def test_parses_events_and_seeds_expansion() -> None:
         Change(90, Link("site2", "hub", normal, normal)),
     )
     result = parse_topology({**STAR, "events": [{"every": "5 s", "slow": [2, 100], "after": "3 s"}]}, ())
-    assert changes(result, 1, 120.0) == changes(result, 1, 120.0) != changes(result, 2, 120.0)
-    assert changes(result, 1, 120.0)[0].time == 3
+    assert (
+        list_link_changes(result, 1, 120.0)
+        == list_link_changes(result, 1, 120.0)
+        != list_link_changes(result, 2, 120.0)
+    )
+    assert list_link_changes(result, 1, 120.0)[0].time == 3
 
 
 def test_site_outage_and_link_flapping() -> None:
     events = [{"at": "10 s", "site": "hub", "cut": True, "lasts": "5 s"},
                {"at": "20 s", "between": ["site1", "hub"], "flap": "2 s", "lasts": "7 s"}]  # fmt: skip
-    result = changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
+    result = list_link_changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     losses = [(change.time, change.link.a, change.link.forward.loss, change.link.backward.loss) for change in result]
     assert losses == [
         (10, "site1", 1, 1), (10, "site2", 1, 1), (15, "site1", 0, 0), (15, "site2", 0, 0),
@@ -168,7 +172,7 @@ def replay_trace(root: Path, trace: str, horizon: float) -> tuple[Change, ...]:
     """Return the changes that a trace causes on an 8 Mbit/s link."""
     (root / "lte.csv").write_text(trace)
     events = [{"trace": str(root / "lte.csv"), "between": ["site1", "hub"]}]
-    return changes(parse_topology({**STAR, "events": events}, ()), 1, horizon)
+    return list_link_changes(parse_topology({**STAR, "events": events}, ()), 1, horizon)
 
 
 def test_trace_loops(tmp_path: Path) -> None:

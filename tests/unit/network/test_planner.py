@@ -13,7 +13,7 @@ from testbed.network import routes
 from testbed.network.model import MIN_QUEUE_SIZE, Channel, Link, Network, Site, Tcp
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_network
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 
 
 def draw_channel(draw: st.DrawFn) -> Channel:
@@ -109,7 +109,7 @@ def test_names_and_addresses_are_unique_and_valid(network: Network) -> None:
 @given(networks())
 def test_json_round_trip(network: Network) -> None:
     net_plan = plan_network(network, Tcp())
-    assert from_plain(Plan, json.loads(json.dumps(to_plain(net_plan)))) == net_plan
+    assert deserialise(Plan, json.loads(json.dumps(serialise(net_plan)))) == net_plan
 
 
 def make_network(forward: Channel, backward: Channel, lan: Channel | None = None) -> Network:
@@ -156,9 +156,9 @@ def test_buffer_size_is_four_bdps_within_limits() -> None:
 
 
 def test_random_loss_disables_gso() -> None:
-    assert plan_network(make_network(Channel(1e6), Channel(1e6)), Tcp()).segments == 10
+    assert plan_network(make_network(Channel(1e6), Channel(1e6)), Tcp()).gso_max_segs == 10
     lossy = plan_network(make_network(Channel(1e6, loss=0.01), Channel(1e6, loss=0.02)), Tcp())
-    assert lossy.segments == 1
+    assert lossy.gso_max_segs == 1
     (expected,) = [e for e in lossy.expectations if (e.source, e.target) == ("h1", "h3")]
     assert expected.loss == pytest.approx(1 - 0.99 * 0.98)
 

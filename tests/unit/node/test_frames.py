@@ -24,14 +24,14 @@ META = st.dictionaries(TEXT, st.integers() | TEXT, max_size=3)
 @given(TEXT, st.integers(-(2**63), 2**63 - 1), st.floats(allow_nan=False), META, st.integers(0, 50))
 def test_pack_unpack_round_trip(tag: str, version: int, sent: float, meta: dict[str, object], size: int) -> None:
     frame = pack(tag, version, sent, meta, np.zeros(size, np.float32), padding=5)
-    raw = frame.head
+    raw = frame.header
     assert frame.size == len(raw) + 4 * size + 5
     assert unpack(memoryview(raw)) == (FrameHeader(tag, version, sent, meta, 4 * size, 5, frame.size), len(raw))
     assert all(unpack(memoryview(raw)[:end]) is None for end in range(len(raw)))
 
 
 def test_header_layout() -> None:
-    raw = pack("ab", 7, 1.5, None, np.zeros(3, np.float32)).head
+    raw = pack("ab", 7, 1.5, None, np.zeros(3, np.float32)).header
     assert raw == b"wan2" + struct.pack("<HHqdqq", 2, 0, 7, 1.5, 12, 0) + b"ab" + bytes(6)
     assert HEADER.size == 40
 
@@ -191,7 +191,7 @@ def test_reports_disconnected_peer(addresses: dict[str, tuple[str, int]]) -> Non
 
 
 def decode_header(frame: Frame) -> FrameHeader:
-    result = unpack(memoryview(frame.head))
+    result = unpack(memoryview(frame.header))
     assert result is not None
     return result[0]
 
@@ -204,7 +204,7 @@ def test_stripe_round_trip(size: int, padding: int, count: int) -> None:
         [(decode_header(stripe), stripe.vector) for stripe in stripes if stripe.vector is not None]
     )
     assert vector.tolist() == list(range(size))
-    assert head == decode_header(frame)._replace(size=frame.size + (count - 1) * len(frame.head))
+    assert head == decode_header(frame)._replace(size=frame.size + (count - 1) * len(frame.header))
 
 
 def test_delivers_only_complete_vectors() -> None:

@@ -9,11 +9,11 @@ import time
 from collections.abc import Coroutine
 from typing import Any
 
-from testbed.node.loop import ExactLoop
+from testbed.node.loop import HighResLoop
 
 
 def run(main: Coroutine[Any, Any, None]) -> None:
-    loop = ExactLoop()
+    loop = HighResLoop()
     try:
         loop.run_until_complete(asyncio.wait_for(main, 20))
     finally:

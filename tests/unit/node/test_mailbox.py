@@ -20,7 +20,7 @@ def test_fifo_order() -> None:
     for version, sender in enumerate(["a", "b", "a"]):
         mailbox.put(make_message(sender, version=version))
     mailbox.put(make_message("a", tag="other"))
-    messages = [mailbox.take("t", "a"), mailbox.take("t", None), mailbox.take("t", None), mailbox.take("t", None)]
+    messages = [mailbox.pop("t", "a"), mailbox.pop("t", None), mailbox.pop("t", None), mailbox.pop("t", None)]
     assert [msg.version if msg else None for msg in messages] == [0, 1, 2, None]
 
 
@@ -45,10 +45,10 @@ def test_peer_loss_fails_waiters_and_keeps_messages() -> None:
         mailbox.on_peer_lost("a", "gone")
         with pytest.raises(PeerLostError, match="a is lost: gone"):
             await waiter
-        assert mailbox.take("other", "a") is not None
+        assert mailbox.pop("other", "a") is not None
         with pytest.raises(PeerLostError):
-            mailbox.take("t", "a")
-        assert mailbox.take("t", "b") is None
+            mailbox.pop("t", "a")
+        assert mailbox.pop("t", "b") is None
 
     asyncio.run(main())
 
@@ -62,7 +62,7 @@ def test_cancellation_requeues_delivered_message() -> None:
         waiter.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiter
-        unread = mailbox.take("t", "a")
+        unread = mailbox.pop("t", "a")
         assert unread is not None and unread.version == 7
 
     asyncio.run(main())
@@ -72,9 +72,11 @@ def test_requeued_messages_come_first() -> None:
     mailbox = Mailbox()
     mailbox.put(make_message("c", version=3))
     mailbox.requeue([make_message("a", version=1), make_message("b", version=2)])
-    assert [
-        msg.version for msg in (mailbox.take("t", None), mailbox.take("t", None), mailbox.take("t", None)) if msg
-    ] == [1, 2, 3]
+    assert [msg.version for msg in (mailbox.pop("t", None), mailbox.pop("t", None), mailbox.pop("t", None)) if msg] == [
+        1,
+        2,
+        3,
+    ]
 
 
 def test_requeued_message_wakes_next_waiter() -> None:
@@ -89,8 +91,8 @@ def test_requeued_message_wakes_next_waiter() -> None:
         await asyncio.sleep(0)
         mailbox.requeue([make_message("b", version=2), make_message("a", version=3)])
         assert (await third).version == 3
-        unread = mailbox.take("t", None)
-        assert unread is not None and unread.version == 2 and mailbox.take("t", None) is None
+        unread = mailbox.pop("t", None)
+        assert unread is not None and unread.version == 2 and mailbox.pop("t", None) is None
 
     asyncio.run(main())
 
@@ -118,8 +120,8 @@ def test_drops_stale_messages() -> None:
     for version in (1, 2, 3):
         mailbox.put(make_message("a", version=version))
     mailbox.put(make_message("b", version=1))
-    mailbox.close("t", ["a"], 2)
-    mailbox.close("t", ["a"], 1)  # must not lower the threshold
+    mailbox.discard_up_to("t", ["a"], 2)
+    mailbox.discard_up_to("t", ["a"], 1)  # must not lower the threshold
     for version in (1, 2, 4):
         mailbox.put(make_message("a", version=version))
     mailbox.requeue([make_message("a", version=2)])

@@ -11,14 +11,14 @@ import pytest
 
 from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, Reporter, find_reports, read_report
-from testbed.record.run_dir import RunFolder
-from tests.support.result_factory import run_spec
+from testbed.record.run_dir import RunDir
+from tests.support.result_factory import make_run_spec
 
 
 def test_tolerates_directory_deleted_during_scan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for label in ("fedavg", "ssgd"):
-        spec = run_spec(label, 1)
-        folder = RunFolder.for_run(tmp_path, spec)
+        spec = make_run_spec(label, 1)
+        folder = RunDir.for_run(tmp_path, spec)
         folder.begin(spec, {})
         Reporter([(spec, folder)]).update(Progress(label, 1, "done"))
     scratch = tmp_path / "demo" / "fedavg" / "scratch"
@@ -45,8 +45,8 @@ def test_tolerates_directory_deleted_during_scan(tmp_path: Path, monkeypatch: py
      ("progress", {"label": "a", "seed": 1, "state": "training", "detail": 5})],
 )  # fmt: skip
 def test_ignores_incompatible_report(key: str, value: Any, tmp_path: Path) -> None:
-    spec = run_spec("a", 1)
-    folder = RunFolder.for_run(tmp_path, spec)
+    spec = make_run_spec("a", 1)
+    folder = RunDir.for_run(tmp_path, spec)
     folder.begin(spec, {})
     Reporter([(spec, folder)]).update(Progress("a", 1, "training", time=3.0, score=0.5, scored=2.0))
     file = folder.path / FILE
@@ -59,7 +59,7 @@ def test_ignores_incompatible_report(key: str, value: Any, tmp_path: Path) -> No
 
 
 def test_final_evaluation_replaces_point_at_same_time(tmp_path: Path) -> None:
-    reporter = Reporter([(run_spec("a", 1), RunFolder(tmp_path))])
+    reporter = Reporter([(make_run_spec("a", 1), RunDir(tmp_path))])
     reporter.update(Progress("a", 1, "training", score=0.5, scored=2.0))
     reporter.update(Progress("a", 1, "done", score=0.6, scored=2.0))
     assert json.loads((tmp_path / FILE).read_text())["curve"] == [[2.0, 0.6]]

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load, load_results
-from testbed.record.run_dir import RunFolder
-from tests.support.result_factory import MadeUp, run_spec
+from testbed.record.run_dir import RunDir
+from tests.support.result_factory import FakeRun, make_run_spec
 
 
 def test_loads_tables_and_specs(tmp_path: Path) -> None:
-    MadeUp("ssgd", 2, [(1.0, 0.5)], [(0.5, 100)]).write(tmp_path)
-    MadeUp("fedavg", 10, [(2.0, 0.6), (3.0, 0.7)]).write(tmp_path)
+    FakeRun("ssgd", 2, [(1.0, 0.5)], [(0.5, 100)]).write(tmp_path)
+    FakeRun("fedavg", 10, [(2.0, 0.6), (3.0, 0.7)]).write(tmp_path)
     results = load(tmp_path / "demo")
     assert results.metrics[["algorithm", "seed", "time"]].values.tolist() == [
         ["fedavg", 10, 2.0],
@@ -25,13 +25,13 @@ def test_loads_tables_and_specs(tmp_path: Path) -> None:
     ]
     assert results.messages["bytes"].tolist() == [100]
     assert list(results.links.columns)[:3] == ["algorithm", "seed", "time"]
-    assert results.specs["ssgd", 2] == run_spec("ssgd", 2)
+    assert results.specs["ssgd", 2] == make_run_spec("ssgd", 2)
 
 
 def test_lists_incomplete_runs_with_reason(tmp_path: Path) -> None:
-    MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
-    RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).fail("w3 is lost: reset\n\nconsole:\n...")
-    RunFolder.for_run(tmp_path, run_spec("ssgd", 1)).begin(run_spec("ssgd", 1), {})
+    FakeRun("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    RunDir.for_run(tmp_path, make_run_spec("fedavg", 2)).fail("w3 is lost: reset\n\nconsole:\n...")
+    RunDir.for_run(tmp_path, make_run_spec("ssgd", 1)).begin(make_run_spec("ssgd", 1), {})
     results = load_results(tmp_path, "demo", expected=[("ssgd", 1), ("fedavg", 1), ("fedavg", 2), ("easgd", 1)])
     assert results.algorithms == ["ssgd", "fedavg", "easgd"]
     assert results.lost[["algorithm", "seed", "state"]].values.tolist() == [
@@ -45,7 +45,7 @@ def test_lists_incomplete_runs_with_reason(tmp_path: Path) -> None:
 
 def test_loads_only_expected_runs(tmp_path: Path) -> None:
     for label, seed in (("fedavg", 1), ("fedavg", 2), ("removed", 1)):
-        MadeUp(label, seed, [(1.0, 0.5)]).write(tmp_path)
+        FakeRun(label, seed, [(1.0, 0.5)]).write(tmp_path)
     results = load_results(tmp_path, "demo", expected=[("fedavg", 1)])
     assert results.runs[["algorithm", "seed", "state"]].values.tolist() == [["fedavg", 1, "done"]]
     assert load_results(tmp_path, "demo").algorithms == ["fedavg", "removed"]
@@ -53,14 +53,14 @@ def test_loads_only_expected_runs(tmp_path: Path) -> None:
 
 def test_infers_missing_seeds(tmp_path: Path) -> None:
     for seed in (1, 2):
-        MadeUp("fedavg", seed, [(1.0, 0.5)]).write(tmp_path)
-    MadeUp("ssgd", 2, [(1.0, 0.5)]).write(tmp_path)
+        FakeRun("fedavg", seed, [(1.0, 0.5)]).write(tmp_path)
+    FakeRun("ssgd", 2, [(1.0, 0.5)]).write(tmp_path)
     lost = load_results(tmp_path, "demo").lost
     assert lost[["algorithm", "seed", "state"]].values.tolist() == [["ssgd", 1, "missing"]]
 
 
 def test_ignores_unrelated_directories(tmp_path: Path) -> None:
-    MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    FakeRun("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     for name in ("seed=01", "seed=--1", "seed=", "seed=x"):
         (tmp_path / "demo" / "fedavg" / name).mkdir()
     (tmp_path / "demo" / "calibration.json").mkdir()
@@ -70,8 +70,8 @@ def test_ignores_unrelated_directories(tmp_path: Path) -> None:
 
 
 def test_run_without_metrics_is_failed(tmp_path: Path) -> None:
-    folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
-    folder.table("metrics").unlink()
+    folder = FakeRun("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    folder.table_path("metrics").unlink()
     assert load_results(tmp_path, "demo").lost["state"].tolist() == ["failed"]
 
 
@@ -80,7 +80,7 @@ def test_run_without_metrics_is_failed(tmp_path: Path) -> None:
     [([], ""), (["a", "b"], "a; b"), ("late", "late"), (True, "marked as degraded"), (False, "")],
 )
 def test_reads_degradation_from_fidelity_file(tmp_path: Path, degraded: object, expected: str) -> None:
-    folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    folder = FakeRun("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     (folder.path / "fidelity.json").write_text(json.dumps({"degraded": degraded}))
     assert load_results(tmp_path, "demo").runs["degraded"].tolist() == [expected]
 
@@ -92,7 +92,7 @@ def test_no_such_experiment(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["spec.yaml", "metrics.parquet", "by_worker.parquet", "fidelity.json"])
 def test_corrupt_file_affects_only_its_run(tmp_path: Path, name: str) -> None:
-    folders = [MadeUp("fedavg", seed, [(1.0, 0.5)]).write(tmp_path) for seed in (1, 2)]
+    folders = [FakeRun("fedavg", seed, [(1.0, 0.5)]).write(tmp_path) for seed in (1, 2)]
     (folders[0].path / name).write_text("experiment: [")
     results = load_results(tmp_path, "demo")
     assert results.lost[["seed", "state"]].values.tolist() == [[1, "damaged"]]
@@ -101,7 +101,7 @@ def test_corrupt_file_affects_only_its_run(tmp_path: Path, name: str) -> None:
 
 
 def test_reports_missing_spec(tmp_path: Path) -> None:
-    folder = MadeUp("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
+    folder = FakeRun("fedavg", 1, [(1.0, 0.5)]).write(tmp_path)
     (folder.path / "spec.yaml").unlink()
     assert load_results(tmp_path, "demo").lost["reason"].tolist() == [f"{folder.path}/spec.yaml is missing"]
 

@@ -11,9 +11,9 @@ from testbed.network.model import Tcp
 from testbed.network.traffic import Traffic
 from testbed.record.spec_diff import diff_specs, summarise_changes
 from testbed.spec.run import Fidelity, FlowModel, RunSpec, Torch
-from tests.support.result_factory import run_spec, star
+from tests.support.result_factory import build_star, make_run_spec
 
-RUN = run_spec("fedavg", 1)
+RUN = make_run_spec("fedavg", 1)
 
 
 def make_variant(section: str = "", **changes: Any) -> RunSpec:
@@ -33,8 +33,8 @@ def make_variant(section: str = "", **changes: Any) -> RunSpec:
         (make_variant("horizon", until_target=True), "horizon.until_target: false -> true"),
         (make_variant("algorithm", hyper={"local_steps": 20}), "algorithm.local_steps: unset -> 20"),
         (make_variant(tcp=Tcp("bbr")), "network.tcp.congestion: cubic -> bbr"),
-        (make_variant(network=star((10e6, 50e6))), "network.links.bandwidth: 100 Mbit/s -> 50 Mbit/s"),
-        (make_variant(network=star((10e6,) * 3)), "network.workers: 2 -> 3"),
+        (make_variant(network=build_star((10e6, 50e6))), "network.links.bandwidth: 100 Mbit/s -> 50 Mbit/s"),
+        (make_variant(network=build_star((10e6,) * 3)), "network.workers: 2 -> 3"),
         (make_variant(traffic=(Traffic("w0", "w1", 1e6),)), "network.traffic: [] -> list of 1"),
         (make_variant(engine="sim"), "engine: virtual -> sim"),
     ],

@@ -10,26 +10,26 @@ import pytest
 
 from testbed.network.dynamics import Event
 from testbed.record import load
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 
 def make_trace_run(*steps: tuple[float, float]) -> RunSpec:
     """Return a run whose first link follows a bandwidth trace."""
-    run = run_spec("ssgd", 1)
+    run = make_run_spec("ssgd", 1)
     return replace(run, events=(Event("trace", (("s0", "centre"),), {}, steps),))
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> RunFolder:
+def folder(tmp_path: Path) -> RunDir:
     run = make_trace_run((0.0, 12e3), (1.0, 12e3))
-    run_dir = RunFolder.for_run(tmp_path, run)
+    run_dir = RunDir.for_run(tmp_path, run)
     run_dir.begin(run, {})
     return run_dir
 
 
-def test_trace_parsed_by_another_revision_is_not_a_conflict(folder: RunFolder) -> None:
+def test_trace_parsed_by_another_revision_is_not_a_conflict(folder: RunDir) -> None:
     """A Mahimahi trace containing "1" means 12 Mbit/s, but an earlier parser read it as 12 kbit/s."""
     run = make_trace_run((0.0, 12e6), (1.0, 12e6))
     expected = "network.events.trace: file contents differ"
@@ -40,7 +40,7 @@ def test_trace_parsed_by_another_revision_is_not_a_conflict(folder: RunFolder) -
     assert folder.spec.find_minor_changes(run) == [expected]
 
 
-def test_renamed_sites_are_not_a_conflict(folder: RunFolder) -> None:
+def test_renamed_sites_are_not_a_conflict(folder: RunDir) -> None:
     run = make_trace_run((0.0, 12e3), (1.0, 12e3))
     sites = (replace(run.network.sites[0], name="Paris"), *run.network.sites[1:])
     links = (replace(run.network.links[0], a="Paris"), *run.network.links[1:])
@@ -53,7 +53,7 @@ def test_renamed_sites_are_not_a_conflict(folder: RunFolder) -> None:
     assert folder.spec.find_conflicts(other_link) == ["network.events.links: [Paris, centre] -> [s1, centre]"]
 
 
-def test_update_target_skips_until_target_runs(folder: RunFolder) -> None:
+def test_update_target_skips_until_target_runs(folder: RunDir) -> None:
     run = make_trace_run((0.0, 12e3), (1.0, 12e3))
     horizon = replace(run.horizon, target=0.5, metric="loss")
     folder.spec.update_target(horizon)
@@ -64,8 +64,8 @@ def test_update_target_skips_until_target_runs(folder: RunFolder) -> None:
     assert "  target: 0.5\n" in (folder.path / "spec.yaml").read_text()
 
 
-def test_unknown_engine_is_reported_as_incompatible(folder: RunFolder) -> None:
+def test_unknown_engine_is_reported_as_incompatible(folder: RunDir) -> None:
     path = folder.path / "spec.yaml"
     path.write_text(path.read_text().replace("engine: virtual", "engine: future"))
-    assert folder.spec.find_conflicts(run_spec("ssgd", 1)) == ["spec.yaml is corrupt or incompatible"]
+    assert folder.spec.find_conflicts(make_run_spec("ssgd", 1)) == ["spec.yaml is corrupt or incompatible"]
     assert load(folder.path.parents[1]).runs["state"].tolist() == ["damaged"]

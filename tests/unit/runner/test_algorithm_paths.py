@@ -14,7 +14,7 @@ import pytest
 
 from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue, find_algorithm, make_algorithm
 from testbed.record.provenance.environment import collect_environment, hash_algorithm
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
@@ -269,7 +269,7 @@ def test_server_role_requires_server_host(tmp_path: Path) -> None:
         load_experiment(experiment, build_catalogue())
 
 
-def read_digest(folder: RunFolder) -> str:
+def read_digest(folder: RunDir) -> str:
     digest: str = json.loads((folder.path / "env.json").read_text())["algorithm"]
     return digest
 
@@ -278,7 +278,7 @@ def test_results_record_custom_algorithm_source(tmp_path: Path) -> None:
     path = tmp_path / "idea.py"
     path.write_text(SOURCE)
     (run,) = expand(load(tmp_path, "- ./idea.py\n"))
-    folder = RunFolder.for_run(tmp_path / "results", run)
+    folder = RunDir.for_run(tmp_path / "results", run)
     folder.begin(run, collect_environment(None, run.algorithm))
     assert (folder.path / "algorithm.py").read_text() == SOURCE
     assert read_digest(folder) == hashlib.sha256(SOURCE.encode()).hexdigest() == hash_algorithm(run.algorithm)

@@ -26,14 +26,14 @@ from testbed.record.results import Results
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Failure, FlowModel, Workload
 from testbed.terminal.calibration_table import build_calibration_table
-from tests.support.result_factory import MadeUp, run_spec, star
+from tests.support.result_factory import FakeRun, build_star, make_run_spec
 
 
-def as_simulated(run: MadeUp) -> MadeUp:
+def as_simulated(run: FakeRun) -> FakeRun:
     return replace(run, engine="sim", flow_model="today")
 
 
-def as_emulated(run: MadeUp) -> MadeUp:
+def as_emulated(run: FakeRun) -> FakeRun:
     return replace(run, experiment="demo-virtual")
 
 
@@ -51,7 +51,7 @@ def make_spans(**ends: list[float]) -> list[tuple[str, str, float, float]]:
     return [*spans, *((node, "recv", 0.0, 99.0) for node in ends)]
 
 
-def write_pair(results: Path, sim: MadeUp, virtual: MadeUp) -> tuple[Results, Results]:
+def write_pair(results: Path, sim: FakeRun, virtual: FakeRun) -> tuple[Results, Results]:
     sim.write(results)
     virtual.write(results)
     return load_results(results, sim.experiment), load_results(results, virtual.experiment)
@@ -60,10 +60,10 @@ def write_pair(results: Path, sim: MadeUp, virtual: MadeUp) -> tuple[Results, Re
 def write_example(results: Path) -> tuple[Results, Results]:
     """Write one run per engine. Sim vs. virtual: target at 42/40 s, w0's step 3 at 3.3/3 s, w1's step 1 at 2/2.5 s."""
     sim = as_simulated(
-        MadeUp("ssgd", 1, [(10.0, 0.5), (42.0, 0.8)], spans=make_spans(w0=[1.0, 2.0, 3.3], w1=[2.0, 5.0]))
+        FakeRun("ssgd", 1, [(10.0, 0.5), (42.0, 0.8)], spans=make_spans(w0=[1.0, 2.0, 3.3], w1=[2.0, 5.0]))
     )
     virtual = as_emulated(
-        MadeUp("ssgd", 1, [(10.0, 0.5), (40.0, 0.81)], spans=make_spans(w0=[1.0, 2.5, 3.0, 4.0], w1=[2.5]))
+        FakeRun("ssgd", 1, [(10.0, 0.5), (40.0, 0.81)], spans=make_spans(w0=[1.0, 2.5, 3.0, 4.0], w1=[2.5]))
     )
     return write_pair(results, sim, virtual)
 
@@ -83,24 +83,24 @@ def test_worst_selects_largest_absolute_error() -> None:
     probe = EventTiming("probe", "into-one", "w0", 3, 5.0, 10.0)
     calibration = make_calibration(small, early, late, probe)
     assert calibration.labels == ["a", "b", "c"]
-    assert calibration.worst("target") == early
-    assert calibration.worst("target", ["a", "c"]) == late
-    assert calibration.worst("worker") is None
-    assert calibration.worst("probe", ["a"]) == probe  # probes belong to the network, not to an algorithm
+    assert calibration.find_max_error("target") == early
+    assert calibration.find_max_error("target", ["a", "c"]) == late
+    assert calibration.find_max_error("worker") is None
+    assert calibration.find_max_error("probe", ["a"]) == probe  # probes belong to the network, not to an algorithm
 
 
 def test_worst_handles_missing_events() -> None:
     never, lost = make_target("a", None, None), make_target("b", None, 10.0)
-    assert make_calibration(never, lost, make_target("c", 90.0, 10.0)).worst("target") == lost
-    assert make_calibration(never).worst("target") is None
+    assert make_calibration(never, lost, make_target("c", 90.0, 10.0)).find_max_error("target") == lost
+    assert make_calibration(never).find_max_error("target") is None
 
 
 def test_digest_covers_shared_settings() -> None:
-    run = run_spec("ssgd", 1)
-    same = replace(run_spec("fedavg", 3, "demo-sim"), engine="sim")
+    run = make_run_spec("ssgd", 1)
+    same = replace(make_run_spec("fedavg", 3, "demo-sim"), engine="sim")
     assert hash_settings(same) == hash_settings(run)
     changed: list[dict[str, Any]] = [
-        {"network": star((10e6, 99e6))}, {"tcp": Tcp("reno")}, {"failures": (Failure("w0", 3.0),)},
+        {"network": build_star((10e6, 99e6))}, {"tcp": Tcp("reno")}, {"failures": (Failure("w0", 3.0),)},
         {"compute": replace(run.compute, step=0.05)}, {"horizon": replace(run.horizon, time=60.0)},
         {"workload": replace(run.workload, lr=0.2)}, {"sim": FlowModel(slow_start=False)},
     ]  # fmt: skip
@@ -110,15 +110,16 @@ def test_digest_covers_shared_settings() -> None:
 
 def test_supports_per_algorithm_learning_rates() -> None:
     runs = [
-        replace(run_spec(label, 1), workload=Workload("mnist", "mlp", 32, lr)) for label, lr in (("a", 0.1), ("b", 0.2))
+        replace(make_run_spec(label, 1), workload=Workload("mnist", "mlp", 32, lr))
+        for label, lr in (("a", 0.1), ("b", 0.2))
     ]
     calibration = make_calibration(
         make_target("a", 1.0, 1.0), make_target("b", 1.0, 1.0), settings=" ".join(map(hash_settings, runs))
     )
-    assert calibration.doubt(runs, ["today"]) == ""
-    assert calibration.doubt([run_spec("a", 1)], ["today"]) == ""
+    assert calibration.find_mismatch(runs, ["today"]) == ""
+    assert calibration.find_mismatch([make_run_spec("a", 1)], ["today"]) == ""
     other = replace(runs[0], workload=replace(runs[0].workload, lr=0.3))
-    assert calibration.doubt([other], ["today"]) == "the calibration used different settings"
+    assert calibration.find_mismatch([other], ["today"]) == "the calibration used different settings"
 
 
 def test_calibration_round_trips(tmp_path: Path) -> None:
@@ -152,8 +153,8 @@ def test_compares_target_and_last_common_step(tmp_path: Path) -> None:
 
 
 def test_worker_without_steps_has_no_time(tmp_path: Path) -> None:
-    sim = as_simulated(MadeUp("ssgd", 1, [(10.0, 0.5)], spans=make_spans(w0=[1.0])))
-    virtual = as_emulated(MadeUp("ssgd", 1, [(10.0, 0.5)], spans=make_spans(w0=[1.0], w1=[7.0, 8.0])))
+    sim = as_simulated(FakeRun("ssgd", 1, [(10.0, 0.5)], spans=make_spans(w0=[1.0])))
+    virtual = as_emulated(FakeRun("ssgd", 1, [(10.0, 0.5)], spans=make_spans(w0=[1.0], w1=[7.0, 8.0])))
     assert compare_runs(*write_pair(tmp_path, sim, virtual), seed=1, horizon=Horizon(120.0, 2.0, 0.8)) == [
         make_target("ssgd", None, None),
         EventTiming("worker", "ssgd", "w0", 1, 1.0, 1.0),
@@ -162,17 +163,17 @@ def test_worker_without_steps_has_no_time(tmp_path: Path) -> None:
 
 
 def test_ignores_other_seeds_and_unpaired_runs(tmp_path: Path) -> None:
-    as_simulated(MadeUp("ssgd", 2, [(3.0, 0.9)], spans=make_spans(w0=[0.7]))).write(tmp_path)
-    as_simulated(MadeUp("fedavg", 1, [(3.0, 0.9)])).write(tmp_path)
+    as_simulated(FakeRun("ssgd", 2, [(3.0, 0.9)], spans=make_spans(w0=[0.7]))).write(tmp_path)
+    as_simulated(FakeRun("fedavg", 1, [(3.0, 0.9)])).write(tmp_path)
     rows = compare_runs(*write_example(tmp_path), seed=1, horizon=Horizon(120.0, 2.0, 0.8))
     assert [(row.label, row.sim) for row in rows] == [("ssgd", 42.0), ("ssgd", 3.3), ("ssgd", 2.0)]
 
 
 def test_probes_compare_last_common_message(tmp_path: Path) -> None:
     sim = as_simulated(
-        MadeUp("into-one", 1, [(0.0, 0.1)], arrivals=[("w1", 2.0), ("w0", 1.0), ("w1", 4.0), ("w0", 3.0)])
+        FakeRun("into-one", 1, [(0.0, 0.1)], arrivals=[("w1", 2.0), ("w0", 1.0), ("w1", 4.0), ("w0", 3.0)])
     )
-    virtual = as_emulated(MadeUp("into-one", 1, [(0.0, 0.1)], arrivals=[("w0", 1.5), ("w1", 2.5), ("w0", 6.0)]))
+    virtual = as_emulated(FakeRun("into-one", 1, [(0.0, 0.1)], arrivals=[("w0", 1.5), ("w1", 2.5), ("w0", 6.0)]))
     assert compare_probes(*write_pair(tmp_path, sim, virtual), seed=1) == [
         EventTiming("probe", "into-one", "w0", 2, 3.0, 6.0),
         EventTiming("probe", "into-one", "w1", 1, 2.0, 2.5),
@@ -182,9 +183,9 @@ def test_probes_compare_last_common_message(tmp_path: Path) -> None:
 def test_ignores_failed_probes_and_other_seeds(tmp_path: Path) -> None:
     for seed, late in ((1, 0.0), (2, 50.0)):
         for engine, time in ((as_simulated, 3.0), (as_emulated, 4.0)):
-            engine(MadeUp("into-one", seed, [(0.0, 0.1)], arrivals=[("w0", late + time)])).write(tmp_path)
-    as_simulated(MadeUp("both", 1, [(0.0, 0.1)], arrivals=[("w0", 3.0)])).write(tmp_path)
-    as_emulated(MadeUp("both", 1, [(0.0, 0.1)])).write(tmp_path).path.joinpath("DONE").unlink()
+            engine(FakeRun("into-one", seed, [(0.0, 0.1)], arrivals=[("w0", late + time)])).write(tmp_path)
+    as_simulated(FakeRun("both", 1, [(0.0, 0.1)], arrivals=[("w0", 3.0)])).write(tmp_path)
+    as_emulated(FakeRun("both", 1, [(0.0, 0.1)])).write(tmp_path).path.joinpath("DONE").unlink()
     pair = [load_results(tmp_path, name) for name in ("demo", "demo-virtual")]
     assert compare_probes(pair[0], pair[1], 1) == [EventTiming("probe", "into-one", "w0", 1, 3.0, 4.0)]
 
@@ -193,7 +194,7 @@ def test_requires_simulated_run_with_seed(tmp_path: Path) -> None:
     pair = write_example(tmp_path)
     calibration = compare_engines(pair, [], 1)
     assert (calibration.experiment, calibration.goal, calibration.flow_model) == ("demo", "80%", "today")
-    assert calibration.settings == hash_settings(run_spec("ssgd", 9))
+    assert calibration.settings == hash_settings(make_run_spec("ssgd", 9))
     with pytest.raises(ValueError, match="cannot calibrate demo: no finished run with seed 2"):
         compare_engines(pair, [], 2)
 
@@ -238,7 +239,7 @@ def test_caption_reports_calibration_status(tmp_path: Path) -> None:
 
 def test_caption_reports_events_on_one_engine_only(tmp_path: Path) -> None:
     write_example(tmp_path)
-    settings = hash_settings(run_spec("ssgd", 1))
+    settings = hash_settings(make_run_spec("ssgd", 1))
     probe = EventTiming("probe", "into-one", "w0", 1, 3.0, None)
     write_calibration(tmp_path / "demo", make_calibration(make_target("ssgd", None, 40.0), probe, settings=settings))
     assert format_sim_caveat(load_results(tmp_path, "demo")) == (
@@ -256,10 +257,10 @@ def test_detects_inapplicable_calibration(tmp_path: Path) -> None:
         actual = format_sim_caveat(load_results(tmp_path, "demo"))
         return actual.removeprefix("Not calibrated: ").removesuffix("; run testbed calibrate again")
 
-    other = hash_settings(run_spec("ssgd", 1, network=star((10e6, 99e6))))
+    other = hash_settings(make_run_spec("ssgd", 1, network=build_star((10e6, 99e6))))
     assert get_mismatch(replace(good, settings=other)) == "the calibration used different settings"
     assert (
         get_mismatch(replace(good, flow_model="old")) == "the calibration used a different revision of the flow model"
     )
-    as_simulated(MadeUp("fedavg", 1, [(3.0, 0.9)])).write(tmp_path)
+    as_simulated(FakeRun("fedavg", 1, [(3.0, 0.9)])).write(tmp_path)
     assert get_mismatch(good) == "the calibration does not cover fedavg"

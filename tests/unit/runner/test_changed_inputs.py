@@ -13,14 +13,14 @@ import pytest
 
 from testbed.engines.inputs import describe_inputs
 from testbed.record.provenance.environment import collect_environment
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.loading import read_single
 from testbed.runner.planning import find_pending_runs
 from testbed.spec.run import AlgorithmChoice, Container, OwnProgram, RunSpec
 from testbed.workload.datasets.registry import INSTALLERS, load_dataset
-from tests.support.image_archive import layer, write_archive, write_oci
-from tests.support.result_factory import run_spec
+from tests.support.image_archive import build_layer, write_archive, write_oci
+from tests.support.result_factory import make_run_spec
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -51,9 +51,9 @@ def work_in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Ite
 
 
 def store(run: RunSpec) -> None:
-    folder = RunFolder.for_run(RESULTS, run)
+    folder = RunDir.for_run(RESULTS, run)
     folder.begin(run, collect_environment(None, run.algorithm) | describe_inputs(run))
-    write_rows(folder.table("metrics"), "metrics", [])
+    write_rows(folder.table_path("metrics"), "metrics", [])
     folder.finish()
 
 
@@ -86,7 +86,7 @@ def test_reinstalled_dataset() -> None:
     def install(label: int) -> None:
         replace(INSTALLERS["mnist"], read=lambda _: {"train_labels": np.array([label])}).install(1, Path("data"))
 
-    run = replace(run_spec("ssgd", 1), workload=replace(run_spec("ssgd", 1).workload, data="mnist"))
+    run = replace(make_run_spec("ssgd", 1), workload=replace(make_run_spec("ssgd", 1).workload, data="mnist"))
     install(1)
     store(run)
     install(1)
@@ -98,7 +98,7 @@ def test_reinstalled_dataset() -> None:
 @pytest.mark.parametrize("command", ["cat data/big.bin", "job --in=data/big.bin", "job data", "python job.py"])
 def test_program_input(command: str, tmp_path: Path) -> None:
     choice = AlgorithmChoice("job", "job", programs=(OwnProgram(command),), folder=str(tmp_path))
-    run = replace(run_spec("job", 1), algorithm=choice)
+    run = replace(make_run_spec("job", 1), algorithm=choice)
     Path("job.py").write_text("open('data/big.bin')")
     Path("data/big.bin").write_bytes(bytes(2_000_000))
     store(run)
@@ -109,10 +109,10 @@ def test_program_input(command: str, tmp_path: Path) -> None:
 
 
 def test_image(tmp_path: Path) -> None:
-    image, layers = tmp_path / "image", [layer({"/a": b"1"})]
-    run = replace(run_spec("ssgd", 1), container=Container(str(write_archive(image, layers))))
+    image, layers = tmp_path / "image", [build_layer({"/a": b"1"})]
+    run = replace(make_run_spec("ssgd", 1), container=Container(str(write_archive(image, layers))))
     store(run)
-    write_archive(image, [layer({"/a": b"2"})])
+    write_archive(image, [build_layer({"/a": b"2"})])
     assert find_pending_runs([run], RESULTS)
     write_archive(image, layers, ["THREADS=2"])
     assert find_pending_runs([run], RESULTS)

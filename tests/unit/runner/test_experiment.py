@@ -13,7 +13,7 @@ from testbed.runner.events import Listener
 from testbed.runner.experiment import Options, plan_experiment, report_experiment, run_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.planning import find_missing_or_stale
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -35,7 +35,7 @@ def test_plans_once_per_phase(tune: str, num_phases: int, tmp_path: Path, caplog
             patch.object(experiment, find_missing_or_stale.__name__, wraps=find_missing_or_stale) as planner,
             patch.object(experiment, report_experiment.__name__),
         ):
-            assert run_experiment(sweep, tmp_path, Options(), Listener()).failed == 0
+            assert run_experiment(sweep, tmp_path, Options(), Listener()).num_failed == 0
         assert planner.call_count == expected
     assert "plan for x: 0 trials, 0 of 1 runs" in caplog.messages
 
@@ -50,7 +50,7 @@ def run_after_concurrent_command(root: Path, text: str, concurrent_text: str) ->
     with patch.object(experiment, report_experiment.__name__):
         run_experiment(sweeps[1], root, Options(), Listener())
         with patch.object(experiment, plan_experiment.__name__, return_value=plan):
-            assert run_experiment(sweeps[0], root, Options(), listener).failed == 0
+            assert run_experiment(sweeps[0], root, Options(), listener).num_failed == 0
     return listener
 
 
@@ -68,9 +68,9 @@ def test_rejects_conflicting_run_finished_since_planning(tmp_path: Path) -> None
 
 def test_logs_events_only_with_log_level(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    default = command(tmp_path, "run", "x.yaml", "--dry-run")
+    default = run_cli(tmp_path, "run", "x.yaml", "--dry-run")
     assert default.returncode == 0 and "plan for" not in default.stdout + default.stderr
-    stderr = command(tmp_path, "run", "x.yaml", "--log-level", "info").stderr
+    stderr = run_cli(tmp_path, "run", "x.yaml", "--log-level", "info").stderr
     plan, start, end = re.findall(r"INFO testbed\.events: (.*)", stderr)
     assert (plan, start) == ("plan for x: 0 trials, 1 of 1 runs", "ssgd seed 1 started")
     assert re.fullmatch(r"ssgd seed 1 ended after [\d.]+ s \(done\)", end)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 SOURCE = '''"""Custom algorithm."""
 
@@ -57,7 +57,7 @@ def first_seed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (folder / "mine.py").write_text(SOURCE)
     (folder / "steps.py").write_text("SCALE = 0.1\n")
     (folder / "x.yaml").write_text(EXPERIMENT)
-    result = command(folder, "run", "x.yaml")
+    result = run_cli(folder, "run", "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
     return folder
 
@@ -89,30 +89,30 @@ def fake_old_numpy(project: Path) -> None:
 
 def test_reruns_only_changed_algorithm(project: Path) -> None:
     edit(project / "mine.py", "SSGD with", "As SSGD, with")  # docstring-only edit
-    assert command(project, "run", "x.yaml", "--dry-run").stderr == ""
+    assert run_cli(project, "run", "x.yaml", "--dry-run").stderr == ""
     edit(project / "steps.py", "0.1", "1.0")
     warning = "mine: produced by an earlier version of steps.py"
-    assert warning in command(project, "report", "x.yaml").stdout.splitlines()
+    assert warning in run_cli(project, "report", "x.yaml").stdout.splitlines()
     before = [get_mtime(project, label) for label in ("mine", "ssgd")]
-    result = command(project, "run", "x.yaml")
+    result = run_cli(project, "run", "x.yaml")
     line = "results/x/mine/seed=1: repeating 1 run produced by an earlier version of steps.py\n"
     assert (result.returncode, result.stderr) == (0, line) and warning not in result.stdout
     assert [get_mtime(project, label) == time for label, time in zip(("mine", "ssgd"), before, strict=True)] == [
         False,
         True,
     ]
-    assert "all runs of x are already done" in command(project, "run", "x.yaml").stdout
+    assert "all runs of x are already done" in run_cli(project, "run", "x.yaml").stdout
 
 
 def test_retunes_changed_algorithm(project: Path) -> None:
     edit(project / "x.yaml", "seeds: [1]", "seeds: [1]\ntune: {lr: [0.05, 0.1]}\nname: tuned")
-    assert command(project, "run", "x.yaml").returncode == 0
+    assert run_cli(project, "run", "x.yaml").returncode == 0
     edit(project / "steps.py", "0.1", "1.0")
     for source in ("x.yaml", "results/tuned"):  # reports reuse the stale trials
-        result = command(project, "report", source)
+        result = run_cli(project, "report", source)
         assert (result.returncode, result.stderr) == (0, "")
         assert "mine: produced by an earlier version of steps.py" in result.stdout.splitlines()
-    planned = command(project, "run", "x.yaml", "--dry-run").stdout
+    planned = run_cli(project, "run", "x.yaml", "--dry-run").stdout
     assert [line.split()[-1] for line in planned.splitlines()[:-1]].count("1001") == 2
     assert planned.count("mine") == 3 and "ssgd" not in planned
 
@@ -120,24 +120,24 @@ def test_retunes_changed_algorithm(project: Path) -> None:
 def test_diverging_algorithm_is_eliminated_until_fixed(project: Path) -> None:
     edit(project / "x.yaml", "seeds: [1]", "seeds: [1]\ntune: {lr: [0.05, 0.1], finalists: 2}\nname: tuned")
     edit(project / "steps.py", "0.1", "float('nan')")
-    result = command(project, "run", "x.yaml")
+    result = run_cli(project, "run", "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
     assert load(project / "results" / "tuned").algorithms == ["ssgd"]
-    assert command(project, "run", "x.yaml", "--dry-run").stdout.startswith("0 runs, ")
+    assert run_cli(project, "run", "x.yaml", "--dry-run").stdout.startswith("0 runs, ")
     edit(project / "steps.py", "float('nan')", "0.1")
-    assert command(project, "report", "x.yaml").returncode == 0  # reports reuse the stale trials
-    assert command(project, "run", "x.yaml").returncode == 0
+    assert run_cli(project, "report", "x.yaml").returncode == 0  # reports reuse the stale trials
+    assert run_cli(project, "run", "x.yaml").returncode == 0
     assert load(project / "results" / "tuned").algorithms == ["mine", "ssgd"]
 
 
 def test_new_seed_reruns_stale_runs(project: Path) -> None:
     fake_old_numpy(project)
-    dry_run = command(project, "run", "x.yaml", "--dry-run")
+    dry_run = run_cli(project, "run", "x.yaml", "--dry-run")
     assert dry_run.stdout.startswith("0 runs, ")
     warning = "results/x: keeping 2 runs produced by a different version (numpy 1.0 -> "
     assert dry_run.stderr.startswith(warning) and "); use --rerun-stale" in dry_run.stderr
     edit(project / "x.yaml", "[1]", "[1, 2]")
-    result = command(project, "run", "x.yaml")
+    result = run_cli(project, "run", "x.yaml")
     assert result.returncode == 0 and result.stderr.startswith(warning.replace("keeping", "repeating"))
     assert result.stderr.endswith("); different versions cannot be pooled\n")
     results = load(project / "results" / "x")
@@ -147,28 +147,28 @@ def test_new_seed_reruns_stale_runs(project: Path) -> None:
 def test_conflict_error_lists_changed_settings(project: Path) -> None:
     edit(project / "x.yaml", "lr: 0.1", "lr: 0.05")
     for name in ("run", "report"):
-        result = command(project, name, "x.yaml")
+        result = run_cli(project, name, "x.yaml")
         assert result.returncode == 2 and "(2 in total); workload.lr: 0.1 -> 0.05; " in result.stderr
 
 
 def test_check_warns_about_conflicting_results(project: Path) -> None:
-    assert command(project, "check", "x.yaml").stderr == ""
+    assert run_cli(project, "check", "x.yaml").stderr == ""
     edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
-    result = command(project, "check", "x.yaml")
+    result = run_cli(project, "check", "x.yaml")
     assert result.returncode == 0 and "2 runs of mine, ssgd over 1 seed" in result.stdout  # the file is valid
     assert "(2 in total); network.links.bandwidth: 10 Mbit/s -> 20 Mbit/s; " in result.stderr
 
 
 def test_reruns_stale_runs_on_request(project: Path) -> None:
     fake_old_numpy(project)
-    result = command(project, "run", "x.yaml", "--again", "--dry-run")
+    result = run_cli(project, "run", "x.yaml", "--again", "--dry-run")
     assert sorted(line.split()[-3] for line in result.stdout.splitlines()[:-1]) == ["mine", "ssgd"]
     assert result.stderr.startswith("results/x: repeating 2 runs ") and result.stderr.endswith(")\n")
 
 
 def test_changed_target_needs_no_rerun(project: Path) -> None:
     edit(project / "x.yaml", "60%", "50%")
-    result = command(project, "run", "x.yaml")
+    result = run_cli(project, "run", "x.yaml")
     assert result.returncode == 0 and "all runs of x are already done" in result.stdout
-    for output in (result, command(project, "report", "results/x")):
+    for output in (result, run_cli(project, "report", "results/x")):
         assert "x: time to 50% test accuracy" in output.stdout

@@ -11,7 +11,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.analysis.markdown.claims import Finding, describe_validation, render_overview
+from testbed.analysis.markdown.claims import ClaimResult, describe_validation, render_overview
 from testbed.analysis.measures.speedup import Speedup
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.paths import EXPERIMENTS
@@ -22,7 +22,7 @@ from testbed.runner.tuning import apply_tuning, check_sweep_conflicts, select_be
 from testbed.runner.tuning_trials import TrialResult, build_trial_runs, build_trials, find_pending_trials
 from testbed.spec.claim import read_claims
 from testbed.spec.sweep import Sweep
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 
 CLAIMS = EXPERIMENTS / "claims.yaml"
@@ -51,7 +51,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Directory with a tuned, completed experiment."""
     folder = tmp_path_factory.mktemp("finished")
     (folder / "x.yaml").write_text(EXPERIMENT.replace("1..3", "[1]") + TUNE)
-    result = command(folder, "run", "x.yaml", "--engine", "sim")
+    result = run_cli(folder, "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     return folder
 
@@ -61,7 +61,7 @@ def test_runs_use_selected_rates(finished: Path) -> None:
     assert chosen["ssgd"] == 0.3  # 10 s is far too short for lr = 0.01
     spec = (finished / "results" / "x-sim" / "ssgd" / "seed=1" / "spec.yaml").read_text()
     assert "lr: 0.3" in spec
-    rerun = command(finished, "run", "x.yaml", "--engine", "sim")
+    rerun = run_cli(finished, "run", "x.yaml", "--engine", "sim")
     assert "all runs of x-sim are already done" in rerun.stdout
 
 
@@ -88,7 +88,7 @@ def downgrade_specs(folder: Path) -> None:
 def test_legacy_trials_are_reused_with_warning(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "old")
     downgrade_specs(tmp_path / "old")
-    result = command(tmp_path / "old", "run", "x.yaml", "--engine", "sim")
+    result = run_cli(tmp_path / "old", "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 0 and "all runs of x-sim are already done" in result.stdout
     assert "x-sim: an earlier version tuned these learning rates on the test set" in result.stderr
     tune = apply_tuning(read_experiment(tmp_path / "old" / "x.yaml", "sim"), tmp_path / "old" / "results").first.tune
@@ -122,7 +122,7 @@ def test_quick_claims_match_full_claims() -> None:
     for full, short in zip(full_claims, read_claims(quick).claims, strict=True):
         excluded = {"experiment", "where", "why"}
         assert short.model_dump(exclude=excluded) == full.model_dump(exclude=excluded)
-        parts = read_experiment(CLAIMS.parent / full.experiment, None).parts
+        parts = read_experiment(CLAIMS.parent / full.experiment, None).configs
         expected = next(part.experiment for part in parts if full.matches(part.values))
         actual = read_experiment(quick.parent / short.experiment, None).first
         assert actual.network.network.links == expected.network.network.links
@@ -135,13 +135,13 @@ def test_adding_a_worse_rate_keeps_finished_runs(finished: Path, tmp_path: Path)
     file = tmp_path / "more" / "x.yaml"
     file.write_text(file.read_text().replace("[0.01, 0.3]", "[0.01, 0.3, 0.0001]"))
     check_sweep_conflicts(read_experiment(file, "sim"), tmp_path / "more" / "results")
-    result = command(file.parent, "run", "x.yaml", "--engine", "sim")
+    result = run_cli(file.parent, "run", "x.yaml", "--engine", "sim")
     assert (result.returncode, result.stderr) == (0, "") and "all runs of x-sim are already done" in result.stdout
 
 
 def test_rejects_overlapping_tuning_seeds(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("1001", "3"))
-    result = command(tmp_path, "check", "x.yaml")
+    result = run_cli(tmp_path, "check", "x.yaml")
     assert result.returncode == 2
     assert result.stderr.startswith("x.yaml:8: tune.seeds: seed 3 is also used for reported runs")
 
@@ -160,14 +160,14 @@ def test_rejects_overlapping_tuning_seeds(tmp_path: Path) -> None:
     ],
 )
 def test_verdict_depends_on_speedup_and_interval(speedup: Speedup | None, verdict: str) -> None:
-    assert Finding("ssgd", (1.43, 2.79), speedup).verdict == verdict
+    assert ClaimResult("ssgd", (1.43, 2.79), speedup).verdict == verdict
     if speedup is None or not speedup.bound:  # there is always a time per epoch
-        per_epoch = Finding("ssgd", (1.43, 2.79), Speedup(1.0, interval=(0.5, 2.0)), epoch=speedup)
+        per_epoch = ClaimResult("ssgd", (1.43, 2.79), Speedup(1.0, interval=(0.5, 2.0)), epoch=speedup)
         assert (per_epoch.verdict, per_epoch.epoch_verdict) == ("not reproduced", verdict)
 
 
 def test_verdict_without_interval_requires_disjoint_ranges() -> None:
-    assert Finding("ssgd", (1.43, 2.79), Speedup(2.0, ">"), significant=False).verdict == "not reproduced"
+    assert ClaimResult("ssgd", (1.43, 2.79), Speedup(2.0, ">"), significant=False).verdict == "not reproduced"
 
 
 def test_overview_lists_all_speedups() -> None:
@@ -175,8 +175,8 @@ def test_overview_lists_all_speedups() -> None:
     claims = read_claims(CLAIMS).claims
     (first, baselines), second = (claims[0], list(claims[0].faster_than.items())), claims[1]
     fast, slow = Speedup(2.0, interval=(1.8, 2.2)), Speedup(0.5, interval=(0.4, 0.6))
-    findings = [Finding(label, claimed, fast, epoch=slow) for label, claimed in baselines]
-    other = [Finding("prague", (3.7, 3.7), Speedup(1.5, ">"))]
+    findings = [ClaimResult(label, claimed, fast, epoch=slow) for label, claimed in baselines]
+    other = [ClaimResult("prague", (3.7, 3.7), Speedup(1.5, ">"))]
     lines = "\n".join(render_overview("All in all.", [(first, findings), (second, other)])).splitlines()
     assert lines[0] == "All in all."
     assert "| faster than | ssgd | fedavg | fedasync | esync |" in lines
@@ -188,7 +188,7 @@ def test_claims_refer_to_existing_combinations() -> None:
     claims = read_claims(CLAIMS)
     sweeps = {name: read_experiment(CLAIMS.parent / name, None) for name in claims.experiments}
     for claim in claims.claims:
-        part = next(part for part in sweeps[claim.experiment].parts if claim.matches(part.values))
+        part = next(part for part in sweeps[claim.experiment].configs if claim.matches(part.values))
         assert {claim.algorithm, *claim.faster_than} <= {choice.label for choice in part.experiment.algorithms}
 
 
@@ -209,7 +209,7 @@ def test_diverging_rate_is_not_selected(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
         EXPERIMENT.replace("1..3", "[1]").replace("softmax", "mlp") + TUNE.replace("0.01", "1e6")
     )
-    result = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    result = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     chosen = json.loads((tmp_path / "results" / "x-sim" / "learning_rates.json").read_text())["x-sim"]
     assert chosen == {"ssgd": 0.3, "fedavg": 0.3}
@@ -217,14 +217,14 @@ def test_diverging_rate_is_not_selected(tmp_path: Path) -> None:
         metadata = json.loads(file.read_text())
         metadata["code"]["numpy"] = "1.0"
         file.write_text(json.dumps(metadata))
-    rerun = command(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run")
+    rerun = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run")
     assert rerun.stdout.startswith("0 runs, ")  # diverged trials count as complete
 
 
 def test_tuning_can_differ_between_combinations(tmp_path: Path) -> None:
     matrix = "matrix: {how: {known: {workload.lr: 0.2}, found: {tune.lr: [0.0001, 0.3], tune.seeds: [1001]}}}\n"
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("1..3", "[1]") + matrix)
-    result = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    result = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     table = pd.read_csv(tmp_path / "results" / "x-sim" / "sweep.csv")
     assert table.groupby("how")["lr"].agg(set).to_dict() == {"known": {0.2}, "found": {0.3}}
@@ -240,7 +240,7 @@ claims: [{{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than
 endings:
   - {{claim: Good, source: B, experiment: x.yaml, final: {json.dumps(published)}}}
 """)
-    result = command(folder, "claims", "mine.yaml", "--engine", "sim")
+    result = run_cli(folder, "claims", "mine.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     chapter = (folder / "results" / "mine-sim.md").read_text().split("## Good")[1].split("\n## ")[0]
     actual = {row.split("|")[1].strip(): row.split("|")[4].strip() for row in chapter.splitlines() if row[:1] == "|"}
@@ -248,7 +248,7 @@ endings:
     assert "Good: ssgd reproduced, fedavg not reproduced" in result.stdout.splitlines()
     claims = (folder / "mine.yaml").read_text()
     (folder / "mine.yaml").write_text(claims[claims.index("endings:") :])
-    scores_only = command(folder, "claims", "mine.yaml", "--engine", "sim")
+    scores_only = run_cli(folder, "claims", "mine.yaml", "--engine", "sim")
     assert scores_only.stdout.splitlines() == result.stdout.splitlines()[1:]  # speedup claims are optional
     for final, message in {
         "{ssgd: good}": 'endings[0].final.ssgd: expected a score such as 4.62 or an accuracy such as "80%", got "good"',
@@ -256,7 +256,7 @@ endings:
         "{ssgd: 82}": 'mine.yaml: accuracy must be at most 1, got 82; use e.g. "82%"',
     }.items():
         (folder / "mine.yaml").write_text(claims.replace(json.dumps(published), final))
-        failure = command(folder, "claims", "mine.yaml", "--engine", "sim")
+        failure = run_cli(folder, "claims", "mine.yaml", "--engine", "sim")
         assert (failure.returncode, failure.stdout) == (2, "") and message in failure.stderr
 
 
@@ -265,10 +265,10 @@ def test_rejects_claim_about_eliminated_algorithm(finished: Path, tmp_path: Path
     file = folder / "x.yaml"
     file.write_text(file.read_text().replace("seeds: [1001]", "seeds: [1001], finalists: 1"))
     shutil.rmtree(folder / "results" / "x-sim")
-    assert command(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
+    assert run_cli(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
     claim = "{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {fedavg: [1, 2]}}"
     (folder / "mine.yaml").write_text(f"claims: [{claim}]")
-    failure = command(folder, "claims", "mine.yaml", "--engine", "sim")
+    failure = run_cli(folder, "claims", "mine.yaml", "--engine", "sim")
     assert failure.returncode == 2
     assert "was eliminated during tuning in x.yaml; remove tune.finalists" in failure.stderr
 
@@ -279,7 +279,7 @@ def test_rejects_perplexity_below_one(tmp_path: Path) -> None:
 claims: [{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {fedavg: [1, 2]}}]
 endings: [{claim: C, source: B, experiment: x.yaml, final: {ssgd: 80%}}]
 """)
-    result = command(tmp_path, "claims", "mine.yaml")
+    result = run_cli(tmp_path, "claims", "mine.yaml")
     assert result.returncode == 2
     assert result.stderr == "mine.yaml: x.yaml measures perplexity, which must be at least 1, got 0.8\n"
 
@@ -289,10 +289,10 @@ def test_reruns_when_tuned_rate_changes(finished: Path, monkeypatch: pytest.Monk
     assert not plan_experiment(sweep, results, Options()).runs
 
     def fake_tuning(sweep: Sweep, results: Path) -> Sweep:
-        (part,) = sweep.parts
+        (part,) = sweep.configs
         choices = tuple(replace(choice, lr=0.01) for choice in part.experiment.algorithms)
         return replace(
-            sweep, parts=(replace(part, experiment=part.experiment.model_copy(update={"algorithms": choices})),)
+            sweep, configs=(replace(part, experiment=part.experiment.model_copy(update={"algorithms": choices})),)
         )
 
     monkeypatch.setattr(f"testbed.runner.experiment.{apply_tuning.__name__}", fake_tuning)

@@ -12,7 +12,7 @@ from testbed.runner.tuning_trials import (
     list_staged_trials,
     load_trial_results,
 )
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 100 Mbit/s, rtt: 10 ms}}
@@ -31,7 +31,7 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
     (tmp_path / "short.yaml").write_text(EXPERIMENT)
     (tmp_path / "whole.yaml").write_text(EXPERIMENT.replace(", finalists: 2", ""))
     for name in ("short", "whole"):
-        result = command(tmp_path, "run", f"{name}.yaml")
+        result = run_cli(tmp_path, "run", f"{name}.yaml")
         assert result.returncode == 0, result.stderr
     results = tmp_path / "results"
     short, full = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
@@ -51,7 +51,7 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
 
 def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("80%", "99.9%").replace("64 s", "8 s"))
-    result = command(tmp_path, "run", "x.yaml")
+    result = run_cli(tmp_path, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"
     assert find_horizon_fractions(sweep, results) == {"x": 1.0}

@@ -15,7 +15,7 @@ from testbed.spec.experiment import load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import AlgorithmChoice, Compute, Failure, FlowModel, Jitter, RunSpec, SpeedChange, Stragglers
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from tests.support.small_experiment import CATALOGUE, FILE, ROOT, faults, load
+from tests.support.small_experiment import CATALOGUE, FILE, ROOT, collect_diagnostics, load
 
 
 def test_quickstart() -> None:
@@ -25,8 +25,8 @@ def test_quickstart() -> None:
     assert len(network.workers) == 8
     rates = [link.forward.rate or 0 for link in network.links]
     assert (min(rates), max(rates)) == (10e6, 100e6)
-    assert min(link.round_trip for link in network.links) == pytest.approx(0.02)
-    assert max(link.round_trip for link in network.links) == pytest.approx(0.2)
+    assert min(link.rtt for link in network.links) == pytest.approx(0.02)
+    assert max(link.rtt for link in network.links) == pytest.approx(0.2)
     assert len(expand(experiment)) == len(experiment.algorithms) * len(experiment.seeds)
 
 
@@ -58,7 +58,7 @@ def test_derives_name_from_file(file: str, name: str, tmp_path: Path) -> None:
 
 def test_rejects_label_with_leading_underscore(tmp_path: Path) -> None:
     """Matplotlib omits such labels from legends."""
-    (message,) = faults(tmp_path, FILE.replace("[ssgd]", "[{use: ssgd, label: _draft}]"))
+    (message,) = collect_diagnostics(tmp_path, FILE.replace("[ssgd]", "[{use: ssgd, label: _draft}]"))
     assert message.endswith('invalid label "_draft"; use up to 64 letters, digits, ".", "_" and "-", and start '
                           "with a letter or a digit.")  # fmt: skip
 
@@ -105,7 +105,7 @@ def test_only_hosts_with_roles_can_fail(tmp_path: Path) -> None:
     network = "network: {sites: {here: {hosts: [s, w1, idle]}}, server: s, workers: [w1], roles: {gg: idle}}\n"
     text = network + FILE[FILE.index("workload") :] + "failures: {idle: 1 s}\n"
     assert expand(load(tmp_path, text))[0].failures == (Failure("idle", 1.0),)
-    (message,) = faults(tmp_path, text.replace(", roles: {gg: idle}", ""))
+    (message,) = collect_diagnostics(tmp_path, text.replace(", roles: {gg: idle}", ""))
     assert message.startswith('small.yaml:7: failures.idle: "idle" is not a participating host.')
 
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.support.small_experiment import CATALOGUE, FILE, faults, load
+from tests.support.small_experiment import CATALOGUE, FILE, collect_diagnostics, load
 
 
 @pytest.mark.parametrize(
@@ -306,14 +306,14 @@ from tests.support.small_experiment import CATALOGUE, FILE, faults, load
 )
 def test_reports_one_message_per_error(tmp_path: Path, old: str, new: str, start: str, expected: str) -> None:
     assert old in FILE
-    (message,) = faults(tmp_path, FILE.replace(old, new, 1))
+    (message,) = collect_diagnostics(tmp_path, FILE.replace(old, new, 1))
     assert message.startswith(f"small.yaml:{start}")
     assert expected in message
 
 
 def test_parameter_server_algorithm_requires_server(tmp_path: Path) -> None:
     text = "network: {sites: {here: {hosts: [w1, w2]}}}\n" + FILE[FILE.index("workload") :]
-    (message,) = faults(tmp_path, text.replace("[ssgd]", "[gossip, ssgd]"))
+    (message,) = collect_diagnostics(tmp_path, text.replace("[ssgd]", "[gossip, ssgd]"))
     assert message.startswith('small.yaml:4: algorithms[1]: "ssgd" requires a parameter server')
     assert load(tmp_path, text.replace("[ssgd]", "[gossip]")).network.network.server is None
 
@@ -321,7 +321,7 @@ def test_parameter_server_algorithm_requires_server(tmp_path: Path) -> None:
 def test_reports_all_errors_in_line_order(tmp_path: Path) -> None:
     text = FILE.replace("80%", "80").replace("10 Mbit/s", "10").replace("[ssgd]", "[sgd, {fedavg: {a: 1, b: 2}}]")
     text = text.replace("lr: 0.1", "lr: -1, lr: 3") + "[1]: 2\n"
-    lines = [message.split(" ")[0] for message in faults(tmp_path, text)]
+    lines = [message.split(" ")[0] for message in collect_diagnostics(tmp_path, text)]
     assert lines[:3] == ["small.yaml:4:", "small.yaml:5:", "small.yaml:5:"]
     assert lines[3:] == ["small.yaml:7:", "small.yaml:7:", "small.yaml:7:", "small.yaml:9:", "small.yaml:10:"]
 
@@ -350,7 +350,7 @@ def test_referenced_file_errors_come_last(tmp_path: Path) -> None:
     ],
 )
 def test_rejects_non_mapping_document(tmp_path: Path, text: str, expected: str) -> None:
-    (message,) = faults(tmp_path, text)
+    (message,) = collect_diagnostics(tmp_path, text)
     assert message.startswith("small.yaml:1: ")
     assert expected in message
 

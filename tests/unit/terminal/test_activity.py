@@ -16,7 +16,7 @@ from testbed.engines.sim.monitor import MonitoredFlowScheduler
 from testbed.network.model import Channel, Link
 from testbed.network.presets import star
 from testbed.record.progress import Progress
-from testbed.record.progress_file import Command, Report, read_report
+from testbed.record.progress_file import BatchProcess, Report, read_report
 from testbed.terminal.activity import format_percentages, render_activity
 from testbed.terminal.watch import CommandStatus
 
@@ -58,7 +58,7 @@ def test_port_utilisation_tracks_bandwidth_change() -> None:
         samples = [wires.sample_busiest_ports(2.0)]  # busy for 0.5 of 2 s
         wires.start(path, 10**7, lambda: None)
         await asyncio.sleep(1)
-        wires.change(Link(link.a, link.b, slower, slower))
+        wires.update_link(Link(link.a, link.b, slower, slower))
         await asyncio.sleep(1)
         return [*samples, wires.sample_busiest_ports(4.0), wires.sample_busiest_ports(4.5)]  # continuously busy
 
@@ -71,7 +71,7 @@ def test_port_utilisation_tracks_bandwidth_change() -> None:
 
 
 def test_activity_round_trips_and_is_shown_if_it_fits(tmp_path: Path) -> None:
-    report = Report(RUN, [(30.0, 0.5)], 120.0, "accuracy", Command(1, 1, 0.0, runs=2), 0.0)
+    report = Report(RUN, [(30.0, 0.5)], 120.0, "accuracy", BatchProcess(1, 1, 0.0, runs=2), 0.0)
     (tmp_path / "progress.json").write_text(json.dumps(asdict(report)))
     assert read_report(tmp_path / "progress.json") == report
     status = CommandStatus("demo", report.command, (report,), True, 50.0)

@@ -16,34 +16,34 @@ from testbed.cli import app
 from testbed.engines.runtime_estimate import Forecast
 from testbed.errors import UserError
 from testbed.record.progress import Progress
-from testbed.record.progress_file import FILE, Command, Report, Reporter, read_report
-from testbed.record.run_dir import RunFolder
-from testbed.runner.forecast import Countdown
+from testbed.record.progress_file import FILE, BatchProcess, Report, Reporter, read_report
+from testbed.record.run_dir import RunDir
+from testbed.runner.forecast import EtaEstimator
 from testbed.terminal.sparkline import render_sparkline
 from testbed.terminal.watch import CommandStatus, scan_commands
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 
-def start_run(results: Path, label: str = "ssgd", seed: int = 1) -> RunFolder:
-    spec = run_spec(label, seed)
-    directory = RunFolder.for_run(results, spec)
+def start_run(results: Path, label: str = "ssgd", seed: int = 1) -> RunDir:
+    spec = make_run_spec(label, seed)
+    directory = RunDir.for_run(results, spec)
     directory.begin(spec, {})
     return directory
 
 
 def test_sparkline() -> None:
     # Columns end at 2.5, 5, 7.5 and 10; the curve ends at 5.
-    assert render_sparkline([[(0, 0.0), (5, 1.0)]], until=10, width=4, low=0, high=1) == "▁██ "
-    assert render_sparkline([[(0, 0.0)], [(0, 1.0)]], until=10, width=1, low=0, high=1) == "▅"  # mean of 0.5
+    assert render_sparkline([[(0, 0.0), (5, 1.0)]], duration=10, width=4, low=0, high=1) == "▁██ "
+    assert render_sparkline([[(0, 0.0)], [(0, 1.0)]], duration=10, width=1, low=0, high=1) == "▅"  # mean of 0.5
     # A curve that has just started does not affect later columns.
-    assert render_sparkline([[(0, 0.0), (10, 1.0)], [(0, 0.0)]], until=10, width=2, low=0, high=1) == "▁█"
-    assert render_sparkline([[(6, 1.0), (9, float("nan"))]], until=10, width=2, low=1, high=1) == " █"
+    assert render_sparkline([[(0, 0.0), (10, 1.0)], [(0, 0.0)]], duration=10, width=2, low=0, high=1) == "▁█"
+    assert render_sparkline([[(6, 1.0), (9, float("nan"))]], duration=10, width=2, low=1, high=1) == " █"
 
 
 def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -> None:
     directory, now = start_run(tmp_path), [0.0]
     updates: list[Progress] = []
-    update = Reporter([(run_spec("ssgd", 1), directory)], clock=lambda: now[0]).wrap(updates.append)
+    update = Reporter([(make_run_spec("ssgd", 1), directory)], clock=lambda: now[0]).wrap(updates.append)
 
     def read_latest() -> Report:
         report = read_report(directory.path / FILE)
@@ -68,7 +68,7 @@ def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -
 
 
 def test_remaining_time_uses_latest_report() -> None:
-    command = Command(1, 1, 0.0, runs=4)
+    command = BatchProcess(1, 1, 0.0, runs=4)
     states = (
         Progress("a", 1, "done", time=100),
         Progress("a", 2, "failed", time=3),
@@ -89,7 +89,7 @@ def test_remaining_time_uses_latest_report() -> None:
 def test_countdown_extrapolates_before_first_run_finishes() -> None:
     """Completing 0.75 of 3 runs took 12 s, so the remaining 2.25 take 36 s."""
     now = [5.0]
-    countdown = Countdown([run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), jobs=2, clock=lambda: now[0])
+    countdown = EtaEstimator([make_run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), jobs=2, clock=lambda: now[0])
     update = countdown.wrap(lambda progress: None)
     assert countdown.estimate_remaining() is None
     update(Progress("a", 1, "training", time=60.0))
@@ -100,7 +100,7 @@ def test_countdown_extrapolates_before_first_run_finishes() -> None:
 
 def test_detects_killed_command(tmp_path: Path) -> None:
     with subprocess.Popen(["sleep", "60"]) as process:
-        command = Command.from_pid(process.pid, runs=2)
+        command = BatchProcess.from_pid(process.pid, runs=2)
         for seed, state in ((1, "done"), (2, "training")):
             progress = Progress("ssgd", seed, state, time=60.0)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
@@ -119,7 +119,7 @@ def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     """The run starts between the first two polls and is then interrupted, which does not count as a failure."""
     directory = start_run(tmp_path)
     with subprocess.Popen(["sleep", "60"]) as process:
-        command = Command.from_pid(process.pid, runs=1)
+        command = BatchProcess.from_pid(process.pid, runs=1)
         events = iter([("training", ""), ("failed", "interrupted: KeyboardInterrupt signal 2")])
 
         def advance(_: float) -> None:
@@ -154,9 +154,9 @@ def test_rejects_invalid_directory(tmp_path: Path) -> None:
 def test_follows_next_batch_of_same_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The main runs start shortly after the tuning trials finish."""
     with subprocess.Popen(["sleep", "60"]) as process:
-        trials, results = (replace(Command.from_pid(process.pid, runs=1), began=start) for start in (1.0, 2.0))
+        trials, results = (replace(BatchProcess.from_pid(process.pid, runs=1), began=start) for start in (1.0, 2.0))
 
-        def write(seed: int, state: str, command: Command) -> None:
+        def write(seed: int, state: str, command: BatchProcess) -> None:
             progress = Progress("ssgd", seed, state)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
             (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))

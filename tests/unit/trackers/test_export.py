@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from testbed.errors import UserError
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.loading import read_experiment
 from testbed.trackers.catalogue import TRACKERS
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
-from tests.support.result_factory import three_against_three
+from tests.support.result_factory import write_demo_results
 
 FEDAVG_1 = {10.0: (320, 0.5), 22.0: (640, 0.8), 100.0: (960, 0.91)}
 """Samples and accuracy by virtual time."""
@@ -31,7 +31,7 @@ RESULTS = {"time_to_target": 22.0, "bytes_to_target": 1e6, "rounds_to_target": 2
 @pytest.fixture(scope="module")
 def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("export")
-    three_against_three(folder / "results")
+    write_demo_results(folder / "results")
     shutil.copy(
         Path(__file__).parents[3] / "docs" / "gallery" / "quickstart.png", folder / "results/demo/time_to_accuracy.png"
     )
@@ -41,7 +41,7 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def export_twice(folder: Path, tracker: str) -> Path:
     """Export twice, to check idempotence, and return the output directory."""
     for _ in range(2):
-        result = command(folder, "export", "results/demo", "--to", tracker)
+        result = run_cli(folder, "export", "results/demo", "--to", tracker)
         assert (result.returncode, result.stderr) == (0, "")
         assert f"results/demo/{tracker}: 6 runs" in result.stdout
     return folder / "results/demo" / tracker
@@ -137,7 +137,7 @@ def test_mlflow(results: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ],
 )
 def test_rejects_invalid_arguments(results: Path, arguments: list[str], expected: str) -> None:
-    result = command(results, "export", *arguments)
+    result = run_cli(results, "export", *arguments)
     assert (result.returncode, result.stdout) == (2, "")
     assert expected in result.stderr and "Traceback" not in result.stderr
 
@@ -151,11 +151,11 @@ def test_missing_package_error_shows_install_command(monkeypatch: pytest.MonkeyP
 def test_skips_algorithms_removed_from_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     for run in read_experiment(tmp_path / "x.yaml").runs:
-        folder = RunFolder.for_run(tmp_path / "results", run)
+        folder = RunDir.for_run(tmp_path / "results", run)
         folder.begin(run, {})
         model = {"time": 1.0, "node": "server", "version": 1, "samples": 32, "loss": 1.0, "accuracy": 0.5}
-        write_rows(folder.table("metrics"), "metrics", [model])
+        write_rows(folder.table_path("metrics"), "metrics", [model])
         folder.finish()
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("[ssgd, {fedavg: {local_steps: 5}}]", "[ssgd]"))
-    result = command(tmp_path, "export", "x.yaml", "--to", "tensorboard")
+    result = run_cli(tmp_path, "export", "x.yaml", "--to", "tensorboard")
     assert (result.returncode, result.stdout.partition("\n")[0]) == (0, "results/x/tensorboard: 3 runs")

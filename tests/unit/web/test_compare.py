@@ -17,8 +17,8 @@ from testbed.runner.loading import read_experiment
 from testbed.trackers.tracked_run import flatten_spec
 from testbed.web.compare import describe_workload
 from testbed.web.link_diff import diff_links
-from tests.support.result_factory import MadeUp, run_spec, star
-from tests.support.web_server import served
+from tests.support.result_factory import FakeRun, build_star, make_run_spec
+from tests.support.web_server import serve_results
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +37,7 @@ def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeyp
         patch.setattr("uvicorn.Server.run", lambda self, sockets: None)
         serve.serve(tmp_path, "0.0.0.0", allow_host=["Lab.example"])
     accepted = ["localhost:8000", "192.0.2.7:8000", "[2001:db8::1]:8000", "machine.example", "lab.example:80"]
-    with served(tmp_path, allowed) as address:
+    with serve_results(tmp_path, allowed) as address:
         for host in [*accepted, "other.example", "192.0.2.7.other.example", "localhost.other.example", "["]:
             connection = HTTPConnection(address.split("/")[2], timeout=60)
             connection.request("GET", "/", headers={"Host": host})
@@ -47,14 +47,14 @@ def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeyp
 
 def test_compare_keeps_the_colours_of_the_first_experiment(tmp_path: Path) -> None:
     for experiment, label in (("x", "fedavg"), ("x", "ssgd"), ("y", "adpsgd"), ("y", "ssgd")):
-        MadeUp(label, 1, [(10.0, 0.9)], experiment=experiment).write(tmp_path)
+        FakeRun(label, 1, [(10.0, 0.9)], experiment=experiment).write(tmp_path)
 
     def read_colours(url: str) -> dict[str, str]:
         with urlopen(url, timeout=60) as page:
             legend = re.findall(r'<li><svg.*?stroke="(.*?)".*?</svg>(.*?)</li>', page.read().decode())
         return {name: colour for colour, name in legend}
 
-    with served(tmp_path) as address:
+    with serve_results(tmp_path) as address:
         compare = f"{address}compare?experiment=x&experiment=y"
         alone, both, filtered = map(read_colours, (f"{address}x/", compare, f"{compare}&algorithm=ssgd"))
     assert (both["FedAvg, x"], both["SSGD, x"]) == (alone["FedAvg"], alone["SSGD"])
@@ -63,17 +63,17 @@ def test_compare_keeps_the_colours_of_the_first_experiment(tmp_path: Path) -> No
 
 
 def test_links_are_compared_across_topologies() -> None:
-    small, large = (run_spec("a", 1, network=star(rates)) for rates in ((5e6,), (50e6, 50e6)))
+    small, large = (make_run_spec("a", 1, network=build_star(rates)) for rates in ((5e6,), (50e6, 50e6)))
     assert diff_links([small, large]) == {
         "network.links.rate": ["5 Mbit/s", "50 Mbit/s"],
         "link centre to s1": ["-", "delay 20 ms"],
     }
-    scaled = replace(small, network=star((5e4,)), workload=replace(small.workload, scale=0.01))
+    scaled = replace(small, network=build_star((5e4,)), workload=replace(small.workload, scale=0.01))
     assert diff_links([small, scaled]) == {}
 
 
 def test_each_differing_link_is_named() -> None:
-    specs = [run_spec("a", 1, network=star(rates)) for rates in ((1e6, 2e6, 3e6), (2e6, 1e6, 3e6))]
+    specs = [make_run_spec("a", 1, network=build_star(rates)) for rates in ((1e6, 2e6, 3e6), (2e6, 1e6, 3e6))]
     assert diff_links(specs) == {
         "link centre to s0": ["rate 1 Mbit/s, delay 10 ms", "rate 2 Mbit/s, delay 10 ms"],
         "link centre to s1": ["rate 2 Mbit/s, delay 20 ms", "rate 1 Mbit/s, delay 20 ms"],

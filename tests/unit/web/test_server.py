@@ -23,13 +23,13 @@ from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results
 from testbed.record.energy import write_power
 from testbed.record.progress import Progress
-from testbed.record.progress_file import FILE, Command, Reporter
-from testbed.record.run_dir import RunFolder
+from testbed.record.progress_file import FILE, BatchProcess, Reporter
+from testbed.record.run_dir import RunDir
 from testbed.spec.sections.power import Power
 from testbed.web import summary
-from tests.support.cli import command
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
-from tests.support.web_server import served
+from tests.support.cli import run_cli
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
+from tests.support.web_server import serve_results
 
 
 @pytest.fixture(autouse=True)
@@ -46,13 +46,13 @@ def results(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def base_url(results: Path) -> Iterator[str]:
-    with served(results) as address:
+    with serve_results(results) as address:
         yield address
 
 
-def start_run(results: Path, progress: Progress, experiment: str = "demo") -> RunFolder:
-    spec = run_spec(progress.label, progress.seed, experiment)
-    directory = RunFolder.for_run(results, spec)
+def start_run(results: Path, progress: Progress, experiment: str = "demo") -> RunDir:
+    spec = make_run_spec(progress.label, progress.seed, experiment)
+    directory = RunDir.for_run(results, spec)
     directory.begin(spec, {})
     Reporter([(spec, directory)]).update(progress)
     return directory
@@ -97,7 +97,7 @@ def test_shows_live_progress_then_report(results: Path, base_url: str) -> None:
 
 def test_marks_killed_run_as_not_responding(results: Path, base_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     folders = [start_run(results, Progress("ssgd", 1, "training")), start_run(results, Progress("fedavg", 1, "done"))]
-    monkeypatch.setattr(Command, "is_alive", False)  # as for a process in another container
+    monkeypatch.setattr(BatchProcess, "is_alive", False)  # as for a process in another container
     assert "not responding" not in read(base_url)
     for directory in folders:
         report = json.loads((directory.path / FILE).read_text())
@@ -108,7 +108,7 @@ def test_marks_killed_run_as_not_responding(results: Path, base_url: str, monkey
 
 
 def test_headline_matches_report(results: Path, base_url: str) -> None:
-    three_against_three(results)
+    write_demo_results(results)
     assert "fedavg reaches 80% first: 22.0 s (20.0 to 24.0), 2.50x" in read_loaded(base_url)
     table = re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", read(f"{base_url}demo/"))))
     assert "fedavg 22.0 s 20.0 to 24.0 - 92.0% 91.0 to 93.0 3 of 3" in table
@@ -117,7 +117,7 @@ def test_headline_matches_report(results: Path, base_url: str) -> None:
 
 def test_omits_energy(results: Path, base_url: str) -> None:
     """Energy depends on the messages table, which the server does not load."""
-    three_against_three(results)
+    write_demo_results(results)
     write_power(results / "demo", {"w0": Power(computing=10, waiting=3, sent=5e-6, received=4e-6)})
     assert "the least energy" in format_headline(summarise(load_results(results, "demo")))
     page = read_loaded(base_url)
@@ -132,7 +132,7 @@ def test_plots_initial_evaluation(results: Path, base_url: str) -> None:
 
 
 def test_ignores_foreign_directories(results: Path, base_url: str) -> None:
-    three_against_three(results)
+    write_demo_results(results)
     shutil.copytree(results / "demo", os.fsdecode(os.fsencode(results) + b"/caf\xe9"))  # Latin-1
     shutil.copytree(results / "demo", results / "two\nlines")
     (results / "demo/ssgd/seed=3").rename(results / "demo/ssgd/seed=3 (copy)")
@@ -143,7 +143,7 @@ def test_ignores_foreign_directories(results: Path, base_url: str) -> None:
 
 def test_corrupt_file_does_not_hide_other_experiments(results: Path, base_url: str) -> None:
     for name in ("power", "report", "intact"):
-        MadeUp("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)], experiment=name).write(results)
+        FakeRun("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)], experiment=name).write(results)
     (results / "power/energy.json").write_text("{")
     start_run(results, Progress("ssgd", 2, "training", detail="?"), "report")
     corrupt = results / "report/ssgd/seed=2" / FILE
@@ -154,15 +154,15 @@ def test_corrupt_file_does_not_hide_other_experiments(results: Path, base_url: s
 
 
 def test_reloads_results_only_after_change(results: Path, base_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    MadeUp("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(results)
+    FakeRun("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(results)
     assert "ssgd reaches 80% in 50.0 s" in read_loaded(base_url)
     load, loaded = summary.load_results, []
     monkeypatch.setattr(summary, "load_results", lambda *args, **kwargs: loaded.append(args) or load(*args, **kwargs))
     read_loaded(base_url)
-    with served(results) as second_url:
+    with serve_results(results) as second_url:
         assert "ssgd reaches 80% in 50.0 s" in read_loaded(second_url)
     assert loaded == []
-    MadeUp("ssgd", 2, [(10.0, 0.4), (60.0, 0.81)]).write(results)
+    FakeRun("ssgd", 2, [(10.0, 0.4), (60.0, 0.81)]).write(results)
     assert "ssgd reaches 80% in 55.0 s (50.0 to 60.0)" in read_loaded(base_url)
     assert len(loaded) == 1
     (results / "demo" / "calibration.json").write_text("{}")
@@ -173,7 +173,7 @@ def test_reloads_results_only_after_change(results: Path, base_url: str, monkeyp
 def test_sweep_has_one_card_and_a_page_of_combinations(results: Path, base_url: str) -> None:
     for rate, time_needed in (("5-Mbit-s", 30.0), ("50-Mbit-s", 90.0)):
         for label, reached in (("fedavg", time_needed), ("ssgd", 60.0)):
-            MadeUp(label, 1, [(10.0, 0.4), (reached, 0.81)], experiment=f"sweep/rate={rate}").write(results)
+            FakeRun(label, 1, [(10.0, 0.4), (reached, 0.81)], experiment=f"sweep/rate={rate}").write(results)
     page = read_loaded(base_url)
     assert page.count("<article") == 1
     assert "fedavg reaches 80% first in 1 of 2 combinations, ssgd in 1. With one seed, the spread is unknown." in page
@@ -184,14 +184,14 @@ def test_sweep_has_one_card_and_a_page_of_combinations(results: Path, base_url: 
 
 def test_bandwidth_sweep_refers_to_table(results: Path, base_url: str) -> None:
     for rate in (5, 50):
-        MadeUp("fedavg", 1, [(10.0, 0.5)], experiment=f"sweep/rate={rate}-Mbit-s").write(results)
+        FakeRun("fedavg", 1, [(10.0, 0.5)], experiment=f"sweep/rate={rate}-Mbit-s").write(results)
     (results / "sweep" / "link_speed.md").write_text("| algorithm |")
     assert "Required bandwidth: see link_speed.md." in read_loaded(base_url)
 
 
 def test_filters_by_algorithm_name_and_network(results: Path, base_url: str) -> None:
     for name, label in (("first", "ssgd"), ("second", "fedavg"), ("third", "fedavg")):
-        MadeUp(label, 1, [(10.0, 0.9)], experiment=name).write(results)
+        FakeRun(label, 1, [(10.0, 0.9)], experiment=name).write(results)
 
     def list_cards(query: str) -> list[str]:
         return sorted(re.findall(r'id="card:(\w+)"', read_loaded(base_url + query)))
@@ -205,8 +205,8 @@ def test_filters_by_algorithm_name_and_network(results: Path, base_url: str) -> 
 
 def test_comparison_lists_differing_settings(results: Path, base_url: str) -> None:
     for name, batch in (("small", 16), ("large", 64)):
-        spec = run_spec("ssgd", 1, name)
-        directory = MadeUp("ssgd", 1, [(10.0, 0.9)], experiment=name).write(results)
+        spec = make_run_spec("ssgd", 1, name)
+        directory = FakeRun("ssgd", 1, [(10.0, 0.9)], experiment=name).write(results)
         directory.begin(replace(spec, workload=replace(spec.workload, batch=batch)), {})
     page = read(f"{base_url}compare?experiment=small&experiment=large")
     rows = re.findall(r'<tr><th scope="row">([\w.]+)</th><td>(\w+)</td><td>(\w+)</td></tr>', page)
@@ -235,10 +235,10 @@ def test_rejects_foreign_host_header(results: Path, base_url: str) -> None:
 def test_rejects_busy_port_and_missing_directory(results: Path) -> None:
     with create_server(("127.0.0.1", 0)) as listener:
         port = str(listener.getsockname()[1])
-        result = command(results, "serve", ".", "--port", port)
+        result = run_cli(results, "serve", ".", "--port", port)
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr == f"cannot listen on 127.0.0.1, port {port}: Address already in use; use another --port\n"
-    result = command(results, "serve", "nowhere")
+    result = run_cli(results, "serve", "nowhere")
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr.startswith("nowhere is not a directory")
 
@@ -250,5 +250,5 @@ def test_rejects_invalid_listen_address(results: Path) -> None:
         ("\u00e9" * 70, unknown_host),  # too long for a name
         ("127.0.0.1:", unknown_host),
     ):
-        result = command(results, "serve", ".", "--port", "0", "--host", host, PYTHONIOENCODING="utf-8")
+        result = run_cli(results, "serve", ".", "--port", "0", "--host", host, PYTHONIOENCODING="utf-8")
         assert (result.returncode, result.stdout, result.stderr) == (2, "", message.format(host))

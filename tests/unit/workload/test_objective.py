@@ -60,13 +60,13 @@ def test_softmax_gradient_matches_closed_form() -> None:
     indices = np.arange(40)
     x = (
         objective.data.train_inputs[indices].reshape(40, 64) / objective.data.scale - objective.data.mean
-    ) / objective.data.deviation
+    ) / objective.data.std
     y = np.eye(10)[objective.data.train_labels[indices]]
     weights, bias = objective.initial[:640].reshape(10, 64).astype(float), objective.initial[640:].astype(float)
     outputs = x @ weights.T + bias
     p = np.exp(outputs) / np.exp(outputs).sum(1, keepdims=True)
     expected = np.concatenate([((p - y).T @ x / 40).ravel(), (p - y).mean(0)])
-    gradient, loss = objective.gradient_of(objective.initial, indices)
+    gradient, loss = objective.compute_gradient(objective.initial, indices)
     np.testing.assert_allclose(gradient, expected, rtol=0, atol=1e-6)
     assert loss == pytest.approx(-np.log((p * y).sum(1)).mean(), abs=1e-5)
 
@@ -75,12 +75,12 @@ def test_softmax_gradient_matches_closed_form() -> None:
 def test_gradients_match_finite_differences(model: str) -> None:
     objective = Objective(dataclasses.replace(WORKLOAD, model=model), workers=1, seed=2)
     indices = np.arange(64)
-    gradient = objective.gradient_of(objective.initial, indices)[0].astype(float)
+    gradient = objective.compute_gradient(objective.initial, indices)[0].astype(float)
     direction = np.random.default_rng(0).standard_normal(objective.dimension)
     direction /= np.linalg.norm(direction)
     step = 1e-2
-    loss_plus = objective.gradient_of((objective.initial + step * direction).astype(np.float32), indices)[1]
-    loss_minus = objective.gradient_of((objective.initial - step * direction).astype(np.float32), indices)[1]
+    loss_plus = objective.compute_gradient((objective.initial + step * direction).astype(np.float32), indices)[1]
+    loss_minus = objective.compute_gradient((objective.initial - step * direction).astype(np.float32), indices)[1]
     assert (loss_plus - loss_minus) / (2 * step) == pytest.approx(gradient @ direction, rel=0.02, abs=2e-4)
 
 
@@ -105,7 +105,7 @@ def test_chunked_evaluation_matches_full() -> None:
     objective = Objective(WORKLOAD, workers=1, seed=1)
     total = objective.evaluate(objective.initial, 0, 359)
     parts = [objective.evaluate(objective.initial, start, stop) for start, stop in ((0, 100), (100, 359))]
-    np.testing.assert_array_equal(total.hits, (parts[0] + parts[1]).hits)
+    np.testing.assert_array_equal(total.correct, (parts[0] + parts[1]).correct)
     np.testing.assert_allclose(total.losses, (parts[0] + parts[1]).losses, rtol=1e-5)
 
 

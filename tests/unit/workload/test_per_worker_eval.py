@@ -13,14 +13,14 @@ from testbed.spec.run import Workload
 from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality
 from testbed.workload.objective import Objective
 from testbed.workload.per_worker_eval import Strata
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 
 def fail_on_load() -> Dataset:
     raise AssertionError
 
 
-TWO_CLASSES = DatasetInfo(Modality.TABLE, (1,), 2, 8, fail_on_load, rarest=4)
+TWO_CLASSES = DatasetInfo(Modality.TABLE, (1,), 2, 8, fail_on_load, min_class_size=4)
 
 
 def test_scores_are_weighted_by_local_distribution() -> None:
@@ -31,11 +31,13 @@ def test_scores_are_weighted_by_local_distribution() -> None:
     parts = [np.array([0, 1, 2]), np.array([3, 4]), np.array([5, 6, 7])]  # class 0, both classes, class 1
     strata = Strata("iid", TWO_CLASSES, data, parts)
     correct, losses = np.array([1, 1, 0, 0, 0, 1.0]), np.array([0.1, 1, 2, 3, 4, 0.3])
-    scores = strata.scores(strata.sums(losses[:4], correct[:4], 0) + strata.sums(losses[4:], correct[4:], 4))
+    scores = strata.compute_scores(
+        strata.accumulate(losses[:4], correct[:4], 0) + strata.accumulate(losses[4:], correct[4:], 4)
+    )
     assert scores.accuracy == pytest.approx(3 / 6) and scores.loss == pytest.approx(10.4 / 6)
     assert [accuracy for _, accuracy in scores.by_worker] == pytest.approx([1.0, 0.625, 0.25])
     assert [loss for loss, _ in scores.by_worker] == pytest.approx([0.2, 1.35, 2.5])
-    assert scores.worst == pytest.approx(0.25)
+    assert scores.min_accuracy == pytest.approx(0.25)
 
 
 def test_natural_partition_stratifies_by_group() -> None:
@@ -44,7 +46,7 @@ def test_natural_partition_stratifies_by_group() -> None:
     data = Dataset(np.zeros((6, 1)), labels, np.zeros((3, 1)), labels[:3], groups, np.array([0, 1, 1], np.int32))
     parts = [np.array([0, 1, 2, 3]), np.array([4, 5])]  # groups 0 and 1; group 2, which has no test samples
     strata = Strata("natural", TWO_CLASSES, data, parts)
-    scores = strata.scores(strata.sums(np.zeros(3), np.array([1.0, 0.0, 1.0]), 0))
+    scores = strata.compute_scores(strata.accumulate(np.zeros(3), np.array([1.0, 0.0, 1.0]), 0))
     # the second worker falls back to the full test set
     assert [accuracy for _, accuracy in scores.by_worker] == pytest.approx([0.75, 2 / 3])
 
@@ -67,7 +69,7 @@ def test_regression_has_no_accuracy() -> None:
 
 def test_run_score_is_latest_mean_model() -> None:
     """Individual replicas do not affect the score. Perplexity is exp(loss)."""
-    run = run_spec("adpsgd", 1)
+    run = make_run_spec("adpsgd", 1)
     evaluations = Evaluations(run)
     assert evaluations.score is None
     for node, time, accuracy, distance in (("(mean)", 2.0, 0.5, 1.0), ("w0", 4.0, 0.1, 1.0), ("(mean)", 4.0, 0.7, 1.0)):

@@ -93,7 +93,7 @@ def test_validation_uses_noise_free_labels() -> None:
     """The loss at the optimum is 0 with noise-free labels and at least 0.125 with noisy ones."""
     trial = Objective(Workload("linear", "softmax", 16, 0.1, validation=0.1), 4, 1001)
     optimum = np.append(np.ones(20), 0).astype(np.float32)
-    assert trial.strata.scores(trial.evaluate(optimum, 0, 1000)).loss == pytest.approx(0, abs=1e-10)
+    assert trial.strata.compute_scores(trial.evaluate(optimum, 0, 1000)).loss == pytest.approx(0, abs=1e-10)
 
 
 def test_feasibility_accounts_for_validation_split() -> None:
@@ -101,5 +101,5 @@ def test_feasibility_accounts_for_validation_split() -> None:
     assert check_partition("digits", "iid", 1438, validation=0.1).startswith(
         "digits has only 1294 samples for 1438 workers"
     )
-    info = DatasetInfo(Modality.TABLE, (4,), 50, 52, lambda: DIGITS, rarest=1)  # 52 samples in 50 classes
-    assert subtract_validation(info, "iid", 0.1).samples == 0
+    info = DatasetInfo(Modality.TABLE, (4,), 50, 52, lambda: DIGITS, min_class_size=1)  # 52 samples in 50 classes
+    assert subtract_validation(info, "iid", 0.1).num_samples == 0

@@ -7,7 +7,7 @@ import sys
 
 from testbed.engines.emulated import platform
 from testbed.engines.emulated.session import execute_run
-from testbed.engines.emulated.status import RESULTS
+from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.platform import GuestPlatform
 from testbed.node.participant import run_participant
 
@@ -19,4 +19,4 @@ def run_or_crash(context, placement, pipes, enter):
 
 
 setattr(platform, run_participant.__name__, run_or_crash)
-execute_run(json.loads(sys.argv[1]), RESULTS, GuestPlatform({}))
+execute_run(json.loads(sys.argv[1]), RESULTS_DIR, GuestPlatform({}))

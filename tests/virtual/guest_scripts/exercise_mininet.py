@@ -16,10 +16,10 @@ from typing import Any
 from mininet.log import lg
 
 from testbed.emulation import probe, shaping
-from testbed.emulation.build import build
+from testbed.emulation.build import build_network
 from testbed.emulation.mininet_compat import CLI
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 results: dict[str, Any] = {}
 
@@ -115,9 +115,9 @@ def check_reconfiguration(net: Any, plan: Plan) -> None:
 
 
 def main(path: str) -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
-    net = build(plan)
-    shaping.shape(net, plan)
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
+    net = build_network(plan)
+    shaping.apply_shaping(net, plan)
     check_commands(net)
     check_pings(net)
     check_links(net)

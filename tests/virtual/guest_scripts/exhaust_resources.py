@@ -8,7 +8,7 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from testbed.emulation.build import build
+from testbed.emulation.build import build_network
 from testbed.emulation.namespaces import connect, use_netns
 from testbed.emulation.shared_resources import ResourceMonitor
 from testbed.network.model import Channel, Tcp
@@ -16,7 +16,7 @@ from testbed.network.planner import plan_network
 from testbed.network.presets import star
 
 assert "time-travel=" in Path("/proc/cmdline").read_text(), "changes global limits, so it runs only in a guest"
-net = build(plan_network(star([(Channel(), Channel())]), Tcp(), ()))
+net = build_network(plan_network(star([(Channel(), Channel())]), Tcp(), ()))
 worker, server = net["w1"], net["server"]
 
 
@@ -61,6 +61,6 @@ for name, (key, value, act) in SCENARIOS.items():
     with closing(ResourceMonitor(net)) as monitor:
         act()
         monitor.sample(final=True)
-    results[name] = {counter: count for counter, count in monitor.counters().items() if count != 0}
+    results[name] = {counter: count for counter, count in monitor.get_counters().items() if count != 0}
     setting.write_text(previous)
 print(json.dumps(results))

@@ -9,18 +9,18 @@ import time
 from pathlib import Path
 
 from testbed.emulation import probe
-from testbed.emulation.build import build, raise_network_limits
-from testbed.emulation.shaping import read_port_counters, shape
+from testbed.emulation.build import build_network, raise_network_limits
+from testbed.emulation.shaping import apply_shaping, read_port_counters
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 
 def main(path: str, a: str, b: str) -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
     source, target = plan.hosts[0].name, plan.hosts[-1].name
     raise_network_limits()
-    net = build(plan)
-    shape(net, plan)
+    net = build_network(plan)
+    apply_shaping(net, plan)
 
     def measure_rtt() -> float | None:
         rtts = probe.measure_rtts(net, plan, 1)

@@ -10,11 +10,11 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import build, get_address, get_namespace_fd
+from testbed.emulation.build import build_network, get_address, get_namespace_fd
 from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import read_port_counters, shape
+from testbed.emulation.shaping import apply_shaping, read_port_counters
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 COUNT = 4000
 
@@ -40,9 +40,9 @@ def measure_delays(net: Any, source: str, target: str) -> list[float]:
 
 
 def main(path: str) -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
-    net = build(plan)
-    shape(net, plan)
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
+    net = build_network(plan)
+    apply_shaping(net, plan)
     lossy, jittery = measure_delays(net, "h1", "h2"), measure_delays(net, "h2", "h3")
     result = {
         "arrived": len(lossy) / COUNT,

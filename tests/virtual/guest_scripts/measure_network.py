@@ -8,27 +8,27 @@ import time
 from pathlib import Path
 
 from testbed.emulation import probe
-from testbed.emulation.build import build, raise_network_limits
-from testbed.emulation.shaping import read_port_counters, shape
+from testbed.emulation.build import build_network, raise_network_limits
+from testbed.emulation.shaping import apply_shaping, read_port_counters
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 
 
 def main(path: str, samples: str = "30", size: str = "0") -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
     raise_network_limits()
-    net = build(plan)
-    shape(net, plan)
+    net = build_network(plan)
+    apply_shaping(net, plan)
     trips = probe.measure_rtts(net, plan, int(samples))
     flows = tuple(
         probe.measure_goodput(net, plan, e.source, e.target, int(size) or None)
         for e in probe.select_bottleneck_pairs(plan)
     )
     result = {
-        "trips": to_plain(trips),
-        "flows": to_plain(flows),
+        "trips": serialise(trips),
+        "flows": serialise(flows),
         "disagreements": [str(mismatch) for mismatch in probe.find_mismatches(trips, flows)],
-        "counters": {name: to_plain(counters) for name, counters in read_port_counters(net, plan).items()},
+        "counters": {name: serialise(counters) for name, counters in read_port_counters(net, plan).items()},
         "until": time.monotonic(),
     }
     net.stop()

@@ -7,10 +7,10 @@ import re
 import sys
 from pathlib import Path
 
-from testbed.emulation.build import build
-from testbed.emulation.shaping import read_port_counters, shape
+from testbed.emulation.build import build_network
+from testbed.emulation.shaping import apply_shaping, read_port_counters
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 BULK = """import socket, sys
 with socket.create_connection((sys.argv[1], 9)) as sock:
@@ -23,9 +23,9 @@ while sock.recv(1 << 20):
 
 
 def main(path: str) -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
-    net = build(plan)
-    shape(net, plan)
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
+    net = build_network(plan)
+    apply_shaping(net, plan)
     rtts = {}
     for host in ("h1", "h2", "h3"):
         target = net.get(host)

@@ -10,11 +10,11 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testbed.emulation.build import build, get_address, get_namespace_fd, raise_network_limits
+from testbed.emulation.build import build_network, get_address, get_namespace_fd, raise_network_limits
 from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import shape
+from testbed.emulation.shaping import apply_shaping
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 CHUNK = 1 << 20
 
@@ -48,10 +48,10 @@ def transfer(net: Any, congestion: str, seconds: float, port: int) -> list[float
 
 
 def main(path: str, seconds: str, *algorithms: str) -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
     raise_network_limits()
-    net = build(plan)
-    shape(net, plan)
+    net = build_network(plan)
+    apply_shaping(net, plan)
     print(json.dumps({name: transfer(net, name, float(seconds), 7000 + i) for i, name in enumerate(algorithms)}))
 
 

@@ -12,12 +12,12 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from testbed.emulation.build import build, get_address, get_namespace_fd
+from testbed.emulation.build import build_network, get_address, get_namespace_fd
 from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import change_port, read_port_counters, shape
+from testbed.emulation.shaping import apply_shaping, change_port, read_port_counters
 from testbed.network.model import Channel
 from testbed.network.plan import Plan
-from testbed.spec.serialisation import from_plain
+from testbed.spec.serialisation import deserialise
 
 _UDP_SEGMENT = 103
 _DATAGRAM_SIZE = 1472
@@ -83,9 +83,9 @@ def receive(rx: socket.socket, start: float, arrivals: list[tuple[int, float]]) 
 
 
 def main(path: str, cases_path: str) -> None:
-    plan = from_plain(Plan, json.loads(Path(path).read_text()))
-    net = build(plan)
-    shape(net, plan)
+    plan = deserialise(Plan, json.loads(Path(path).read_text()))
+    net = build_network(plan)
+    apply_shaping(net, plan)
     results = []
     for channels, bursts in json.loads(Path(cases_path).read_text()):
         results.append(replay(net, plan, [(offset, Channel(**entry)) for offset, entry in channels], bursts))

@@ -135,18 +135,18 @@ def _configure(recipe: Recipe, runner: CommandRunner, progress: ProgressCallback
     runner.run("patch", "-p1", "--batch", "--forward", "-i", str(PATCH))
     progress("configuring", 0, EXPECTED_OBJECTS)
     runner.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
-    missing = find_missing_options(recipe.fragment, (runner.folder / ".config").read_text())
+    missing = find_missing_options(recipe.fragment, (runner.cwd / ".config").read_text())
     if missing:
         raise KernelError(
             f"{recipe.source.package} {recipe.source.version} did not accept {', '.join(missing)}",
             f"remove these options from {FRAGMENT}, or add their dependencies",
         )
-    (runner.folder / CONFIG_STAMP).touch()
+    (runner.cwd / CONFIG_STAMP).touch()
 
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
     """Compile and strip the `linux` executable, reusing existing objects."""
-    done = sum(1 for _ in runner.folder.rglob("*.o.cmd"))
+    done = sum(1 for _ in runner.cwd.rglob("*.o.cmd"))
     # Disabling warnings saves about 6% of the build time.
     for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
         done += line.startswith(("  CC  ", "  AS  "))

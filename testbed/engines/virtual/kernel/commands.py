@@ -60,7 +60,7 @@ class CommandRunner:
     """Runner for commands that share a directory, a log and an idle timeout, and inherit the descriptor `lock`."""
 
     def __init__(self, cwd: Path, log: Path, timeout: float, lock: int) -> None:
-        self.folder, self._log, self._timeout, self._lock = cwd, log, timeout, lock
+        self.cwd, self._log, self._timeout, self._lock = cwd, log, timeout, lock
         self._tail: deque[str] = deque(maxlen=NUM_TAIL_LINES)
         log.write_text("")
 
@@ -80,7 +80,7 @@ class CommandRunner:
         """
         process = subprocess.Popen(
             command,
-            cwd=self.folder,
+            cwd=self.cwd,
             env=_build_env(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

@@ -24,15 +24,15 @@ from testbed.analysis.text.workload import format_learning_rates
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Site
 from testbed.record import load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
-from tests.support.result_factory import MadeUp, run_spec, star, three_against_three
+from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
 
 
 def test_output_is_reproducible(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     first, second = save_comparison(results, tmp_path / "one"), save_comparison(results, tmp_path / "two")
     assert [path.name for path in first] == ["time_to_accuracy.png", "time_to_accuracy.pdf"]
@@ -43,7 +43,7 @@ def test_output_is_reproducible(tmp_path: Path) -> None:
 
 
 def test_labels_curves_target_and_axes(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     left, right = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes
     labels = [text.get_text() for text in left.texts]
     assert {"FedAvg", "80%: 22.0 s", "SSGD", "80%: 55.0 s", "target 80%"} <= set(labels)
@@ -55,7 +55,7 @@ def test_target_label_avoids_curves_and_markers(tmp_path: Path) -> None:
     """The label is at the left end unless a curve crosses the target there."""
 
     def locate_label(*curve: tuple[float, float]) -> tuple[float, float]:
-        MadeUp("early", 1, list(curve)).write(tmp_path)
+        FakeRun("early", 1, list(curve)).write(tmp_path)
         left, *_ = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes
         (goal,) = (text for text in left.texts if text.get_text() == "target 80%")
         assert isinstance(goal, Annotation)
@@ -71,7 +71,7 @@ def test_target_label_avoids_curves_and_markers(tmp_path: Path) -> None:
 
 def test_long_labels_do_not_overlap_next_panel(tmp_path: Path) -> None:
     for label in ("momentum_avg", "a_name_that_is_much_longer", "ssgd"):
-        MadeUp(label, 1, [(1.0, 0.1), (20.0, 0.9)], [(0.5, 1000)]).write(tmp_path)
+        FakeRun(label, 1, [(1.0, 0.1), (20.0, 0.9)], [(0.5, 1000)]).write(tmp_path)
     left, right = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes
     names = {text.get_text(): text for text in left.texts}
     tick_x = min(label.get_window_extent().x0 for label in right.get_yticklabels())
@@ -81,7 +81,7 @@ def test_long_labels_do_not_overlap_next_panel(tmp_path: Path) -> None:
 
 def test_many_labels_do_not_overlap_and_show_line_style(tmp_path: Path) -> None:
     for index in range(14):
-        MadeUp(f"a{index:02}", 1, [(1.0, 0.1), (20.0, 0.9)], [(0.5, 1000)]).write(tmp_path)
+        FakeRun(f"a{index:02}", 1, [(1.0, 0.1), (20.0, 0.9)], [(0.5, 1000)]).write(tmp_path)
     left = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes[0]
     names = sorted(
         (text.get_window_extent() for text in left.texts if "target" not in text.get_text()), key=lambda box: box.y0
@@ -93,18 +93,18 @@ def test_many_labels_do_not_overlap_and_show_line_style(tmp_path: Path) -> None:
 
 
 def test_missing_messages_or_evaluations(tmp_path: Path) -> None:
-    MadeUp("a", 1, []).write(tmp_path)
+    FakeRun("a", 1, []).write(tmp_path)
     with pytest.raises(ValueError, match="no evaluated snapshot"):
         plot_time_to_accuracy(load_results(tmp_path, "demo"))
-    MadeUp("b", 1, [(10.0, 0.5)]).write(tmp_path)
+    FakeRun("b", 1, [(10.0, 0.5)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
     assert len(plot_time_to_accuracy(results).axes) == 1
     assert list_warnings(results) == ["No evaluated model: a"]
 
 
 def test_subtitle_describes_setup(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
-    RunFolder.for_run(tmp_path, run_spec("ssgd", 9)).fail("out of memory")
+    write_demo_results(tmp_path)
+    RunDir.for_run(tmp_path, make_run_spec("ssgd", 9)).fail("out of memory")
     (tmp_path / "demo/ssgd/seed=2/fidelity.json").write_text('{"degraded": true}')
     results = load_results(tmp_path, "demo")
     assert [line.replace("\N{EN DASH}", "-") for line in format_subtitle(results)] == [
@@ -120,7 +120,7 @@ def test_subtitle_describes_setup(tmp_path: Path) -> None:
 
 
 def test_subtitle_shows_unscaled_bandwidth(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     workload = replace(results.specs["ssgd", 1].workload, payload=5_000_000, scale=1 / 150)
     event = Event("moment", (("s", "w1"),), {"at": 9.0, "rate": 1e6})
@@ -131,14 +131,14 @@ def test_subtitle_shows_unscaled_bandwidth(tmp_path: Path) -> None:
 
 
 def test_lists_per_algorithm_learning_rates() -> None:
-    workload = run_spec("a", 1).workload
+    workload = make_run_spec("a", 1).workload
     assert format_learning_rates(workload, dict.fromkeys("abcde", 0.1)) == "lr 0.1"
     assert format_learning_rates(workload, {**dict.fromkeys("abcd", 0.1), "e": 0.05}) == "lr 0.05 (e), 0.1 (others)"
     assert format_learning_rates(workload, {**dict.fromkeys("abc", 0.1), "e": 0.05}) == "lr 0.1 (a, b, c), 0.05 (e)"
 
 
 def test_subtitle_notes_averaged_scores(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     assert len(format_subtitle(results)) == 2
     peers = results.metrics.assign(node=["w1" if version % 2 else "w2" for version in results.metrics["version"]])
@@ -147,7 +147,7 @@ def test_subtitle_notes_averaged_scores(tmp_path: Path) -> None:
 
 
 def test_version_warning_appears_in_all_outputs(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     warning = "ssgd: produced by a different version than fedavg: algorithms/ssgd.py"
     results = replace(load_results(tmp_path, "demo"), unlike=(warning,))
     assert warning in list_warnings(results)  # shown in figures and in the report
@@ -157,8 +157,8 @@ def test_version_warning_appears_in_all_outputs(tmp_path: Path) -> None:
 
 
 def test_describes_network() -> None:
-    lossy = replace(star((1e9,)).links[0], backward=Channel(0.5e9, 0.03, loss=0.01))
-    network = replace(star((1e9,)), links=(lossy,), name="pair")
+    lossy = replace(build_star((1e9,)).links[0], backward=Channel(0.5e9, 0.03, loss=0.01))
+    network = replace(build_star((1e9,)), links=(lossy,), name="pair")
     text = describe_network(network).replace("\N{EN DASH}", "-")
     assert text == "1 worker, pair, 500-1000 Mbit/s, RTT to the server 40 ms, loss 0-1%"
     flat = Network("lan", (Site("s", ("a", "b"), Channel(1e6, 0.005)),), (), ("a", "b"))
@@ -188,8 +188,8 @@ def test_spreads_labels_within_axes() -> None:
 
 def test_log_bytes_axis_starts_at_first_visible_point(tmp_path: Path) -> None:
     # Scores below 60% are off scale, so "sparse" first appears at 2 MB and not at 1 kB.
-    MadeUp("sparse", 1, [(1.0, 0.1), (20.0, 0.7), (30.0, 0.85)], [(0.5, 1000), (10.0, 1_999_000)]).write(tmp_path)
-    MadeUp("dense", 1, [(1.0, 0.1), (20.0, 0.7), (30.0, 0.85)], [(10.0, 90_000_000)]).write(tmp_path)
+    FakeRun("sparse", 1, [(1.0, 0.1), (20.0, 0.7), (30.0, 0.85)], [(0.5, 1000), (10.0, 1_999_000)]).write(tmp_path)
+    FakeRun("dense", 1, [(1.0, 0.1), (20.0, 0.7), (30.0, 0.85)], [(10.0, 90_000_000)]).write(tmp_path)
     _, bytes_axes = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes
     assert bytes_axes.get_xscale() == "log"
     assert bytes_axes.get_xlim()[0] == pytest.approx(2 / 1.5)

@@ -19,8 +19,8 @@ from testbed.analysis.figures.speedups import plot_speedups
 from testbed.analysis.figures.staleness import plot_staleness
 from testbed.analysis.measures.phases import compute_mean_phases, compute_worker_phases
 from testbed.record import load_results
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 
 
 def get_bars(axes: Axes) -> list[tuple[float, float, float]]:
@@ -36,7 +36,7 @@ def get_caption(figure: PaperFigure | None) -> str:
 
 def test_speedup_bar_and_whisker(tmp_path: Path) -> None:
     # Medians 22 and 55 s. The interval is derived in test_summary.py.
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     figure = plot_speedups(load_results(tmp_path, "demo"))
     assert "FedAvg reaches 80% 2.5 times faster than SSGD" in get_caption(figure)
     assert figure is not None
@@ -48,15 +48,15 @@ def test_speedup_bar_and_whisker(tmp_path: Path) -> None:
 def test_narrow_speedup_axis_has_linear_ticks(tmp_path: Path) -> None:
     for label, times in {"a": (40.0, 50.0), "b": (48.0, 60.0)}.items():
         for seed, time in enumerate(times, 1):
-            MadeUp(label, seed, [(time, 0.9)]).write(tmp_path)
+            FakeRun(label, seed, [(time, 0.9)]).write(tmp_path)
     figure = plot_speedups(load_results(tmp_path, "demo"))  # 1.2x
     assert figure is not None
     assert [tick.get_text() for tick in figure.axes[0].get_xticklabels()] == ["0.8x", "1x", "1.2x", "1.4x"]
 
 
 def test_censored_speedup_is_drawn_as_bound(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
-    MadeUp("never", 1, [(10.0, 0.5)]).write(tmp_path)
+    write_demo_results(tmp_path)
+    FakeRun("never", 1, [(10.0, 0.5)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
     slower, faster = plot_speedups(results), plot_speedups(results, "never")
     assert slower is not None and faster is not None
@@ -71,7 +71,7 @@ def test_censored_speedup_is_drawn_as_bound(tmp_path: Path) -> None:
 
 def test_plots_score_against_rounds_and_samples(tmp_path: Path) -> None:
     # Versions 1 to 3 have 320 samples each. FedAvg ends at 91%, 92% and 93%.
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     figure = plot_metric_vs_rounds(load_results(tmp_path, "demo"))
     assert "Minimum to reach 80%: 2 rounds (FedAvg), 640 samples (FedAvg)" in get_caption(figure)
     assert figure is not None
@@ -88,7 +88,7 @@ def test_plots_score_against_rounds_and_samples(tmp_path: Path) -> None:
 def test_rounds_use_highest_published_version() -> None:
     # w1 lags behind w0. The untrained initial model is not drawn.
     metrics = [(0.0, "w0", 0, 0, 2.0, 0.1), (10.0, "w0", 5, 320, 1.0, 0.6), (20.0, "w1", 3, 480, 1.0, 0.8)]
-    results = recorded(run_spec("a", 1), metrics=metrics)
+    results = make_run_results(make_run_spec("a", 1), metrics=metrics)
     assert compute_progress_curves(results)[["rounds", "samples"]].to_numpy().tolist() == [[0, 0], [5, 320], [5, 480]]
     figure = plot_metric_vs_rounds(results)
     assert figure is not None
@@ -99,7 +99,7 @@ def test_rounds_use_highest_published_version() -> None:
 def test_breakdown_per_worker_and_mean() -> None:
     # Out of 120 s, w0 computes for 30 s and then transfers for 6 s. w1 computes for 60 s, overlapping the transfer.
     spans = [("w0", "compute", "", 0.0, 30.0), ("w1", "compute", "", 0.0, 60.0)]
-    results = recorded(run_spec("a", 1), spans=spans, messages=[("w0", "w1", "m", 1, 10, 30.0, 36.0)])
+    results = make_run_results(make_run_spec("a", 1), spans=spans, messages=[("w0", "w1", "m", 1, 10, 30.0, 36.0)])
     figure = plot_breakdown(results)
     assert figure is not None
     assert get_bars(figure.axes[0]) == [
@@ -118,7 +118,7 @@ def test_tabulates_local_steps() -> None:
     # w1 does not finish its third round.
     notes = [(1.0, "w0", "steps", "", 4), (2.0, "w1", "steps", "", 1), (3.0, "w0", "steps", "", 6),
              (4.0, "w1", "steps", "", 2), (5.0, "w0", "steps", "", 8)]  # fmt: skip
-    results = recorded(run_spec("nbsync", 1), notes=notes)
+    results = make_run_results(make_run_spec("nbsync", 1), notes=notes)
     expected = np.array([[4, 6, 8], [1, 2, np.nan]])
     np.testing.assert_array_equal(tabulate_steps(results).to_numpy(float), expected)
     figure = plot_local_steps(results)
@@ -131,13 +131,13 @@ def test_tabulates_local_steps() -> None:
 
 def test_attributes_server_step_notes_to_peer() -> None:
     notes = [(1.0, "ps", "steps", "w1", 3), (2.0, "ps", "steps", "w0", 4), (3.0, "ps", "steps", "w1", 5)]
-    steps = tabulate_steps(recorded(run_spec("decoupled_diloco", 1), notes=notes))
+    steps = tabulate_steps(make_run_results(make_run_spec("decoupled_diloco", 1), notes=notes))
     np.testing.assert_array_equal(steps.loc[["w0", "w1"]].to_numpy(float), [[4, np.nan], [3, 5]])
 
 
 def test_renders_staleness_without_other_data(tmp_path: Path) -> None:
     notes = [(float(t), "ps", "staleness", "w0", value) for t, value in enumerate((0, 1, 1, 2))]
-    results = recorded(run_spec("asgd", 1), notes=notes)
+    results = make_run_results(make_run_spec("asgd", 1), notes=notes)
     figure = plot_staleness(results)
     assert [plot_staleness(results, width).get_figwidth() for width in (3.3, 7.0)] == [3.3, 7.0]
     assert figure is not None
@@ -149,7 +149,7 @@ def test_renders_staleness_without_other_data(tmp_path: Path) -> None:
 
 
 def test_empty_results_produce_no_figures(tmp_path: Path) -> None:
-    results = recorded(run_spec("a", 1))
+    results = make_run_results(make_run_spec("a", 1))
     assert [
         plot(results)
         for plot in (plot_speedups, plot_metric_vs_rounds, plot_breakdown, plot_local_steps, plot_staleness)

@@ -25,7 +25,7 @@ from testbed.analysis.measures.curves import compute_scores
 from testbed.record import load_results
 from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS
-from tests.support.result_factory import MadeUp, star, three_against_three
+from tests.support.result_factory import FakeRun, build_star, write_demo_results
 
 LABELS = (
     "ssgd",
@@ -50,7 +50,9 @@ def make_results(directory: Path, labels: tuple[str, ...]) -> Results:
             tau = 6 + 3 * index + seed
             curve = [(2.0 * step, 0.86 - 0.76 * math.exp(-2 * step / tau)) for step in range(1, 60)]
             spans = [(f"w{w}", "compute", 2.0 * t, 2.0 * t + 0.2 * (w + 1)) for w in range(8) for t in range(59)]
-            MadeUp(label, seed, curve, [(float(t), 10**6) for t in range(1, 119)], spans).write(directory, star(RATES))
+            FakeRun(label, seed, curve, [(float(t), 10**6) for t in range(1, 119)], spans).write(
+                directory, build_star(RATES)
+            )
     return load_results(directory, "demo")
 
 
@@ -120,9 +122,9 @@ def test_text_and_legends_do_not_overlap_or_overflow(all_results: Results, count
 
 def test_time_to_target_shows_seeds_median_and_interval(tmp_path: Path) -> None:
     # FedAvg takes 20, 22 and 24 s, and SSGD 50, 55 and 66 s. "late" reaches the target in one of two seeds.
-    three_against_three(tmp_path)
-    MadeUp("late", 1, [(90.0, 0.9)]).write(tmp_path)
-    MadeUp("late", 2, [(90.0, 0.5)]).write(tmp_path)
+    write_demo_results(tmp_path)
+    FakeRun("late", 1, [(90.0, 0.9)]).write(tmp_path)
+    FakeRun("late", 2, [(90.0, 0.5)]).write(tmp_path)
     figure = plot_time_to_target(load_results(tmp_path, "demo"))
     assert figure is not None
     (axes,) = figure.axes
@@ -141,12 +143,12 @@ def test_time_to_target_shows_seeds_median_and_interval(tmp_path: Path) -> None:
 def test_score_axis_zooms_in_on_target(tmp_path: Path) -> None:
     """The error at the 80% target is 20%, so the axis starts at twice that error, or 60%."""
     for label, end in (("a", 0.84), ("b", 0.82)):
-        MadeUp(label, 1, [(10.0, 0.1), (20.0, end)]).write(tmp_path)
+        FakeRun(label, 1, [(10.0, 0.1), (20.0, end)]).write(tmp_path)
     steps = compute_scores(load_results(tmp_path, "demo").metrics)
     assert get_score_limits(steps, ACCURACY, 0.8) == pytest.approx((0.6, 0.84 + 0.05 * 0.24))
     # A final score of 50% extends the axis, but 10% does not.
-    MadeUp("c", 1, [(10.0, 0.5)]).write(tmp_path)
-    MadeUp("d", 1, [(10.0, 0.1)]).write(tmp_path)
+    FakeRun("c", 1, [(10.0, 0.5)]).write(tmp_path)
+    FakeRun("d", 1, [(10.0, 0.1)]).write(tmp_path)
     low, _ = get_score_limits(compute_scores(load_results(tmp_path, "demo").metrics), ACCURACY, 0.8)
     assert 0.4 < low < 0.5
     # Every loss is 1, so that the perplexity is e.

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from matplotlib.collections import LineCollection, PolyCollection
 
-from testbed.analysis.figures.link_rates import find_altered_ports, find_slow_ports, format_link, get_port_rates
+from testbed.analysis.figures.link_rates import find_impaired_ports, find_slow_ports, format_link, get_port_rates
 from testbed.analysis.figures.peer_selection import (
     compute_mean_policy,
     compute_pull_fractions,
@@ -22,15 +22,15 @@ from testbed.analysis.figures.utilisation_map import plot_utilisation_map
 from testbed.analysis.measures.activity import extract_window, find_default_window
 from testbed.analysis.measures.time_intervals import compute_bin_coverage, merge_intervals
 from testbed.network.model import Channel, Link, Network, Site
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import run_spec, star
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import build_star, make_run_spec
 
-RUN = run_spec("a", 1)  # w0 has 10 Mbit/s and w1 100 Mbit/s; the horizon is 120 s
+RUN = make_run_spec("a", 1)  # w0 has 10 Mbit/s and w1 100 Mbit/s; the horizon is 120 s
 SPANS = [("w0", "compute", "", 0.0, 10.0), ("w0", "compute", "", 10.0, 14.0), ("w1", "compute", "", 0.0, 20.0)]
 
 
 def test_timeline_bar_and_message_positions() -> None:
-    results = recorded(RUN, spans=SPANS, messages=[("w0", "ps", "m", 1, 1000, 14.0, 17.0)])
+    results = make_run_results(RUN, spans=SPANS, messages=[("w0", "ps", "m", 1, 1000, 14.0, 17.0)])
     figure = timeline(results, start=5.0, end=25.0)
     assert figure is not None
     (axes,) = figure.axes
@@ -50,7 +50,7 @@ def test_timeline_bar_and_message_positions() -> None:
 
 def test_timeline_shortens_unique_roles() -> None:
     messages = [("w0", node, "m", 1, 1000, 14.0, 17.0) for node in ("region@w0", "region@w1", "monitor@w1")]
-    figure = timeline(recorded(RUN, spans=SPANS, messages=messages), start=5.0, end=25.0)
+    figure = timeline(make_run_results(RUN, spans=SPANS, messages=messages), start=5.0, end=25.0)
     assert figure is not None
     names = {tick.get_text() for tick in figure.axes[0].get_yticklabels()}
     assert names == {"region@w0", "region@w1", "monitor", "w0", "w1"}
@@ -61,13 +61,13 @@ def test_default_window_covers_three_middle_rounds() -> None:
     rounds = [(worker, 10.0 * index) for index in range(12) for worker in ("w0", "w1")]
     spans = [(worker, "compute", "", time + step, time + step + 1) for worker, time in rounds for step in (0, 1)]
     sent = [(w, "ps", "m", 1, size, time + 5, time + 9) for w, time in rounds for size in (1000, 10)]
-    results = recorded(RUN, spans=spans, messages=sent)
+    results = make_run_results(RUN, spans=spans, messages=sent)
     assert find_default_window(results.spans, results.messages, 120.0) == (45.0, 75.0)  # sent at 45, 55 and 65 s
 
 
 def test_window_samples_data_messages() -> None:
     sent = [("w0", "ps", "m", 1, size, float(time), time + 0.5) for time in range(10) for size in (1000, 10)]
-    window = extract_window(recorded(RUN, spans=SPANS, messages=sent), 2.0, 9.0, max_messages=3)
+    window = extract_window(make_run_results(RUN, spans=SPANS, messages=sent), 2.0, 9.0, max_messages=3)
     assert (len(window.messages), window.stride, window.dense) == (14, 3, False)
     assert window.sampled["start"].tolist() == [2, 5, 8]
 
@@ -79,14 +79,14 @@ def test_bin_coverage() -> None:
 
 
 def test_rejects_unknown_run_and_empty_window() -> None:
-    results = recorded(RUN, spans=SPANS)
+    results = make_run_results(RUN, spans=SPANS)
     with pytest.raises(ValueError, match="no finished run of b seed 2; choose one of: a seed 1"):
         timeline(results, "b", 2)
     with pytest.raises(ValueError, match=r"empty timeline window \(130 s to 120 s\)"):
         timeline(results, start=130.0)
-    assert [plot(recorded(RUN)) for plot in (timeline, plot_traffic, plot_utilisation_map, plot_peer_selection)] == [
-        None
-    ] * 4
+    assert [
+        plot(make_run_results(RUN)) for plot in (timeline, plot_traffic, plot_utilisation_map, plot_peer_selection)
+    ] == [None] * 4
 
 
 def test_derives_utilisation_from_counters_and_bandwidth() -> None:
@@ -94,7 +94,7 @@ def test_derives_utilisation_from_counters_and_bandwidth() -> None:
     changes = [(1.0, "s0>centre", 5e6, 0.01, 0, 0.0), (2.5, "s0>centre", 10e6, 0.01, 0, 0.0)]
     counters = [(float(t), "s0>centre", size) for t, size in enumerate((0, 625_000, 1_250_000, 1_718_750))]
     sent = [("w0", "ps", "m", 1, 1_500_000, 0.0, 2.0), ("w0", "ps", "m", 2, 500_000, 2.0, 3.0)]
-    results = recorded(RUN, messages=sent, links=counters, changes=changes)
+    results = make_run_results(RUN, messages=sent, links=counters, changes=changes)
     assert compute_utilisation(results).loc["s0>centre"].tolist() == pytest.approx([0.5, 1.0, 0.5])
     assert compute_traffic_matrix(results).loc["w0", "ps"] == 2.0
     figure = plot_traffic(results)
@@ -106,7 +106,7 @@ def test_derives_utilisation_from_counters_and_bandwidth() -> None:
 def test_map_shows_utilisation_and_changed_links() -> None:
     # The capacity per minute is 75 MB and then 7.5 MB, so 15 MB is 20% and 6 MB is 80%.
     counters = [(0.0, "s0>centre", 0), (60.0, "s0>centre", 15_000_000), (120.0, "s0>centre", 21_000_000)]
-    results = recorded(RUN, links=counters, changes=[(60.0, "s0>centre", 1e6, 0.01, 0, 0.0)])
+    results = make_run_results(RUN, links=counters, changes=[(60.0, "s0>centre", 1e6, 0.01, 0, 0.0)])
     figure = plot_utilisation_map(results)
     assert figure is not None
     assert "mean link utilisation 50%, peak 80% (w0 to centre, 60\N{EN DASH}120 s)" in figure.caption
@@ -128,7 +128,7 @@ def test_port_counts_as_altered_at_ten_percent_of_period() -> None:
     # Out of 100 s, latency changes for 10 s and packet loss for 5 s.
     changes = [(20.0, "s0>centre", 1e7, 0.5, 0, 0.0), (30.0, "s0>centre", 1e7, 0.01, 0, 0.0),
                (20.0, "centre>s0", 1e7, 0.01, 0, 0.1), (25.0, "centre>s0", 1e7, 0.01, 0, 0.0)]  # fmt: skip
-    assert find_altered_ports(recorded(RUN, changes=changes), RUN, 0.0, 100.0) == {"s0>centre": 1.0}
+    assert find_impaired_ports(make_run_results(RUN, changes=changes), RUN, 0.0, 100.0) == {"s0>centre": 1.0}
 
 
 def test_policy_is_time_weighted() -> None:
@@ -137,8 +137,10 @@ def test_policy_is_time_weighted() -> None:
     workers = ["w0", "w1", "w2"]
     notes = [(time, "w0", "chance", peer, value) for time, row in policies.items()
              for peer, value in zip(workers, row, strict=True)]  # fmt: skip
-    run = replace(run_spec("netmax", 1), network=star((10e6, 10e6, 10e6)))
-    results = recorded(run, notes=[*notes, (10.0, "w0", "weight", "w1", 0.5), (10.0, "w1", "weight", "w0", 0.5)])
+    run = replace(make_run_spec("netmax", 1), network=build_star((10e6, 10e6, 10e6)))
+    results = make_run_results(
+        run, notes=[*notes, (10.0, "w0", "weight", "w1", 0.5), (10.0, "w1", "weight", "w0", 0.5)]
+    )
     np.testing.assert_allclose(compute_mean_policy(results, workers, 0.0, 60.0)[:2], [[0.1, 0.5, 0.4], [0.5, 0, 0.5]])
     np.testing.assert_allclose(compute_mean_policy(results, workers, 60.0, 120.0)[0], [1, 0, 0])
     figure = plot_peer_selection(results)
@@ -149,11 +151,11 @@ def test_policy_is_time_weighted() -> None:
 
 
 def test_normalises_pulls_and_outlines_slow_paths() -> None:
-    run = replace(run_spec("netmax", 1), network=star((10e6, 10e6, 10e6)))
+    run = replace(make_run_spec("netmax", 1), network=build_star((10e6, 10e6, 10e6)))
     slowed = [(t, port, rate) for t, rate in ((0.0, 1e6), (60.0, 10e6)) for port in ("s2>centre", "centre>s2")]
     pulls = {("w0", "w1"): 4, ("w0", "w2"): 1, ("w1", "w0"): 3, ("w2", "w0"): 2, ("w2", "w1"): 2}
     notes = [(10.0, worker, "weight", peer, 0.5) for (worker, peer), count in pulls.items() for _ in range(count)]
-    results = recorded(run, notes=[*notes, (70.0, "w0", "weight", "w2", 0.5)],
+    results = make_run_results(run, notes=[*notes, (70.0, "w0", "weight", "w2", 0.5)],
                        changes=[(t, port, rate, 0.01, 0, 0.0) for t, port, rate in slowed])  # fmt: skip
     workers = ["w0", "w1", "w2"]
     np.testing.assert_allclose(
@@ -177,7 +179,9 @@ def test_outline_of_single_cell() -> None:
 
 
 def test_port_slowdown_and_link_names() -> None:
-    results = recorded(RUN, changes=[(10.0, "s1>centre", 1e7, 0.01, 0, 0.0), (30.0, "s1>centre", 1e8, 0.01, 0, 1.0)])
+    results = make_run_results(
+        RUN, changes=[(10.0, "s1>centre", 1e7, 0.01, 0, 0.0), (30.0, "s1>centre", 1e8, 0.01, 0, 1.0)]
+    )
     rates = get_port_rates(results, RUN)
     # The bandwidth drops from 100 to 10 Mbit/s at 10 s, and the link goes down at 30 s.
     assert find_slow_ports(rates, 10.0, 30.0) == {"s1>centre": pytest.approx(10.0)}

@@ -21,8 +21,8 @@ from testbed.record.energy import FILE, write_power
 from testbed.record.results import Results
 from testbed.spec.run import Failure
 from testbed.spec.sections.power import Power
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import run_spec, three_against_three
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import make_run_spec, write_demo_results
 
 WORKER = Power(computing=10, waiting=3, sent=5e-6, received=4e-6)
 WORKERS = {"w0": WORKER, "w1": WORKER}
@@ -34,7 +34,7 @@ def results(tmp_path: Path) -> Results:
 
     By then w0 has sent 1 MB with fedavg and 8 MB with ssgd.
     """
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     write_power(tmp_path / "demo", WORKERS)
     return load_results(tmp_path, "demo")
 
@@ -102,12 +102,12 @@ def test_overlapping_spans_local_messages_and_host_failure() -> None:
 
     One of its messages is host-local. Message sizes are scaled by 0.01.
     """
-    run = replace(run_spec("any", 1), failures=(Failure("w0", 20.0),))
+    run = replace(make_run_spec("any", 1), failures=(Failure("w0", 20.0),))
     run = replace(run, workload=replace(run.workload, scale=0.01))
     spans = [("w0", "compute", "", 2.0, 6.0), ("w0", "compute", "", 4.0, 8.0), ("w0", "compute", "", 9.0)]
     messages = [("w0", "monitor@w0", "x", 1, 10_000, 1.0, 1.0), ("monitor@w0", "w1", "x", 1, 10_000, 5.0, 7.0)]
     frame = compute_host_energy(
-        replace(recorded(run, spans=spans, messages=messages), power=WORKERS), "any", 1, [1.0, 5.0, 10.0, 50.0]
+        replace(make_run_results(run, spans=spans, messages=messages), power=WORKERS), "any", 1, [1.0, 5.0, 10.0, 50.0]
     ).set_index("node")
     assert frame.loc["w0", "computing"].tolist() == [0, 3, 7, 17]
     assert frame.loc["w0", "waiting"].tolist() == [1, 2, 3, 3]
@@ -117,7 +117,7 @@ def test_overlapping_spans_local_messages_and_host_failure() -> None:
 
 
 def test_reports_corrupt_power_file(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     (tmp_path / "demo" / FILE).write_text('{"w0": {"computing": 1}}')
     with pytest.raises(UserError, match=r"demo/energy\.json is corrupt .*; remove it"):
         load_results(tmp_path, "demo")

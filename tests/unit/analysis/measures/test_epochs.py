@@ -18,7 +18,7 @@ from testbed.record.results import Results
 from testbed.record.tables import write_rows
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.sweep_table import build_sweep_table
-from tests.support.result_factory import MadeUp
+from tests.support.result_factory import FakeRun
 
 CLASS_COUNTS = [{"node": node, "label": label, "samples": 400} for node in ("w0", "w1") for label in (0, 1)]
 """Class counts that total 1,600 samples."""
@@ -33,15 +33,17 @@ def results(tmp_path: Path) -> Results:
     """
     for seed, period in ((1, 10.0), (2, 11.0), (3, 12.0)):
         curve = [(period, 0.5), (2 * period, 0.7), (3 * period, 0.8), (4 * period, 0.9)]
-        for run in (MadeUp("fast", seed, curve), MadeUp("slow", seed, [(50.0, 0.4), (100.0, 0.5)])):
-            write_rows(run.write(tmp_path).table("classes"), "classes", CLASS_COUNTS)
+        for run in (FakeRun("fast", seed, curve), FakeRun("slow", seed, [(50.0, 0.4), (100.0, 0.5)])):
+            write_rows(run.write(tmp_path).table_path("classes"), "classes", CLASS_COUNTS)
     return load_results(tmp_path, "demo")
 
 
 def test_epoch_covers_samples_of_all_workers(results: Results) -> None:
     summary = summarise(results)
     fast, slow = summary.algorithms
-    assert fast.epochs == pytest.approx({1: 50.0, 2: 55.0, 3: 60.0}) and slow.epochs[2] == pytest.approx(250.0)
+    assert fast.epoch_times == pytest.approx({1: 50.0, 2: 55.0, 3: 60.0}) and slow.epoch_times[2] == pytest.approx(
+        250.0
+    )
     assert fast.epoch is not None and (fast.epoch.value, fast.epoch.low, fast.epoch.high) == pytest.approx((55, 50, 60))
     factor = compute_epoch_speedup(fast, slow)
     assert factor is not None and factor.factor == pytest.approx(250 / 55)
@@ -88,7 +90,7 @@ def test_censored_row_does_not_shrink_panels(results: Results) -> None:
 
 
 def test_no_epoch_time_without_dataset_size(tmp_path: Path) -> None:
-    MadeUp("old", 1, [(10.0, 0.9)]).write(tmp_path)
+    FakeRun("old", 1, [(10.0, 0.9)]).write(tmp_path)
     legacy = load_results(tmp_path, "demo")
     assert summarise(legacy).algorithms[0].epoch is None and plot_epochs(legacy) is None
     assert "epoch" not in milestones(legacy)

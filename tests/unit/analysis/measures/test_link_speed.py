@@ -11,8 +11,8 @@ import pytest
 from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint, RoundStats, _measure_runs
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, format_bandwidth_headline
 from testbed.record.results import load_results
-from tests.support.cli import command
-from tests.support.result_factory import MadeUp
+from tests.support.cli import run_cli
+from tests.support.result_factory import FakeRun
 
 SWEEP = """\
 network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 10 ms}}
@@ -101,7 +101,7 @@ def test_bandwidth_sweep(tmp_path: Path) -> None:
     """
     chunk_bits = 8 * 4e6 * 163 / 650
     (tmp_path / "x.yaml").write_text(SWEEP)
-    process = command(tmp_path, "run", "x.yaml")
+    process = run_cli(tmp_path, "run", "x.yaml")
     assert process.returncode == 0, process.stderr
     assert "diloco reaches 90% compute utilisation at" in process.stdout
     frame = pd.read_csv(tmp_path / "results" / "x" / "link_speed.csv").set_index(["rtt", "rate"])
@@ -118,7 +118,7 @@ def test_bandwidth_sweep(tmp_path: Path) -> None:
 def test_excludes_workers_that_missed_last_round(tmp_path: Path) -> None:
     """Worker w0 computes for 2 s per round and idles for 1 s, then 4 s. Worker w1 does not start round three."""
     spans = [("w0", 0.0, 2.0), ("w0", 3.0, 5.0), ("w0", 9.0, 9.5), ("w1", 0.0, 2.0), ("w1", 3.0, 5.0)]
-    MadeUp("a", 1, [(9.5, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
+    FakeRun("a", 1, [(9.5, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
     assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: RoundStats(computing=2.0, blocked=4.0, sent=0.0)}}
 
 
@@ -126,5 +126,5 @@ def test_includes_all_asynchronous_workers(tmp_path: Path) -> None:
     """Worker w0 computes 1 s steps back to back and w1 one every 4 s, so the mean round is 2.5 s."""
     spans = [("w0", float(second), second + 1.0) for second in range(9)]
     spans += [("w1", float(second), second + 1.0) for second in (0, 4, 8)]
-    MadeUp("a", 1, [(9.0, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
+    FakeRun("a", 1, [(9.0, 0.5)], spans=[(node, "compute", start, end) for node, start, end in spans]).write(tmp_path)
     assert _measure_runs(load_results(tmp_path, "demo")) == {"a": {1: RoundStats(computing=1.0, blocked=1.5, sent=0.0)}}

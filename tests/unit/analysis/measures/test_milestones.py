@@ -13,7 +13,7 @@ from testbed.analysis.exports import comparison_frame, export, format_comparison
 from testbed.analysis.measures.confidence_intervals import compute_interval, compute_ratio_interval, mean
 from testbed.analysis.measures.milestones import milestones
 from testbed.record import load_results
-from tests.support.result_factory import MadeUp, three_against_three
+from tests.support.result_factory import FakeRun, write_demo_results
 
 
 def test_median_interval_is_range_up_to_five_seeds() -> None:
@@ -51,7 +51,7 @@ def test_pairing_narrows_interval() -> None:
 
 def test_multiple_targets(tmp_path: Path) -> None:
     """SSGD reaches 79% at 40 s and 8 MB, and 81% at 50 to 66 s. FedAvg reaches 80% at 20 to 24 s and 1 MB."""
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     frame = milestones(load_results(tmp_path, "demo"), [0.7, 0.8, 0.99]).set_index(["algorithm", "seed", "target"])
     assert frame.loc[("ssgd", 1, 0.7)].tolist() == [40.0, 8e6, 2, 640]
     assert frame.loc[("ssgd", 3, 0.8)].tolist() == [66.0, 8e6, 3, 960]
@@ -60,7 +60,7 @@ def test_multiple_targets(tmp_path: Path) -> None:
 
 
 def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     csv, markdown, latex = export(results, tmp_path / "out", baseline="ssgd")
     tidy = pd.read_csv(csv).set_index(["algorithm", "quantity"])
@@ -78,22 +78,22 @@ def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
 def test_formats_one_sided_interval(tmp_path: Path) -> None:
     """One of three seeds of `slow` misses the target, so its slowdown has no upper bound."""
     for seed, time in ((1, 40.0), (2, 48.0), (3, 50.0)):
-        MadeUp("fast", seed, [(30.0, 0.9)]).write(tmp_path)
-        MadeUp("slow", seed, [(time, 0.5 if seed == 3 else 0.9)]).write(tmp_path)
+        FakeRun("fast", seed, [(30.0, 0.9)]).write(tmp_path)
+        FakeRun("slow", seed, [(time, 0.5 if seed == 3 else 0.9)]).write(tmp_path)
     table = format_comparison(load_results(tmp_path, "demo"), "fast").set_index("algorithm")
     assert table.loc["slow", "speedup over fast"] == "0.62 [< 2.11]"
 
 
 def test_zero_times_have_unit_speedup(tmp_path: Path) -> None:
     for label in ("fast", "slow"):
-        MadeUp(label, 1, [(0.0, 0.9)]).write(tmp_path)
+        FakeRun(label, 1, [(0.0, 0.9)]).write(tmp_path)
     tidy = comparison_frame(load_results(tmp_path, "demo"), "slow")
     assert tidy.loc[tidy["quantity"] == "time", "factor"].tolist() == [1.0, 1.0]
 
 
 def test_table_includes_censored_algorithm(tmp_path: Path) -> None:
     for label, accuracy in (("fast", 0.9), ("slow", 0.5)):
-        MadeUp(label, 1, [(24.0, accuracy)]).write(tmp_path)
+        FakeRun(label, 1, [(24.0, accuracy)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
     table = format_comparison(results).set_index("algorithm")
     assert table.loc["slow"].tolist() == ["> 120", "-", "-", "-", "-"]

@@ -10,9 +10,9 @@ import pytest
 from testbed.analysis.measures.retarget import retarget
 from testbed.analysis.measures.summary import summarise
 from testbed.spec.sections.target import parse_target_option
-from tests.support.cli import command
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
+from tests.support.cli import run_cli
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 
 
 @pytest.mark.parametrize(
@@ -49,10 +49,10 @@ def test_rejects_invalid_target(text: str, message: str) -> None:
 
 def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
     # fedavg is at 91, 92 and 93% after 100 s; ssgd ends at 81%.
-    three_against_three(tmp_path / "results")
+    write_demo_results(tmp_path / "results")
     spec = tmp_path / "results/demo/ssgd/seed=1/spec.yaml"
     before = spec.read_text()
-    process = command(tmp_path, "report", "results/demo", "--target", "90%", "--paper")
+    process = run_cli(tmp_path, "report", "results/demo", "--target", "90%", "--paper")
     assert (process.returncode, process.stderr) == (0, "")
     assert "fedavg reaches 90% first: 100.0 s" in " ".join(process.stdout.split())
     directory = tmp_path / "results/demo/target=90"
@@ -65,26 +65,26 @@ def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
 
 def test_accepts_decreasing_metric(tmp_path: Path) -> None:
     # The loss is 1 throughout, and e^1 = 2.72.
-    MadeUp("a", 1, [(10.0, 0.5), (20.0, 0.6)]).write(tmp_path / "results")
-    process = command(tmp_path, "report", "results/demo", "--target", "perplexity 3")
+    FakeRun("a", 1, [(10.0, 0.5), (20.0, 0.6)]).write(tmp_path / "results")
+    process = run_cli(tmp_path, "report", "results/demo", "--target", "perplexity 3")
     assert "a reaches perplexity 3 in 10.0 s" in " ".join(process.stdout.split())
 
 
 def test_invalid_target_writes_no_files(tmp_path: Path) -> None:
-    three_against_three(tmp_path / "results")
+    write_demo_results(tmp_path / "results")
     for target, message in (("75", '75 has no unit; expected a percentage such as "80%".'),
                          ("", '--target is empty; pass a value such as 80%'),
                          ("worst 70%", "did not record worst-worker test accuracy")):  # fmt: skip
-        process = command(tmp_path, "report", "results/demo", "--target", target)
+        process = run_cli(tmp_path, "report", "results/demo", "--target", target)
         assert process.returncode == 2 and message in " ".join(process.stderr.split())
     assert {path.name for path in (tmp_path / "results/demo").iterdir()} == {"fedavg", "ssgd"}
 
 
 def test_rejects_harder_target_after_early_stop() -> None:
-    run = run_spec("a", 1)
+    run = make_run_spec("a", 1)
     early = replace(run, horizon=replace(run.horizon, until_target=True))
     metrics = [(10.0, "ps", 1, 320, 0.9, 0.7), (20.0, "ps", 2, 640, 0.5, 0.8)]
-    results = recorded(early, metrics=metrics)
+    results = make_run_results(early, metrics=metrics)
     assert summarise(retarget(results, "accuracy", 0.7)).algorithms[0].time.value == 10
     for metric, target in (("accuracy", 0.9), ("loss", 0.6)):
         with pytest.raises(ValueError, match="runs stopped at 80%"):

@@ -12,10 +12,10 @@ from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.headline import format_headline
 from testbed.network.scaling import scale_network
 from testbed.spec.run import RunSpec
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import run_spec, star
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import build_star, make_run_spec
 
-SLOW = star((1e5, 5e4))
+SLOW = build_star((1e5, 5e4))
 """Star network with 100 and 50 kbit/s links and RTTs of 20 and 40 ms."""
 MODEL = 44_700_000
 """Model size in bytes. A transfer takes 8 x 44.7e6 x 1514/1448 / 100 kbit/s = 3739 s = 62 min."""
@@ -25,13 +25,13 @@ WAITING = [("w0", "recv", "ps", 0.0, 120.0, 0)]
 
 
 def make_spec(payload: int | None = MODEL, scale: float = 1.0) -> RunSpec:
-    spec = run_spec("ssgd", 1, network=scale_network(SLOW, scale))
+    spec = make_run_spec("ssgd", 1, network=scale_network(SLOW, scale))
     return replace(spec, workload=replace(spec.workload, payload=payload, scale=scale))
 
 
 @pytest.mark.parametrize("scale", [1.0, 0.1])
 def test_warning_includes_minimum_transfer_time(scale: float) -> None:
-    results = recorded(make_spec(scale=scale), metrics=CURVE, spans=WAITING)
+    results = make_run_results(make_spec(scale=scale), metrics=CURVE, spans=WAITING)
     expected = "No model was delivered within 120 s (ssgd): one transfer takes at least 62 min"
     assert format_delivery_warning(results) == expected
     assert expected in list_warnings(results)
@@ -41,26 +41,28 @@ def test_warning_includes_minimum_transfer_time(scale: float) -> None:
 @pytest.mark.parametrize(("size", "warns"), [(48, True), (MODEL // 1000, False), (MODEL, False)])
 def test_distinguishes_control_messages_from_sparse_updates(size: int, warns: bool) -> None:
     """A top-k update may be as small as 0.1% of the model."""
-    results = recorded(make_spec(), metrics=LATER, spans=WAITING, messages=[("w0", "ps", "push", 0, size, 0.0, 1.0)])
+    results = make_run_results(
+        make_spec(), metrics=LATER, spans=WAITING, messages=[("w0", "ps", "push", 0, size, 0.0, 1.0)]
+    )
     assert bool(format_delivery_warning(results)) == warns
 
 
 def test_infers_model_size_from_send_spans() -> None:
-    results = recorded(make_spec(None), metrics=CURVE, spans=[("w0", "send", "ps", 0.0, 120.0, 1_000_000)])
+    results = make_run_results(make_spec(None), metrics=CURVE, spans=[("w0", "send", "ps", 0.0, 120.0, 1_000_000)])
     assert format_delivery_warning(results).endswith("(ssgd): one transfer takes at least 84 s")  # 8e6 x 1.0456 / 1e5
-    unknown = recorded(make_spec(None), metrics=CURVE, spans=WAITING)
+    unknown = make_run_results(make_spec(None), metrics=CURVE, spans=WAITING)
     assert format_delivery_warning(unknown) == "No model was delivered within 120 s (ssgd)"
 
 
 def test_no_warning_without_communication() -> None:
-    results = recorded(make_spec(), metrics=LATER, spans=[("w0", "compute", "", 0.0, 120.0, 0)])
+    results = make_run_results(make_spec(), metrics=LATER, spans=[("w0", "compute", "", 0.0, 120.0, 0)])
     assert format_delivery_warning(results) == ""
 
 
 def test_warns_if_no_snapshot_is_published() -> None:
     sent = [("w0", "ps", "push", 0, MODEL, 0.0, 1.0)]
-    results = recorded(make_spec(), metrics=CURVE, spans=WAITING, messages=sent)
+    results = make_run_results(make_spec(), metrics=CURVE, spans=WAITING, messages=sent)
     assert format_delivery_warning(results).startswith("Only the initial model was evaluated (ssgd): the first round")
     spec = make_spec()
     short = replace(spec, horizon=replace(spec.horizon, evaluate_every=spec.horizon.time))
-    assert format_delivery_warning(recorded(short, metrics=CURVE, spans=WAITING, messages=sent)) == ""
+    assert format_delivery_warning(make_run_results(short, metrics=CURVE, spans=WAITING, messages=sent)) == ""

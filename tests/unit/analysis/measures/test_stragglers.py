@@ -12,8 +12,8 @@ from testbed.analysis.measures.stragglers import (
     describe_stragglers,
     find_blocking_messages,
 )
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import run_spec
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import make_run_spec
 
 Span = tuple[str, str, str, float, float]
 """Tuple of node, phase, peer, start and end."""
@@ -22,7 +22,7 @@ Message = tuple[str, str, str, int, int, float, float]
 
 
 def analyse(spans: Iterable[Span], messages: Iterable[Message], horizon: float) -> StragglerStats:
-    run = recorded(run_spec("any", 1), spans=list(spans), messages=list(messages))
+    run = make_run_results(make_run_spec("any", 1), spans=list(spans), messages=list(messages))
     return analyse_stragglers(run.spans, run.messages, horizon)
 
 
@@ -60,13 +60,13 @@ def test_attributes_wait_to_last_sender() -> None:
     """Worker w3 is last by 6 s and 4 s, and w2 once by 7 s, which gives 10 s and 7 s out of 25 s."""
     stats = analyse(*make_barrier_rounds(), horizon=25.0)
     assert stats.fractions == pytest.approx({"w3": 0.4, "w2": 0.28})
-    assert stats.deadlines == 0
+    assert stats.deadline_fraction == 0
     assert describe_stragglers(stats) == "Rounds wait for straggler w3 for 40% of the time."
 
 
 def test_finds_last_message_of_each_round() -> None:
     spans, messages = make_barrier_rounds()
-    run = recorded(run_spec("any", 1), spans=spans, messages=messages)
+    run = make_run_results(make_run_spec("any", 1), spans=spans, messages=messages)
     blocking = find_blocking_messages(run.spans, run.messages)
     assert blocking[["source", "arrived"]].to_numpy().tolist() == [["w3", 8.0], ["w3", 14.0], ["w2", 23.0]]
 
@@ -97,7 +97,7 @@ def test_attributes_timeout_to_deadline() -> None:
     spans += [*make_spans("w3", (0.0, 30.0)), ("server", "recv", "w1", 0.0, 1.0), ("server", "recv", "w2", 1.0, 2.0)]
     spans.append(("server", "recv", "w3", 2.0, 5.0))
     stats = analyse(spans, [make_update("w1", 0, 1.0), make_update("w2", 0, 2.0), *make_broadcast(1, 5.0)], horizon=6.0)
-    assert stats == StragglerStats({}, deadlines=0.5)
+    assert stats == StragglerStats({}, deadline_fraction=0.5)
     assert describe_stragglers(stats) == "Rounds wait for a deadline 50% of the time."
 
 

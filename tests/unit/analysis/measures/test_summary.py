@@ -12,14 +12,14 @@ import pytest
 from testbed.analysis.measures.speedup import Speedup, compare_times, find_slowest
 from testbed.analysis.measures.summary import Estimate, compute_estimate, summarise
 from testbed.record import load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 
 
 def test_times_ranges_and_speedups(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     summary = summarise(load_results(tmp_path, "demo"))
     fedavg, ssgd = summary.algorithms
     assert (fedavg.algorithm, fedavg.time) == ("fedavg", Estimate(22.0, 20.0, 24.0))
@@ -35,11 +35,11 @@ def test_times_ranges_and_speedups(tmp_path: Path) -> None:
 
 
 def test_bytes_rounds_samples_accuracy_and_phases(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     fedavg, ssgd = summarise(load_results(tmp_path, "demo")).algorithms
     # FedAvg reaches the target before its second message at 30 s. SSGD reaches it after sending at 10 s and 40 s.
-    assert (fedavg.payload, fedavg.payload_to_target) == (2e6, 1e6)
-    assert (ssgd.payload, ssgd.payload_to_target) == (12e6, 8e6)
+    assert (fedavg.total_bytes, fedavg.bytes_to_target) == (2e6, 1e6)
+    assert (ssgd.total_bytes, ssgd.bytes_to_target) == (12e6, 8e6)
     assert (fedavg.rounds, fedavg.samples) == (2, 640)  # two versions of 320 samples each
     assert fedavg.final is not None and fedavg.final.value == pytest.approx(0.92)
     assert (fedavg.final.low, fedavg.final.high) == (0.91, 0.93)
@@ -49,20 +49,20 @@ def test_bytes_rounds_samples_accuracy_and_phases(tmp_path: Path) -> None:
 
 def test_censored_runs_bound_speedup_and_rank_last_in_bytes(tmp_path: Path) -> None:
     for seed, accuracy in ((1, 0.9), (2, 0.9), (3, 0.5)):
-        MadeUp("fast", seed, [(24.0, accuracy)], [(20.0 * seed, 10)]).write(tmp_path)
-        MadeUp("slow", seed, [(24.0, 0.5)]).write(tmp_path)
+        FakeRun("fast", seed, [(24.0, accuracy)], [(20.0 * seed, 10)]).write(tmp_path)
+        FakeRun("slow", seed, [(24.0, 0.5)]).write(tmp_path)
     fast, slow = summarise(load_results(tmp_path, "demo")).algorithms
     assert fast.time == Estimate(24.0, 24.0, math.inf)
-    assert fast.reached == 2
+    assert fast.num_reached == 2
     assert fast.speedup == Speedup(5.0, ">")  # at least 120 / 24
-    assert fast.payload_to_target == 10.0  # median of 10, 0 and infinity
-    assert slow.speedup is None and slow.payload is None
+    assert fast.bytes_to_target == 10.0  # median of 10, 0 and infinity
+    assert slow.speedup is None and slow.total_bytes is None
 
 
 def test_round_limit_gives_per_algorithm_time_limits(tmp_path: Path) -> None:
     """Two rounds take 10 s, 40 s and 25 s. The first two algorithms reach the target in that time."""
     for label, time in (("quick", 8.0), ("slow", 30.0), ("stalled", 20.0)):
-        MadeUp(label, 1, [(time, 0.5 if label == "stalled" else 0.9)]).write(tmp_path)
+        FakeRun(label, 1, [(time, 0.5 if label == "stalled" else 0.9)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
     specs = {run: replace(spec, horizon=replace(spec.horizon, rounds=2)) for run, spec in results.specs.items()}
     links = pd.DataFrame({"algorithm": ["quick", "slow", "stalled"], "seed": 1, "time": [10.0, 40.0, 25.0]})
@@ -73,20 +73,20 @@ def test_round_limit_gives_per_algorithm_time_limits(tmp_path: Path) -> None:
 
 
 def test_distinguishes_pending_from_failed_algorithms(tmp_path: Path) -> None:
-    MadeUp("done", 1, [(24.0, 0.9)]).write(tmp_path)
+    FakeRun("done", 1, [(24.0, 0.9)]).write(tmp_path)
     for label, reason in (("failed", "out of memory"), ("stopped", "interrupted: KeyboardInterrupt")):
-        directory = RunFolder.for_run(tmp_path, run_spec(label, 1))
-        directory.begin(run_spec(label, 1), {})
+        directory = RunDir.for_run(tmp_path, make_run_spec(label, 1))
+        directory.begin(make_run_spec(label, 1), {})
         directory.fail(reason)
     results = load_results(tmp_path, "demo", [(label, 1) for label in ("done", "failed", "stopped", "missing")])
     assert summarise(results).unfinished == ("stopped", "missing")
 
 
 def test_run_without_evaluations_is_censored(tmp_path: Path) -> None:
-    MadeUp("fast", 1, [(24.0, 0.9)]).write(tmp_path)
-    MadeUp("stalled", 1, []).write(tmp_path)
+    FakeRun("fast", 1, [(24.0, 0.9)]).write(tmp_path)
+    FakeRun("stalled", 1, []).write(tmp_path)
     stalled = summarise(load_results(tmp_path, "demo")).algorithms[1]
-    assert (stalled.algorithm, stalled.seeds, stalled.reached) == ("stalled", 1, 0)
+    assert (stalled.algorithm, stalled.num_seeds, stalled.num_reached) == ("stalled", 1, 0)
     assert stalled.final is None and (stalled.rounds, stalled.samples) == (None, None)
 
 
@@ -116,7 +116,7 @@ def test_speedup_is_undetermined_after_early_stop() -> None:
 
 
 def test_rejects_unknown_baseline_and_mixed_horizons(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     with pytest.raises(ValueError, match="baseline 'sgd' has no finished run"):
         summarise(load_results(tmp_path, "demo"), baseline="sgd")
     spec = tmp_path / "demo/ssgd/seed=1/spec.yaml"
@@ -126,10 +126,10 @@ def test_rejects_unknown_baseline_and_mixed_horizons(tmp_path: Path) -> None:
 
 
 def test_table_fits_in_80_columns(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     (tmp_path / "demo/ssgd/seed=2/fidelity.json").write_text('{"degraded": "link a-b 12% slow"}')
     (tmp_path / "demo/ssgd/seed=3/DONE").unlink()
-    RunFolder(tmp_path / "demo/ssgd/seed=3").fail("out of memory")
+    RunDir(tmp_path / "demo/ssgd/seed=3").fail("out of memory")
     text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
     assert "\x1b" not in text and max(map(len, text.splitlines())) <= 80
     for part in ("time to 80%", "relative to ssgd", "20.0 to 24.0", "2.39x", "of 12.0", "25/1/74%", "91.0 to 93.0"):
@@ -142,7 +142,7 @@ def test_table_wraps_ranges_before_names(tmp_path: Path) -> None:
     for label in ("momentum_avg", "sparse_momentum_avg_"):
         for seed, time in enumerate((96.5, 102.1, 106.3), 1):
             sent = [(1.0, 358_900_000), (119.0, 64_200_000)]
-            MadeUp(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
+            FakeRun(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
         text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
         assert f" {label} " in text and max(map(len, text.splitlines())) <= 80
         assert ("96.5 to 106.3" in text) == (label == "momentum_avg")  # otherwise wrapped
@@ -152,7 +152,7 @@ def test_table_does_not_truncate_long_cells(tmp_path: Path) -> None:
     for label, times in (("fedavg-with-ten-steps", (41.2, 44.2, 44.4)), ("ssgd", (96.5, 102.1, 106.3))):
         for seed, time in enumerate(times, 1):
             sent = [(1.0, 358_900_000), (119.0, 64_200_000)]
-            MadeUp(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
+            FakeRun(label, seed, [(time, 0.82 + seed / 100)], sent, [("w0", "compute", 0.0, 30.0)]).write(tmp_path)
     text = render_plain(build_comparison_table(summarise(load_results(tmp_path, "demo"))), width=80)
     assert max(map(len, text.splitlines())) <= 80
     for part in ("41.2 to 44.4", "96.5 to 106.3", "2.31x", "of 423.1", "83.0 to 85.0"):

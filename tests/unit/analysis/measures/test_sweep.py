@@ -21,17 +21,17 @@ from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summar
 from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline
 from testbed.engines import runtime_estimate
-from testbed.engines.runtime_estimate import Forecast, estimate
+from testbed.engines.runtime_estimate import Forecast, estimate_runtime
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.progress import Progress
 from testbed.runner.comparison import _log_progress
-from testbed.runner.forecast import Countdown, format_timeout_warning
+from testbed.runner.forecast import EtaEstimator, format_timeout_warning
 from testbed.spec.metric import ACCURACY
 from testbed.spec.run import RunSpec
 from testbed.spec.sweep import Sweep, load_sweep
 from testbed.terminal.console import render_plain
 from testbed.terminal.sweep_table import build_sweep_table
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 
 MATRIX = "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s], workload.lr: [0.1, 0.2, 0.3]}\n"
@@ -54,7 +54,7 @@ def test_expands_each_combination(sweep: Sweep) -> None:
 
 def test_validates_all_combinations_before_running(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + MATRIX.replace("50 Mbit/s", "50 ms"))
-    process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    process = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
     assert (process.returncode, process.stdout) == (2, "")
     assert process.stderr.startswith("x.yaml:8: network.links.rate: ")
     assert not (tmp_path / "results").exists()
@@ -63,12 +63,12 @@ def test_validates_all_combinations_before_running(tmp_path: Path) -> None:
 def test_forecast_adapts_to_finished_runs(sweep: Sweep) -> None:
     ssgd, fedavg = (next(run for run in sweep.runs if run.algorithm.name == name) for name in ("ssgd", "fedavg"))
     forecast = Forecast()
-    assert forecast.predict(ssgd) == estimate(ssgd)
-    forecast.update(ssgd, 3 * estimate(ssgd))
-    assert forecast.predict(ssgd) == pytest.approx(3 * estimate(ssgd))
-    assert forecast.predict(fedavg) == pytest.approx(3 * estimate(fedavg))  # falls back to the SSGD correction
-    forecast.update(fedavg, 5 * estimate(fedavg))
-    assert forecast.predict(fedavg) == pytest.approx(5 * estimate(fedavg))
+    assert forecast.predict(ssgd) == estimate_runtime(ssgd)
+    forecast.update(ssgd, 3 * estimate_runtime(ssgd))
+    assert forecast.predict(ssgd) == pytest.approx(3 * estimate_runtime(ssgd))
+    assert forecast.predict(fedavg) == pytest.approx(3 * estimate_runtime(fedavg))  # falls back to the SSGD correction
+    forecast.update(fedavg, 5 * estimate_runtime(fedavg))
+    assert forecast.predict(fedavg) == pytest.approx(5 * estimate_runtime(fedavg))
     longer = replace(ssgd, horizon=replace(ssgd.horizon, time=100 * ssgd.horizon.time))
     assert forecast.predict(longer) > forecast.predict(ssgd)
 
@@ -76,7 +76,7 @@ def test_forecast_adapts_to_finished_runs(sweep: Sweep) -> None:
 def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
     runs = sweep.runs[:3]
     forecast = Forecast()
-    countdown = Countdown(runs, forecast, jobs=1)
+    countdown = EtaEstimator(runs, forecast, jobs=1)
     report = countdown.wrap(lambda progress: None)
     assert countdown.estimate_remaining() is None
     report(Progress(runs[0].title, runs[0].seed, "done", machine_seconds=10.0))
@@ -88,8 +88,8 @@ def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
 
 def test_remaining_time_needs_two_estimates_per_run(sweep: Sweep, monkeypatch: pytest.MonkeyPatch) -> None:
     estimated: list[RunSpec] = []
-    monkeypatch.setattr(runtime_estimate, "estimate", lambda run: estimated.append(run) or 1.0)
-    countdown = Countdown(sweep.runs, Forecast(), jobs=1)
+    monkeypatch.setattr(runtime_estimate, "estimate_runtime", lambda run: estimated.append(run) or 1.0)
+    countdown = EtaEstimator(sweep.runs, Forecast(), jobs=1)
     report = countdown.wrap(lambda progress: None)
     for run in sweep.runs:
         report(Progress(run.title, run.seed, "done", machine_seconds=10.0))
@@ -139,7 +139,7 @@ def test_describes_winners_and_ties() -> None:
     assert describe_lead(censored) == "80% not reached"
     assert [describe_lead(item, 10) for item in (single, close, censored)] == ["4x ahead", "or 3 more", ""]
     assert describe_lead(close, 15) == "or b and 2 more"
-    partial = replace(single.algorithms[1], seeds=3, time=Estimate(math.inf, 40.0, math.inf))  # one of three seeds
+    partial = replace(single.algorithms[1], num_seeds=3, time=Estimate(math.inf, 40.0, math.inf))  # one of three seeds
     assert describe_lead(replace(single, algorithms=(single.algorithms[0], partial))) == "others rarely reach it"
     assert SweepSummary("x", (({"rate": "1"}, single),)).winners_only
     assert not SweepSummary("x", (({"rate": "1"}, make_summary(a=10.0, b=40.0)),)).winners_only
@@ -193,7 +193,7 @@ def test_axis_names_may_collide_with_columns(tmp_path: Path) -> None:
     """Axes named `lr` and `time` keep their values through running, plotting and loading."""
     matrix = "matrix: {workload.lr: [0.05, 0.1], horizon.time: [5 s, 10 s]}\n"
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("seeds: 1..3", "seeds: [1]") + matrix)
-    process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    process = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
     assert process.returncode == 0, process.stderr
     loaded = testbed.load(tmp_path / "results" / "x-sim")
     assert loaded.metrics["time_matrix"].unique().tolist() == ["5 s", "10 s"]
@@ -220,7 +220,7 @@ def test_escapes_spreadsheet_formulas() -> None:
 
 def test_replaces_newlines_in_axis_labels(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + 'matrix: {workload.lr: {"a\\nb": 0.1, c: 0.2}}\n')
-    assert [part.values for part in load_sweep(tmp_path / "x.yaml", build_catalogue()).parts] == [
+    assert [part.values for part in load_sweep(tmp_path / "x.yaml", build_catalogue()).configs] == [
         {"lr": "a b"},
         {"lr": "c"},
     ]

@@ -23,8 +23,8 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sweep import Sweep
 from testbed.terminal.sweep_table import build_sweep_table
 from testbed.trackers.tracked_run import build_tracked_runs
-from tests.support.cli import command
-from tests.support.result_factory import MadeUp
+from tests.support.cli import run_cli
+from tests.support.result_factory import FakeRun
 
 
 def write_experiment(directory: Path, links: str, scale: str = "1/100", tcp: str = "{}") -> Sweep:
@@ -40,9 +40,9 @@ def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     """10 kB fit in the initial window: 0.5 round trips. 1 MB need seven windows: 6.5. The error is 0.5 / 6.5 - 1."""
     write_experiment(tmp_path, "rate: 100 Gbit/s, rtt: 200 ms")
     expected = "-92% in transfer time"
-    assert expected in command(tmp_path, "check", "x.yaml").stderr
+    assert expected in run_cli(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()
-    process = command(tmp_path, "run", "x.yaml", "--engine", "sim")
+    process = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
     assert expected in " ".join(process.stderr.split())
     assert expected in " ".join(process.stdout.split())
     assert expected in (tmp_path / "results/x-sim/report.html").read_text()
@@ -94,7 +94,7 @@ def test_caption_names_the_unscaled_buffer(tmp_path: Path, buffer: str, caption:
 
 
 def test_degraded_run_is_marked_in_exports_and_sweeps(tmp_path: Path) -> None:
-    folders = [MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], experiment=name).write(tmp_path) for name in "ab"]
+    folders = [FakeRun("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], experiment=name).write(tmp_path) for name in "ab"]
     (folders[1].path / "fidelity.json").write_text(json.dumps({"degraded": ["TCP memory pressure"]}))
     parts = [({"case": name}, load_results(tmp_path, name)) for name in "ab"]
     table, *formatted = export(parts[1][1], tmp_path)
@@ -109,4 +109,4 @@ def test_degraded_run_is_marked_in_exports_and_sweeps(tmp_path: Path) -> None:
     expected = "Degraded: case=b, fedavg seed 1: TCP memory pressure"
     assert summary.to_frame()["degraded"].tolist() == [0, 1]
     assert expected in str(build_sweep_table(summary).caption)
-    assert any(expected in text.get_text() for text in SweepComparison(tmp_path, summary, parts).figure().findobj(Text))
+    assert any(expected in text.get_text() for text in SweepComparison(tmp_path, summary, parts).plot().findobj(Text))

@@ -17,9 +17,9 @@ from testbed.analysis.report.curves import plot_scores
 from testbed.analysis.report.plotly_helpers import downsample
 from testbed.analysis.text.headline import format_headline
 from testbed.record import Results, load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.runner.comparison import compare_experiment, write_report
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 
 HTML_INJECTION = "</script><img src=x onerror=alert(1)>"
 VOID_TAGS = {"meta", "br", "img", "link"}
@@ -67,7 +67,7 @@ def parse_report(results: Results, directory: Path) -> ReportParser:
 
 
 def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     page = parse_report(results, tmp_path)
     assert page.texts["h1"] == [format_headline(summarise(results))]
@@ -80,7 +80,7 @@ def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
 
 
 def test_curves_show_mean_in_figure_colours(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     chart = plot_scores(results, summarise(results))[0].figure
     line = next(trace for trace in chart.data if trace.legendgroup == "fedavg" and trace.line.width == 2)
@@ -100,8 +100,8 @@ def test_downsampling_keeps_original_points() -> None:
 
 
 def test_escapes_recorded_text(tmp_path: Path) -> None:
-    MadeUp("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], [(HTML_INJECTION, "compute", 0.0, 5.0)]).write(tmp_path)
-    RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).fail(HTML_INJECTION)
+    FakeRun("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], [(HTML_INJECTION, "compute", 0.0, 5.0)]).write(tmp_path)
+    RunDir.for_run(tmp_path, make_run_spec("fedavg", 2)).fail(HTML_INJECTION)
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     assert "img" not in page.tags
     assert any(HTML_INJECTION in reason for reason in page.texts["li"])
@@ -110,8 +110,8 @@ def test_escapes_recorded_text(tmp_path: Path) -> None:
 
 
 def test_warns_about_unfinished_run(tmp_path: Path) -> None:
-    MadeUp("fedavg", 1, [(10.0, 0.5)], engine="sim").write(tmp_path)
-    RunFolder.for_run(tmp_path, run_spec("fedavg", 2)).begin(run_spec("fedavg", 2), {})
+    FakeRun("fedavg", 1, [(10.0, 0.5)], engine="sim").write(tmp_path)
+    RunDir.for_run(tmp_path, make_run_spec("fedavg", 2)).begin(make_run_spec("fedavg", 2), {})
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     assert page.texts["h1"][0].startswith("fedavg does not reach 80% within 120 s")
     text = " ".join(page.texts["div"])
@@ -120,9 +120,9 @@ def test_warns_about_unfinished_run(tmp_path: Path) -> None:
 
 
 def test_censored_algorithm_has_bound(tmp_path: Path) -> None:
-    MadeUp("fedavg", 1, [(30.0, 0.9)]).write(tmp_path)
-    MadeUp("ssgd", 1, [(30.0, 0.1)]).write(tmp_path)
-    MadeUp("silent", 1, []).write(tmp_path)
+    FakeRun("fedavg", 1, [(30.0, 0.9)]).write(tmp_path)
+    FakeRun("ssgd", 1, [(30.0, 0.1)]).write(tmp_path)
+    FakeRun("silent", 1, []).write(tmp_path)
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     cells = {row.split()[0]: " ".join(row.split()) for row in page.texts["tr"]}
     assert cells["ssgd"].startswith("ssgd > 120 < 0.25")  # 30 s versus more than 120 s
@@ -131,7 +131,7 @@ def test_censored_algorithm_has_bound(tmp_path: Path) -> None:
 
 
 def test_report_without_finished_runs(tmp_path: Path) -> None:
-    RunFolder.for_run(tmp_path, run_spec("fedavg", 1)).fail("no memory")
+    RunDir.for_run(tmp_path, make_run_spec("fedavg", 1)).fail("no memory")
     failed = load_results(tmp_path, "demo")
     for results in (failed, replace(failed, specs={})):
         page = parse_report(results, tmp_path)
@@ -140,7 +140,7 @@ def test_report_without_finished_runs(tmp_path: Path) -> None:
 
 
 def test_describes_builtin_algorithms(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     comparison = compare_experiment(tmp_path / "demo")
     assert comparison is not None
     list(write_report(comparison))
@@ -149,7 +149,7 @@ def test_describes_builtin_algorithms(tmp_path: Path) -> None:
 
 
 def test_shows_fidelity_errors_and_versions(tmp_path: Path) -> None:
-    directory = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
+    directory = FakeRun("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
     rtts = [{"measured": 0.02004, "expected": 0.02}, {"measured": 0.01997, "expected": 0.02}]  # 40 and 30 us
     flows = [{"measured": 9.95e6, "expected": 10e6}]  # 0.5%
     (directory.path / "fidelity.json").write_text(json.dumps({"round_trips": rtts, "goodputs": flows}))
@@ -194,7 +194,7 @@ LOSSY = {
 def test_reports_missing_fidelity_measurements(
     tmp_path: Path, record: dict[str, Any], expected: list[str], cells: str
 ) -> None:
-    directory = MadeUp("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
+    directory = FakeRun("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
     (directory.path / "fidelity.json").write_text(json.dumps(record))
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     text = next(text for text in page.texts["p"] if text.startswith("Before training, 1 of 1 runs measured"))

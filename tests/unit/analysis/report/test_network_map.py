@@ -7,12 +7,12 @@ from dataclasses import replace
 import pandas as pd
 
 from testbed.analysis.report.network_map import build_network_map
-from tests.support.result_factory import star
+from tests.support.result_factory import build_star
 
 
 def test_site_distance_follows_rtt() -> None:
     """The RTTs are 20 ms and 40 ms. The radius grows with the square root of the RTT, up to 125 of 400 units."""
-    chart = build_network_map(star(), [])
+    chart = build_network_map(build_star(), [])
     assert chart is not None and chart.centre == "centre"
     sites = {site.name: (site.x, site.y, site.rtt, site.side) for site in chart.markers}
     assert sites == {
@@ -26,7 +26,7 @@ def test_site_distance_follows_rtt() -> None:
 def test_link_shade_follows_utilisation() -> None:
     light, heavy = (pd.DataFrame({1.0: [low], 2.0: [high]}, index=[port]) for port, low, high in (
         ("s0>centre", 0.1, 0.3), ("s1>centre", 0.4, 0.4)))  # fmt: skip
-    chart = build_network_map(star(), [light, heavy])
+    chart = build_network_map(build_star(), [light, heavy])
     assert chart is not None
     assert [load.peak for load in chart.loads] == ["20%", "40%"]
     # The half-link at s0 has half of the overall peak utilisation: 0.12 + 0.88 / 2.
@@ -35,7 +35,7 @@ def test_link_shade_follows_utilisation() -> None:
 
 
 def test_no_map_without_latency() -> None:
-    network = star()
+    network = build_star()
     links = [replace(link, forward=replace(link.forward, delay=0.0), backward=replace(link.backward, delay=0.0))
             for link in network.links]  # fmt: skip
     assert build_network_map(replace(network, links=tuple(links)), []) is None

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from testbed.analysis.report.timelines import align_windows, build_timelines
-from tests.support.frame_factory import recorded
-from tests.support.result_factory import run_spec
+from tests.support.frame_factory import make_run_results
+from tests.support.result_factory import make_run_spec
 
 
 def test_bar_and_message_positions() -> None:
@@ -18,13 +18,13 @@ def test_bar_and_message_positions() -> None:
         spans += [("ps", "recv", "w0", t, t + 3), ("ps", "recv", "w1", t + 3, t + 6)]
         messages += [("w0", "ps", "m", index, 1000, t + 2, t + 3), ("w1", "ps", "m", index, 1000, t + 4, t + 6)]
         messages += [("ps", worker, "new", index, 1000, t + 6, t + 10) for worker in ("w0", "w1")]
-    timeline = build_timelines({"a": recorded(run_spec("a", 1), spans=spans, messages=messages)})["a"]
+    timeline = build_timelines({"a": make_run_results(make_run_spec("a", 1), spans=spans, messages=messages)})["a"]
     assert timeline.names == ["ps", "w0", "w1"]
     assert timeline.ticks == [(0.0, "40"), (33.33, "50"), (66.67, "60"), (100.0, "70")]  # three rounds in the middle
     # 1000 units span 30 s. Rows are 16 units high, including a gap of 3.
-    assert timeline.computing.startswith("M0.0 16h66.7v13h-66.7zM333.3 16h66.7v13h-66.7zM666.7 16h66.7")
+    assert timeline.compute_bars.startswith("M0.0 16h66.7v13h-66.7zM333.3 16h66.7v13h-66.7zM666.7 16h66.7")
     # From w1's upper edge, after 4 s, to the server's lower one, after 6 s.
-    assert timeline.awaited == "M133.3 33.6L200.0 14.4M466.7 33.6L533.3 14.4M800.0 33.6L866.7 14.4"
+    assert timeline.blocking_messages == "M133.3 33.6L200.0 14.4M466.7 33.6L533.3 14.4M800.0 33.6L866.7 14.4"
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from testbed.analysis.text.explanation import compute_worker_breakdown, explain_
 from testbed.record import load_results
 from testbed.runner.comparison import compare_experiment
 from testbed.terminal.listener import TerminalListener
-from tests.support.result_factory import three_against_three
+from tests.support.result_factory import write_demo_results
 
 
 def test_names_straggler() -> None:
@@ -29,7 +29,7 @@ def test_ignores_minor_straggler() -> None:
 
 def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
     # fedavg: 640 samples in 22 s, ssgd: 960 in 55 s. 55/22 = 2.5 = (29.09/17.45) / (640/960).
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     text = explain_speedup(load_results(tmp_path, "demo"), "fedavg", "ssgd")
     assert "2.50x as fast as ssgd" in text
     assert "1.67x as many samples per second (29 vs 17)" in text
@@ -37,7 +37,7 @@ def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
 
 
 def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     comparison = compare_experiment(tmp_path / "demo")
     assert comparison
     TerminalListener().compared(comparison)
@@ -48,7 +48,7 @@ def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixtu
 
 def test_averages_worker_time_over_seeds(tmp_path: Path) -> None:
     # w0 computes until 30 s. Its messages at 10 s and 30 s take 1 s each, and the first overlaps computation.
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     (row,) = compute_worker_breakdown(load_results(tmp_path, "demo"), 120.0).to_dict("records")
     assert (row["algorithm"], row["node"]) == ("fedavg", "w0")
     assert row["compute"] == pytest.approx(30 / 120)

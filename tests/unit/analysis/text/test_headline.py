@@ -11,15 +11,15 @@ import pytest
 from testbed.analysis.measures.summary import Estimate, summarise
 from testbed.analysis.text.headline import format_headline, format_seconds
 from testbed.record import load_results
-from testbed.record.run_dir import RunFolder
-from tests.support.result_factory import MadeUp, run_spec, three_against_three
+from testbed.record.run_dir import RunDir
+from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 
 
 def make_headline(directory: Path, times: dict[str, list[float | None]], baseline: str | None = None) -> str:
     """Return the headline for runs that reach 80% at `times`, one per seed. None means a final score of 50%."""
     for label, ends in times.items():
         for seed, time in enumerate(ends, start=1):
-            MadeUp(label, seed, [(1.0, 0.5), (time or 100.0, 0.5 if time is None else 0.8)]).write(directory)
+            FakeRun(label, seed, [(1.0, 0.5), (time or 100.0, 0.5 if time is None else 0.8)]).write(directory)
     return format_headline(summarise(load_results(directory, "demo"), baseline))
 
 
@@ -87,7 +87,7 @@ def test_includes_explicit_baseline(tmp_path: Path) -> None:
 
 
 def test_early_stop_is_not_reported_as_slower(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
+    write_demo_results(tmp_path)
     summary = summarise(load_results(tmp_path, "demo"))
     first, *others = summary.algorithms
     censored = Estimate(math.inf, math.inf, math.inf)
@@ -98,15 +98,15 @@ def test_early_stop_is_not_reported_as_slower(tmp_path: Path) -> None:
 
 
 def test_counts_excluded_runs(tmp_path: Path) -> None:
-    three_against_three(tmp_path)
-    RunFolder(tmp_path / "demo/ssgd/seed=4").fail("out of memory")
+    write_demo_results(tmp_path)
+    RunDir(tmp_path / "demo/ssgd/seed=4").fail("out of memory")
     headline = format_headline(summarise(load_results(tmp_path, "demo")))
     assert headline.endswith("2.50x [2.24, 3.05] faster than ssgd; 2 of 8 runs failed or are missing.")
 
 
 def test_no_finished_runs(tmp_path: Path) -> None:
-    run = run_spec("a", 1)
-    directory = RunFolder.for_run(tmp_path, run)
+    run = make_run_spec("a", 1)
+    directory = RunDir.for_run(tmp_path, run)
     directory.begin(run, {})
     directory.fail("out of memory")
     headline = format_headline(summarise(load_results(tmp_path, "demo")))

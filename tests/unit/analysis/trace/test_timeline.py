@@ -21,9 +21,9 @@ from testbed.analysis.trace.threads import Slices, assign_threads
 from testbed.analysis.trace.timeline import write_trace
 from testbed.cli import app
 from testbed.errors import UserError
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
-from tests.support.result_factory import HORIZON, MadeUp, star
+from tests.support.result_factory import HORIZON, FakeRun, build_star
 
 Event = dict[str, Any]
 REQUIRED_FIELDS = {
@@ -53,7 +53,7 @@ def assert_valid_trace(events: list[Event]) -> None:
             assert any(start <= end["ts"] < stop for start, stop in slices[end["pid"], end["tid"]])
 
 
-def export_events(directory: RunFolder, path: Path) -> list[Event]:
+def export_events(directory: RunDir, path: Path) -> list[Event]:
     count = write_trace(directory, path)
     events: list[Event] = json.loads(path.read_text())["traceEvents"]
     assert count == len(events)
@@ -61,20 +61,20 @@ def export_events(directory: RunFolder, path: Path) -> list[Event]:
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> RunFolder:
+def run(tmp_path: Path) -> RunDir:
     """Run in which w0 computes for 2 s and sends a message that reaches the waiting server 1 s later."""
     spans = [("w0", "compute", 0.0, 2.0), ("w0", "recv", 2.0, 120.0), ("ps", "recv", 0.0, 3.0)]
-    directory = MadeUp("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000)], spans).write(tmp_path)
+    directory = FakeRun("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000)], spans).write(tmp_path)
     link = {"port": "s0>centre", "packets": 1, "drops": 0}
     readings = [(0.0, 0, 0.0), (1.0, 1_250_000, 3000.0), (3.0, 1_500_000, 0.0)]
     rows = [{**link, "time": t, "bytes": size, "queue": queue, "utilisation": None} for t, size, queue in readings]
-    write_rows(directory.table("links"), "links", rows)
+    write_rows(directory.table_path("links"), "links", rows)
     slow = {"port": "s0>centre", "rate": 5e6, "delay": 0.01, "queue": 30_000, "loss": 0.5, "jitter": 0.0}
-    write_rows(directory.table("changes"), "changes", [{**slow, "time": 1.5, "discipline": "fifo"}])
+    write_rows(directory.table_path("changes"), "changes", [{**slow, "time": 1.5, "discipline": "fifo"}])
     return directory
 
 
-def test_trace_matches_tables(run: RunFolder, tmp_path: Path) -> None:
+def test_trace_matches_tables(run: RunDir, tmp_path: Path) -> None:
     events = export_events(run, tmp_path / "trace.json")
     assert_valid_trace(events)
     names = {(e["pid"], e.get("tid")): e["args"]["name"] for e in events if e["ph"] == "M" and "name" in e["args"]}
@@ -104,7 +104,7 @@ def test_trace_matches_tables(run: RunFolder, tmp_path: Path) -> None:
 
 
 def test_adds_placeholder_slices_for_unbound_arrows(tmp_path: Path) -> None:
-    directory = MadeUp("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000), (2.0, 1000)]).write(tmp_path)
+    directory = FakeRun("fedavg", 1, [(4.0, 0.5)], [(2.0, 1000), (2.0, 1000)]).write(tmp_path)
     events = export_events(directory, tmp_path / "trace.json")
     assert_valid_trace(events)
     assert [(e["ts"], e["dur"]) for e in events if e["ph"] == "X"] == [(2_000_000, 1), (3_000_000, 1)]
@@ -134,13 +134,13 @@ def test_random_activity_yields_valid_trace(
         [(*ends, "g", 1, 10, sent, sent + duration) for ends, sent, duration in message_rows],
         columns=["source", "target", "tag", "version", "bytes", "sent", "arrived"],
     ).astype({"sent": "int64", "arrived": "int64"})
-    events = [json.loads(line) for line in emit_node_events(star(), spans, messages, Tracks())]
+    events = [json.loads(line) for line in emit_node_events(build_star(), spans, messages, Tracks())]
     assert_valid_trace(events)
     assert sum(event["ph"] == "s" for event in events) == len(message_rows)
 
 
-def test_command_selects_run_or_reports_error(run: RunFolder, tmp_path: Path) -> None:
-    MadeUp("ssgd", 7, [(HORIZON, 0.5)]).write(tmp_path)
+def test_command_selects_run_or_reports_error(run: RunDir, tmp_path: Path) -> None:
+    FakeRun("ssgd", 7, [(HORIZON, 0.5)]).write(tmp_path)
     (tmp_path / "study.yaml").write_text("name: demo\n")
 
     def trace(*arguments: str) -> Any:
@@ -162,6 +162,6 @@ def test_command_selects_run_or_reports_error(run: RunFolder, tmp_path: Path) ->
     }.items():
         error = trace(*arguments)
         assert isinstance(error, UserError) and hint in str(error)
-    run.table("spans").write_bytes(b"PAR1")
+    run.table_path("spans").write_bytes(b"PAR1")
     assert "spans" in str(trace(str(run.path)))
     assert not (tmp_path / "t.json").exists()

@@ -115,11 +115,11 @@ def test_requires_sdn_and_congestion_modules() -> None:
 
 @pytest.mark.usefixtures("bare_kernel")
 def test_extra_features_are_optional_without_plans() -> None:
-    missing = [check for check in live.check_requirements() if not check.met]
+    missing = [check for check in live.check_requirements() if not check.passed]
     is_optional = {check.name: check.optional for check in missing}
     expected = {"netem": False, "htb": False, "red": True, "fq_codel": True, "openvswitch": True, "bbr": True}
     assert expected.items() <= is_optional.items()
-    assert all(check.remedy for check in missing)
+    assert all(check.hint for check in missing)
 
 
 def test_permission_error_skips_feature_checks(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -128,8 +128,8 @@ def test_permission_error_skips_feature_checks(monkeypatch: pytest.MonkeyPatch) 
 
     monkeypatch.setattr(live, "probe_features", deny)
     (failed,) = get_failed_checks(live.check_requirements([make_plan(Channel(rate=1e6, delay=0.01))]))
-    assert failed.what == "permission to create networks"
-    assert failed.found == "unshare failed: Operation not permitted"
+    assert failed.label == "permission to create networks"
+    assert failed.detail == "unshare failed: Operation not permitted"
 
 
 def test_error_lists_causes_fixes_and_alternatives() -> None:

@@ -12,18 +12,18 @@ import torch
 from testbed.engines.programs import session
 from testbed.engines.programs.records import ProgramRecords
 from testbed.engines.programs.supervisor import OutputLine
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 HOOKS_DIR = Path(session.__file__).parent / "hooks"
 
 
 def test_curve_uses_only_lines_with_target_metric(tmp_path: Path) -> None:
-    run: RunSpec = run_spec("ddp", 1)  # the target is 80% accuracy
-    records = ProgramRecords(run, RunFolder.for_run(tmp_path, run))
+    run: RunSpec = make_run_spec("ddp", 1)  # the target is 80% accuracy
+    records = ProgramRecords(run, RunDir.for_run(tmp_path, run))
     for time, text in ((1.0, '{"loss": 0.7}'), (2.0, '{"accuracy": 0.9, "loss": 0.3}'), (3.0, '{"loss": 0.2}')):
-        records.add(OutputLine("w1", time, f"metric: {text}", error=False))
+        records.add(OutputLine("w1", time, f"metric: {text}", is_stderr=False))
     assert (records.error, records.score, records.score_time) == ("", 0.9, 2.0)
 
 

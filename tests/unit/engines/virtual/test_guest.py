@@ -18,13 +18,13 @@ def temp_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_reads_only_complete_status_lines() -> None:
     guest = Guest("test", Path("kernel"))
-    guest.console.write_bytes(b'{"loss": 1.0}\nKernel noise {"a": 1}\nstage: {"state": "booted"}\nstage: {"sta')
+    guest.console_log.write_bytes(b'{"loss": 1.0}\nKernel noise {"a": 1}\nstage: {"state": "booted"}\nstage: {"sta')
     assert guest.read_status() == [{"state": "booted"}]
-    with guest.console.open("ab") as console:
+    with guest.console_log.open("ab") as console:
         console.write(b'te": "built"}\n')
     assert guest.read_status() == [{"state": "built"}]
     guest.close()
-    assert not guest.folder.exists()
+    assert not guest.workdir.exists()
 
 
 def test_rejects_path_with_space(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
 from testbed.errors import UserError
 from testbed.network.model import Channel, Tcp
 from testbed.spec.run import Fidelity, Workload
-from tests.support.cli import command
+from tests.support.cli import run_cli
 from tests.support.small_runs import make_small_run, star
 
 
@@ -47,8 +47,8 @@ def test_oversized_run_is_rejected(tmp_path: Path) -> None:
         "workload: {data: digits, model: softmax, batch: 4, lr: 0.1, payload: 100 GB}\n"
         "compute: {step: 1 s}\nalgorithms: [fedavg]\nhorizon: {time: 60 s, evaluate_every: 1 s, target: 99%}\n"
     )
-    result = command(tmp_path, "run", "x.yaml")
+    result = run_cli(tmp_path, "run", "x.yaml")
     assert result.returncode == 2
     assert "x: the guest needs about 12,50" in result.stderr
-    assert "x: the guest needs about 12,50" in command(tmp_path, "check", "x.yaml").stderr
+    assert "x: the guest needs about 12,50" in run_cli(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()

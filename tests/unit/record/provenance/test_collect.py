@@ -20,16 +20,18 @@ from testbed.record.provenance.collect import (
 )
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.revisions import CORE
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.run import AlgorithmChoice, RunSpec
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 PACKAGE = Path(testbed.__file__).parent
 
 
 def make_custom_run(folder: Path) -> RunSpec:
     """Return a simulated run with a custom algorithm and model."""
-    run = replace(run_spec("idea", 1), engine="sim", algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py"))
+    run = replace(
+        make_run_spec("idea", 1), engine="sim", algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py")
+    )
     return replace(run, workload=replace(run.workload, model=f"{folder}/net.py:net"))
 
 
@@ -86,12 +88,12 @@ def test_records_guest_kernel_digest(tmp_path: Path) -> None:
     for text in (b"one build", b"another"):
         (tmp_path / text.decode()).write_bytes(text)
         metadata = collect_environment(tmp_path / text.decode(), AlgorithmChoice("ssgd", "ssgd"))
-        digests.append(compute_provenance(run_spec("ssgd", 1), metadata)[KERNEL])
+        digests.append(compute_provenance(make_run_spec("ssgd", 1), metadata)[KERNEL])
     assert digests == [hashlib.sha256(text).hexdigest()[:12] for text in (b"one build", b"another")]
 
 
 def test_compares_only_shared_components() -> None:
-    run = run_spec("ssgd", 1)
+    run = make_run_spec("ssgd", 1)
     entries = compute_provenance(run, {})
     others = [replace(run, engine="sim"), replace(run, workload=replace(run.workload, model="lenet", data="digits"))]
     for other in others:
@@ -102,7 +104,7 @@ def test_compares_only_shared_components() -> None:
     ]  # fmt: skip
 
 
-def write_legacy_env(folder: RunFolder, algorithm: bytes) -> None:
+def write_legacy_env(folder: RunDir, algorithm: bytes) -> None:
     """Rewrite `env.json` in the format of version 0.1.0."""
     metadata = json.loads((folder.path / "env.json").read_text())
     metadata.pop("code", None)
@@ -111,11 +113,11 @@ def write_legacy_env(folder: RunFolder, algorithm: bytes) -> None:
 
 
 def test_legacy_results_record_only_the_algorithm(tmp_path: Path) -> None:
-    run = run_spec("ssgd", 1)
+    run = make_run_spec("ssgd", 1)
     current = compute_provenance(run, collect_environment(None, run.algorithm))
     file = PACKAGE.parent / "algorithms" / "ssgd.py"
     expected = "testbed core (revision not recorded)"
-    folder = RunFolder.for_run(tmp_path, run)
+    folder = RunDir.for_run(tmp_path, run)
     folder.begin(run, collect_environment(None, run.algorithm))
     assert folder.read_provenance(run) == current
     write_legacy_env(folder, file.read_bytes())

@@ -10,18 +10,18 @@ import pytest
 from testbed.analysis.measures.summary import summarise
 from testbed.record import load, load_results
 from testbed.record.provenance.pooling import can_keep
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
-from tests.support.result_factory import MadeUp
+from tests.support.result_factory import FakeRun
 
 MINUTE = 60.0
 
 
 def write_run(
     results: Path, label: str, seed: int, score: float, end_minute: float, code: str = "", torch: str = "2.13.0"
-) -> RunFolder:
+) -> RunDir:
     """Write a finished run with a single evaluation. `code` is the algorithm's digest."""
-    folder = MadeUp(label, seed, [(10.0, score)]).write(results)
+    folder = FakeRun(label, seed, [(10.0, score)]).write(results)
     provenance = {"the testbed's own code": "a", "torch": torch, f"{label}.py": code}
     (folder.path / "env.json").write_text(json.dumps({"code": provenance}))
     (folder.path / "progress.json").write_text(json.dumps({"written": end_minute * MINUTE}))
@@ -70,7 +70,7 @@ def test_different_settings_are_not_pooled(tmp_path: Path) -> None:
 def test_legacy_runs_are_pooled(tmp_path: Path) -> None:
     """Legacy runs have no recorded code, so they are assumed to match."""
     for seed in (1, 2):
-        folder = MadeUp("ssgd", seed, [(1.0, 0.5)]).write(tmp_path)
+        folder = FakeRun("ssgd", seed, [(1.0, 0.5)]).write(tmp_path)
         (folder.path / "env.json").write_text(json.dumps({"algorithm": "f00", "python": "3.11.2"}))
     results = load(tmp_path / "demo")
     assert results.algorithms == ["ssgd"] and results.unlike == ()

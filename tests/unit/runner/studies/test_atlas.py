@@ -11,15 +11,15 @@ import pytest
 from matplotlib.text import Text
 
 import testbed
-from testbed.analysis.measures.leaderboard import NOT_REACHED, compute_standings
+from testbed.analysis.measures.leaderboard import NOT_REACHED, compute_ranks
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
 from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.sweep import describe_standing
+from testbed.analysis.text.sweep import describe_rank
 from testbed.runner.experiment import Options, plan_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
-from tests.support.cli import command
+from tests.support.cli import run_cli
 
 SUITE = """
 network: {preset: star, workers: 3, links: {rate: 50 Mbit/s, rtt: 20 ms}}
@@ -44,9 +44,9 @@ def suite(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Directory with a small, completed suite."""
     folder = tmp_path_factory.mktemp("atlas")
     (folder / "small.yaml").write_text(SUITE)
-    dry_run = command(folder, "run", "small.yaml", "--dry-run")
+    dry_run = run_cli(folder, "run", "small.yaml", "--dry-run")
     assert "\n28 runs, about" in dry_run.stdout  # 2 networks x (2 rates x 3 algorithms + 4 seeds x 2 finalists)
-    result = command(folder, "run", "small.yaml")
+    result = run_cli(folder, "run", "small.yaml")
     assert result.returncode == 0, result.stderr
     shutil.copy(folder / "results/small/sweep.csv", folder / "small.csv")
     return folder
@@ -54,16 +54,16 @@ def suite(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def test_only_finalists_advance(suite: Path) -> None:
     sweep = apply_tuning(read_experiment(suite / "small.yaml"), suite / "results")
-    thin, thick = ({choice.label for choice in part.experiment.algorithms} for part in sweep.parts)
+    thin, thick = ({choice.label for choice in part.experiment.algorithms} for part in sweep.configs)
     # A 1 MB model takes 4 s on the slow links. In SSGD, three transfers share the server's link at each step, whereas
     # ring all-reduce uses separate links.
     assert thin == {"fedavg", "allreduce"}
     assert len(thick) == 2
     table = pd.read_csv(suite / "small.csv")
     assert list(table.groupby("network").size()) == [2, 2]
-    assert "all runs of small are already done" in command(suite, "run", "small.yaml").stdout
+    assert "all runs of small are already done" in run_cli(suite, "run", "small.yaml").stdout
     assert not plan_experiment(read_experiment(suite / "small.yaml"), suite / "results", Options()).specs
-    output = " ".join(command(suite, "check", "small.yaml").stdout.split())
+    output = " ".join(run_cli(suite, "check", "small.yaml").stdout.split())
     assert "16 runs of ssgd, fedavg, allreduce over 4 seeds" in output and "12 learning rate trials, which" in output
 
 
@@ -77,7 +77,7 @@ def test_figures_describe_tuning(suite: Path) -> None:
 
 def test_page_lists_winners_with_explanation(suite: Path) -> None:
     (suite / "small.limits.md").write_text("* Only digits were tried.\n")
-    result = command(suite, "atlas", "small.yaml")
+    result = run_cli(suite, "atlas", "small.yaml")
     assert (result.returncode, result.stdout) == (0, "atlas.md\n")
     page = (suite / "atlas.md").read_text()
     fastest = pd.read_csv(suite / "small.csv").sort_values("time").groupby("network").first()
@@ -104,8 +104,8 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     matrix, rest = SUITE.partition("matrix:")[0], SUITE.partition("algorithms:")[2]
     rest = rest.replace("tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}\n", "").replace("1..4", "[1]")
     (suite / "plain.yaml").write_text(f"{matrix}matrix: {{workload.batch: [8, 32]}}\nalgorithms:{rest}")
-    assert command(suite, "run", "plain.yaml").returncode == 0
-    result = command(suite, "atlas", "plain.yaml", "--page", "plain.md")
+    assert run_cli(suite, "run", "plain.yaml").returncode == 0
+    result = run_cli(suite, "atlas", "plain.yaml", "--page", "plain.md")
     assert result.returncode == 0, result.stderr
     lines = (suite / "plain.md").read_text().splitlines()
     assert "3 algorithms ran on a simulated network with 1 seed in each combination. " in " ".join(lines)
@@ -113,7 +113,7 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     assert [row[0] for row in table if "--" not in row[0]] == ["Batch", "8", "32"]
     shutil.copy(suite / "results/plain/sweep.csv", suite / "plain.csv")
     (suite / "ssgd.py").write_text("raise ValueError")  # the built-in name takes precedence
-    result = command(suite, "atlas", "plain.yaml", "--add", "ssgd")
+    result = run_cli(suite, "atlas", "plain.yaml", "--add", "ssgd")
     assert result.returncode == 0, result.stderr
     assert [line.partition(":")[0] for line in result.stdout.splitlines()[-2:]] == ["8", "32"]
     assert "ssgd" not in result.stdout.splitlines()[-1]  # not compared with itself
@@ -141,14 +141,14 @@ def test_rank_follows_time_to_target(time: Estimate | None, expected: str) -> No
     finished = make_summary("mine", SSGD), make_summary("mine", time) if time else None
     parts = tuple((values, summary) for values, summary in zip((fast, slow), finished, strict=True) if summary)
     baseline = {tuple(fast.items()): {"ssgd": SSGD}, tuple(slow.items()): times}
-    assert describe_standing(compute_standings(SweepSummary("x", parts), baseline)[1]) == expected
+    assert describe_rank(compute_ranks(SweepSummary("x", parts), baseline)[1]) == expected
 
 
 def test_short_horizon_is_not_reported_as_slower() -> None:
     """The run ends at 15 s, 5 s before SSGD reaches the target."""
     swept = SweepSummary("x", (({"rate": "5 Mbit/s"}, make_summary("mine", NOT_REACHED, limit=15.0)),))
-    (rank,) = compute_standings(swept, {(("rate", "5 Mbit/s"),): {"ssgd": SSGD}})
-    assert describe_standing(rank) == "ends after 15 s; ssgd takes 20 s"
+    (rank,) = compute_ranks(swept, {(("rate", "5 Mbit/s"),): {"ssgd": SSGD}})
+    assert describe_rank(rank) == "ends after 15 s; ssgd takes 20 s"
 
 
 def make_summary(label: str, time: Estimate, limit: float = 60.0) -> Summary:
@@ -160,7 +160,7 @@ def make_summary(label: str, time: Estimate, limit: float = 60.0) -> Summary:
 def test_add_ranks_custom_algorithm(suite: Path) -> None:
     """The custom algorithm is a copy of SSGD."""
     shutil.copy(Path("algorithms/ssgd.py"), suite / "my_idea.py")
-    result = command(suite, "atlas", "small.yaml", "--add", "my_idea")
+    result = run_cli(suite, "atlas", "small.yaml", "--add", "my_idea")
     assert result.returncode == 0, result.stderr
     thin, thick = result.stdout.splitlines()[-2:]
     assert thin.startswith("thin links, short: behind all ranked algorithms, ")
@@ -193,6 +193,6 @@ def test_rejects_invalid_arguments(suite: Path, args: tuple[str, ...], expected:
     (suite / "alone.yaml").write_text(SUITE.partition("matrix:")[0] + "algorithms:" + SUITE.partition("algorithms:")[2])
     entry = "    short: {horizon.target: 70%}\n"
     (suite / "larger.yaml").write_text(SUITE.replace(entry, f"{entry}{entry.replace('short', 'long')}"))
-    result = command(suite, "atlas", *args)
+    result = run_cli(suite, "atlas", *args)
     assert (result.returncode, result.stdout) == (2, "")
     assert expected in result.stderr

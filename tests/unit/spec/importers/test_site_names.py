@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.sim.paths import Paths
+from testbed.engines.sim.paths import PathTable
 from testbed.network.backbone import sort_by_rank
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network
 from testbed.network.routes import compute_rtt
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.spec.importers.site_names import build_aliases, make_legacy_names, make_unique
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.support.result_factory import run_spec
+from tests.support.result_factory import make_run_spec
 
 REGIONS = """a,b,rtt_ms
 ap-southeast-1,ap-southeast-2,92
@@ -121,13 +121,13 @@ def test_shortens_kernel_names_but_not_port_names(tmp_path: Path) -> None:
 
 def test_legacy_names_do_not_make_runs_stale(tmp_path: Path) -> None:
     tables = CITIES.replace("New York", "new-york"), CITIES
-    old, new = (run_spec("ssgd", 1, network=load_network(tmp_path, table, "").network) for table in tables)
-    root = RunFolder.for_run(tmp_path, old)
+    old, new = (make_run_spec("ssgd", 1, network=load_network(tmp_path, table, "").network) for table in tables)
+    root = RunDir.for_run(tmp_path, old)
     root.begin(old, {})
     assert root.matches_spec(new)
 
 
 def test_sim_ports_are_unique_when_site_and_host_names_match(tmp_path: Path) -> None:
     table = "rtt_ms,server,w1,w2\nserver,0,10,20\nw1,10,0,30\nw2,20,30,0\n"
-    ports = Paths(load_network(tmp_path, table, "lan: {rate: 1 Gbit/s, delay: 50 us}").network).names
+    ports = PathTable(load_network(tmp_path, table, "lan: {rate: 1 Gbit/s, delay: 50 us}").network).names
     assert len(set(ports)) == len(ports) == 2 * (3 + 4)

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.run import Compute
 from testbed.workload.step_time import StepTimes
-from tests.support.small_experiment import FILE, faults, load
+from tests.support.small_experiment import FILE, collect_diagnostics, load
 
 
 @given(st.lists(st.floats(1e-6, 1e6), min_size=2, max_size=50))
@@ -58,7 +58,7 @@ def test_workers_loop_from_random_offsets(tmp_path: Path) -> None:
 
 def test_rejects_multiple_distributions(tmp_path: Path) -> None:
     (tmp_path / "steps.csv").write_text("seconds\n1\n2\n")
-    (error,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv, pareto: 2}"))
+    (error,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv, pareto: 2}"))
     assert "compute.jitter: expected exactly one distribution" in error
 
 
@@ -87,10 +87,10 @@ def test_rejects_multiple_distributions(tmp_path: Path) -> None:
 )
 def test_rejects_invalid_trace(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "steps.csv").write_text(text)
-    (error,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}"))
+    (error,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./steps.csv}"))
     assert error == message
 
 
 def test_rejects_missing_trace(tmp_path: Path) -> None:
-    (error,) = faults(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./none.csv}"))
+    (error,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", "40 ms, jitter: {trace: ./none.csv}"))
     assert error.startswith('small.yaml:6: compute.jitter.trace: no such file: "./none.csv"; expected a step')

@@ -16,7 +16,7 @@ from testbed.spec.importers.topohub import list_topohub_names
 from testbed.spec.network.topology import Topology, load_topology, parse_topology
 from testbed.spec.parsing.diagnostics import SpecError, to_diagnostics
 from testbed.spec.parsing.yaml_loader import parse_yaml
-from tests.support.result_factory import changes
+from tests.support.result_factory import list_link_changes
 
 FOLDER = Path(__file__).parents[4] / "topologies"
 LAN_RTT = 4 * 50e-6
@@ -128,7 +128,7 @@ def test_builtin_networks_can_be_planned() -> None:
     for path in FOLDER.glob("*.yaml"):
         result = load_topology(path)
         assert result.network.name == path.stem
-        if result.lacks_rates:
+        if result.has_missing_rates:
             result = parse_network(f"{{use: {path.stem}, rate: 100 Mbit/s}}")
         assert plan_network(result.network, result.tcp).expectations
         assert not result.coordinates or set(result.coordinates) == {site.name for site in result.network.sites}
@@ -138,7 +138,9 @@ def test_netmax_racks_has_one_slow_link() -> None:
     result = parse_network("netmax-racks")
     for start in range(0, 3600, 300):
         links = {frozenset((link.a, link.b)): link for link in result.network.links}
-        links |= {frozenset((c.link.a, c.link.b)): c.link for c in changes(result, 7, 3600) if c.time <= start}
+        links |= {
+            frozenset((c.link.a, c.link.b)): c.link for c in list_link_changes(result, 7, 3600) if c.time <= start
+        }
         (slow,) = [link.forward.rate for link in links.values() if link.forward.rate != 1e9]
         assert slow is not None and 1e9 / 100 <= slow <= 1e9 / 2
 

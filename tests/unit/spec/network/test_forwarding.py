@@ -13,7 +13,7 @@ from testbed.emulation.sdn.flows import Flow, build_host_flows, build_site_flows
 from testbed.network.model import Tcp
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_network
-from testbed.spec.serialisation import from_plain, to_plain
+from testbed.spec.serialisation import deserialise, serialise
 from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse_network
 from tests.support.small_networks import make_triangle
 
@@ -31,8 +31,8 @@ def test_all_network_forms_accept_sdn(text: str) -> None:
 
 def test_sdn_plan_has_no_routes_and_serialises() -> None:
     sdn_plan = plan_network(make_triangle(), Tcp())
-    assert sdn_plan.routes == () and sdn_plan.switched == make_triangle()
-    assert from_plain(Plan, json.loads(json.dumps(to_plain(sdn_plan)))) == sdn_plan
+    assert sdn_plan.routes == () and sdn_plan.sdn_network == make_triangle()
+    assert deserialise(Plan, json.loads(json.dumps(serialise(sdn_plan)))) == sdn_plan
 
 
 def test_flows_avoid_failed_links() -> None:

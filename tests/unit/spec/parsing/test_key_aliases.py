@@ -13,7 +13,7 @@ from testbed.spec.matrix import expand_matrix
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.algorithms import validate_hyper
+from testbed.spec.sections.algorithms import validate_hparams
 from testbed.spec.sweep import parse_sweep
 from tests.support.small_experiment import CATALOGUE
 
@@ -100,7 +100,7 @@ def test_errors_use_original_spelling_and_line(size: str, extra: str, expected: 
 def test_hyperparameters_are_not_aliased() -> None:
     (cell,) = expand_matrix(parse_yaml("algorithms: [{rate: 1}]\nmatrix: {'algorithms[0].bandwidth': [2]}", "x"))
     hyper = make_dataclass("Hyper", [("rate", int), ("bandwidth", int)])
-    assert validate_hyper(hyper, cell.document.value["algorithms"][0]) == {"rate": 1, "bandwidth": 2}
+    assert validate_hparams(hyper, cell.document.value["algorithms"][0]) == {"rate": 1, "bandwidth": 2}
     assert cell.name == "bandwidth=2"
 
 

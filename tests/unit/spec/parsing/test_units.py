@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from testbed.spec.parsing.units import (
     DURATION,
-    ENERGY_PER_DATA,
+    ENERGY_PER_BYTE,
     PERCENTAGE,
     POWER,
     RATE,
@@ -59,9 +59,9 @@ from testbed.spec.parsing.units import (
         ("1.5 kW", POWER, 1500),
         ("2 MW", POWER, 2_000_000),
         ("10 watts", POWER, 10),
-        ("5 J/MB", ENERGY_PER_DATA, 5e-6),
-        ("100 mJ/Mbit", ENERGY_PER_DATA, 8e-7),
-        ("0.06 kWh/GB", ENERGY_PER_DATA, 216e-6),
+        ("5 J/MB", ENERGY_PER_BYTE, 5e-6),
+        ("100 mJ/Mbit", ENERGY_PER_BYTE, 8e-7),
+        ("0.06 kWh/GB", ENERGY_PER_BYTE, 216e-6),
     ],
 )
 def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
@@ -94,8 +94,8 @@ def test_parses_quantity(text: str, kind: Quantity, value: float) -> None:
         ("5 %", SIZE, '"5 %" is a percentage; expected a size such as "64 kB".'),
         ("10 J", POWER, 'expected a power such as "10 W", got "10 J".'),
         ("10 w", POWER, 'unknown unit in "10 w"; did you mean "W"?'),
-        ("5 W", ENERGY_PER_DATA, '"5 W" is a power; expected a per-byte energy such as "5 J/MB".'),
-        ("5 J/Mb", ENERGY_PER_DATA, 'ambiguous unit in "5 J/Mb"; use 5 J/Mbit or 5 J/MB.'),
+        ("5 W", ENERGY_PER_BYTE, '"5 W" is a power; expected a per-byte energy such as "5 J/MB".'),
+        ("5 J/Mb", ENERGY_PER_BYTE, 'ambiguous unit in "5 J/Mb"; use 5 J/Mbit or 5 J/MB.'),
         ("-5 ms", DURATION, 'must not be negative, got "-5 ms".'),
         ("0 bit/s", RATE, 'must be greater than 0, got "0 bit/s".'),
         ("101 %", PERCENTAGE, 'must be at most 100%, got "101 %".'),
@@ -149,7 +149,7 @@ def test_unit_conversions_are_exact(number: int) -> None:
 
 @given(st.text(max_size=30))
 def test_fuzzed_text_raises_only_value_error(text: str) -> None:
-    for kind in (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_DATA):
+    for kind in (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_BYTE):
         try:
             value = parse_quantity(text, kind)
         except ValueError:
@@ -164,7 +164,7 @@ def generate_typos(word: str) -> set[str]:
     return typos | {a + b[1] + b[0] + b[2:] for a, b in splits if len(b) > 1}
 
 
-@pytest.mark.parametrize("kind", [RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_DATA])
+@pytest.mark.parametrize("kind", [RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_BYTE])
 def test_typo_suggestions_preserve_magnitude(kind: Quantity) -> None:
     """A suggestion for a misspelt unit must have the same magnitude as the intended unit."""
     for word, factor in kind.units.items():

@@ -9,7 +9,7 @@ import pytest
 from testbed.spec.expand import expand
 from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import write_spec_yaml
-from tests.support.small_experiment import FILE, faults, load
+from tests.support.small_experiment import FILE, collect_diagnostics, load
 
 FULL = Power(computing=10, waiting=3, sent=5e-6, received=4e-6)
 PI = Power(7.2, 1.6)
@@ -90,7 +90,7 @@ def test_does_not_affect_run_specs(tmp_path: Path) -> None:
 )
 def test_rejects_invalid_energy(tmp_path: Path, energy: str, message: str) -> None:
     (tmp_path / "fast.yaml").write_text("device: Laptop\nmodel: mlp\nstep: {base: 1 ms, sample: 1 ms}\n")
-    (error,) = faults(tmp_path, with_energy(energy))
+    (error,) = collect_diagnostics(tmp_path, with_energy(energy))
     assert error.startswith("small.yaml:10: ") and message in error
 
 
@@ -99,16 +99,16 @@ def test_rejects_missing_or_worker_server(tmp_path: Path) -> None:
     sites = "network: {sites: {a: {hosts: [h1, h2]}}, links: []"
     text = with_energy("{workers: rock-5b, server: {waiting: 60 W}}").replace("[ssgd]", "[gossip]")
     sections = text[text.index("workload:") :]
-    (absent,) = faults(tmp_path, f"{sites}}}\n{sections}")
+    (absent,) = collect_diagnostics(tmp_path, f"{sites}}}\n{sections}")
     assert "energy.server: the network has no server; remove this key." in absent
-    (worker,) = faults(tmp_path, f"{sites}, server: h1, workers: [h1, h2]}}\n{sections}")
+    (worker,) = collect_diagnostics(tmp_path, f"{sites}, server: h1, workers: [h1, h2]}}\n{sections}")
     assert "energy.server: h1 is already counted as a worker; remove this key." in worker
 
 
 def test_power_only_profile_cannot_define_step(tmp_path: Path) -> None:
     (tmp_path / "board.yaml").write_text("device: Board\nenergy: {computing: 7 W, waiting: 2 W}\n")
-    (custom,) = faults(tmp_path, FILE.replace("40 ms", "./board.yaml"))
+    (custom,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", "./board.yaml"))
     expected = 'compute.step: profile "./board.yaml" has no step time; add e.g. "step: {base: 10 ms, sample: 1 ms}".'
     assert expected in custom
-    (builtin,) = faults(tmp_path, FILE.replace("40 ms", "raspberry-pi-4"))
+    (builtin,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", "raspberry-pi-4"))
     assert 'compute.step: "raspberry-pi-4" is not a duration, profile path or built-in profile' in builtin

@@ -13,14 +13,14 @@ from testbed.analysis.text.caption import format_subtitle
 from testbed.analysis.text.workload import describe_partition
 from testbed.cli import main
 from testbed.record import load_results
-from testbed.record.run_dir import RunFolder
+from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.spec.expand import expand
 from testbed.spec.run import Partition, Workload
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from testbed.workload.partition.class_counts import count_classes
-from tests.support.result_factory import MadeUp, run_spec
-from tests.support.small_experiment import FILE, left_by, load
+from tests.support.result_factory import FakeRun, make_run_spec
+from tests.support.small_experiment import FILE, load, run_invalid_experiment
 
 KINDS: list[tuple[str, Partition, str]] = [
     ("iid", "iid", "iid"),
@@ -74,7 +74,7 @@ def test_invalid_partition_exits_without_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str],
     partition: str, location: str, expected: str,
 ) -> None:  # fmt: skip
-    file, results, excinfo = left_by(tmp_path, make_file(partition), monkeypatch)
+    file, results, excinfo = run_invalid_experiment(tmp_path, make_file(partition), monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
     assert excinfo.value.code == 2 and not results.exists()
     assert line.startswith(f"{file}:5: workload.partition{location}: ") and expected in line
@@ -95,11 +95,11 @@ def test_rejects_more_workers_than_samples(
 
 def write_run(results: Path, partition: Partition) -> None:
     """Write the results of a finished two-worker run."""
-    MadeUp("fedavg", 1, [(10.0, 0.5)]).write(results)
-    run = replace(run_spec("fedavg", 1), workload=Workload("digits", "mlp", 32, 0.1, partition=partition))
-    root = RunFolder.for_run(results, run)
+    FakeRun("fedavg", 1, [(10.0, 0.5)]).write(results)
+    run = replace(make_run_spec("fedavg", 1), workload=Workload("digits", "mlp", 32, 0.1, partition=partition))
+    root = RunDir.for_run(results, run)
     (root.path / "spec.yaml").write_text(write_spec_yaml(run))
-    write_rows(root.table("classes"), "classes", count_classes(run))
+    write_rows(root.table_path("classes"), "classes", count_classes(run))
 
 
 def test_figure_shows_classes_per_worker(tmp_path: Path) -> None:

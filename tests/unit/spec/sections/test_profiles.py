@@ -11,7 +11,7 @@ from testbed.analysis.text.caption import describe_compute
 from testbed.cli import app
 from testbed.spec.expand import expand
 from testbed.spec.sections.profiles import fit_step_model, load_builtin_profiles
-from tests.support.small_experiment import FILE, faults, load
+from tests.support.small_experiment import FILE, collect_diagnostics, load
 
 
 def test_fit_recovers_exact_line() -> None:
@@ -110,7 +110,7 @@ HEAD = "device: Pi\nmodel: cnn\n"
 )
 def test_rejects_invalid_profile(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "pi.yaml").write_text(text)
-    (error,) = faults(tmp_path, FILE.replace("40 ms", "./pi.yaml"))
+    (error,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", "./pi.yaml"))
     assert error.startswith(message)
 
 
@@ -129,7 +129,7 @@ def test_rejects_invalid_profile(tmp_path: Path, text: str, message: str) -> Non
     ],
 )
 def test_rejects_unknown_profile(tmp_path: Path, step: str, message: str) -> None:
-    (error,) = faults(tmp_path, FILE.replace("40 ms", step))
+    (error,) = collect_diagnostics(tmp_path, FILE.replace("40 ms", step))
     assert message in error
 
 
@@ -138,7 +138,7 @@ def test_rejects_unknown_profile(tmp_path: Path, step: str, message: str) -> Non
     [("{step: 1e30 s}", "w1", "1e+30 s"), ("{step: 1 s, slowdown: {w2: 61}}", "w2", "61 s")],
 )
 def test_rejects_step_longer_than_horizon(tmp_path: Path, compute: str, worker: str, step: str) -> None:
-    (error,) = faults(tmp_path, FILE.replace("{step: 40 ms}", compute))
+    (error,) = collect_diagnostics(tmp_path, FILE.replace("{step: 40 ms}", compute))
     expected = f"60 s is too short for the first step of {worker} ({step})"
     assert error == f"small.yaml:9: horizon.time: {expected}; increase the time or speed up the worker."
     assert load(tmp_path, FILE.replace("40 ms", "60 s"))

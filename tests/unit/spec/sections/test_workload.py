@@ -12,7 +12,7 @@ from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from tests.support.small_experiment import FILE, left_by
+from tests.support.small_experiment import FILE, run_invalid_experiment
 
 TARGET = "target: 80%"
 
@@ -33,8 +33,8 @@ def test_scale_applies_to_payload_and_bandwidth(tmp_path: Path) -> None:
     run = load_run(tmp_path, with_keys("payload: 44.7 MB, scale: 1/100"))
     workload, size = run.workload, 4 * (65 * 64 + 65 * 10)
     assert (workload.payload, workload.scale) == (44_700_000, 0.01)
-    assert workload.padding(size, size) == 447_000 - size
-    assert workload.padding(size // 2, size) == 223_500 - size // 2  # padding is proportional
+    assert workload.get_padding(size, size) == 447_000 - size
+    assert workload.get_padding(size // 2, size) == 223_500 - size // 2  # padding is proportional
     assert {channel.rate for link in run.network.links for channel in (link.forward, link.backward)} == {1e5}
 
 
@@ -140,7 +140,7 @@ def test_invalid_workload_exits_without_output(
     assert old in FILE
     text = FILE.replace(old, new)
     text = text.replace("model: mlp", "model: resnet18-bn") if "batch: 1" in text else text
-    _, results, excinfo = left_by(tmp_path, text, monkeypatch)
+    _, results, excinfo = run_invalid_experiment(tmp_path, text, monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
     assert excinfo.value.code == 2 and not results.exists()
     assert line.split(": ")[1].endswith(location) and expected in line, line
@@ -150,7 +150,7 @@ def test_invalid_workload_exits_without_output(
 def test_rejects_unavailable_device(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    _, results, excinfo = left_by(tmp_path, f"{FILE}torch: {{device: cuda}}\n", monkeypatch)
+    _, results, excinfo = run_invalid_experiment(tmp_path, f"{FILE}torch: {{device: cuda}}\n", monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
     assert excinfo.value.code == 2 and not results.exists()
     assert line.startswith('device "cuda" is not available; use "torch: {device: cpu}"')

@@ -52,7 +52,7 @@ def test_install_rejects_wrong_text(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 def test_tiny_shakespeare_size_and_contiguous_partition() -> None:
-    if missing := DATASETS["tiny-shakespeare"].missing():
+    if missing := DATASETS["tiny-shakespeare"].check():
         pytest.skip(missing)
     data = load_dataset("tiny-shakespeare")
     # 1,115,394 characters and a vocabulary of 65 give (1,003,854 - 65) // 4 + 1 training samples.
@@ -72,7 +72,7 @@ def test_custom_text_is_reloaded_on_change(tmp_path: Path, monkeypatch: pytest.M
     for text, samples, classes in ((TEXT, 209, 12), ("é" + "ab" * 350, 142, 3)):
         (tmp_path / "corpus.txt").write_text(text, encoding="utf-8")
         info = get_dataset_info(name)
-        assert (info.kind, info.shape, info.samples, info.classes) == (Modality.TEXT, (64,), samples, classes)
+        assert (info.kind, info.shape, info.num_samples, info.classes) == (Modality.TEXT, (64,), samples, classes)
         assert load_dataset(name).train_inputs.shape == (samples, 64)
 
 

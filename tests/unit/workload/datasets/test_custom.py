@@ -53,10 +53,10 @@ def run_python(code: str, name: str) -> subprocess.CompletedProcess[str]:
 def test_loader_is_cached_until_rebuild(loader_file: Path) -> None:
     name = f"{loader_file}:load"
     info, data = get_dataset_info(name), load_dataset(name)
-    assert (info.kind, info.shape, info.classes, info.samples) == (Modality.IMAGE, (1, 2, 2), 2, 6)
-    assert (info.rarest, info.groups, info.missing()) == (2, 2, "")
+    assert (info.kind, info.shape, info.classes, info.num_samples) == (Modality.IMAGE, (1, 2, 2), 2, 6)
+    assert (info.min_class_size, info.num_groups, info.check()) == (2, 2, "")
     assert data.train_groups is not None and data.train_groups.tolist() == [1, 0, 1, 1, 0, 1]
-    assert (data.scale, data.mean, data.deviation) == (255, (0.5,), (0.5,))  # half black, half white
+    assert (data.scale, data.mean, data.std) == (255, (0.5,), (0.5,))  # half black, half white
     run_python(f"{load_dataset.__name__}(sys.argv[1])", name)
     assert (loader_file.parent / "calls").read_text() == "x"
     install_dataset(name)
@@ -65,7 +65,7 @@ def test_loader_is_cached_until_rebuild(loader_file: Path) -> None:
 
 def test_concurrent_lookups_call_loader_once(loader_file: Path) -> None:
     with ThreadPoolExecutor(8) as pool:
-        assert {info.samples for info in pool.map(get_dataset_info, [f"{loader_file}:load"] * 8)} == {6}
+        assert {info.num_samples for info in pool.map(get_dataset_info, [f"{loader_file}:load"] * 8)} == {6}
     assert (loader_file.parent / "calls").read_text() == "x"
 
 
@@ -81,7 +81,7 @@ def test_reports_corrupt_array(loader_file: Path) -> None:
     (path,) = (loader_file.parent / "cache").rglob("train_inputs.npy")
     path.write_bytes(path.read_bytes()[:-1])
     message = f"{path} is corrupt; get it with: testbed data get {loader_file}:load"
-    assert get_dataset_info(f"{loader_file}:load").missing() == message
+    assert get_dataset_info(f"{loader_file}:load").check() == message
     with pytest.raises(DatasetError, match=re.escape(message)):
         load_dataset(f"{loader_file}:load")
 

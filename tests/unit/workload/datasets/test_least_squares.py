@@ -30,7 +30,7 @@ def test_condition_number() -> None:
 
 def test_local_optima_average_to_global_optimum() -> None:
     assert DATA.train_groups is not None
-    groups = [DATA.train_groups == group for group in range(DATASETS["linear"].groups)]
+    groups = [DATA.train_groups == group for group in range(DATASETS["linear"].num_groups)]
     optima = np.array([solve(DATA.train_inputs[mask], DATA.train_labels[mask]) for mask in groups])
     np.testing.assert_allclose(optima.mean(axis=0), [1.0] * 20 + [0.0], atol=1e-6)
     assert optima[:, :20].std() == pytest.approx(0.5, rel=0.15)  # the standard error for 400 draws is 3.5%

@@ -64,13 +64,13 @@ def test_window_length() -> None:
 
 def test_installed_dataset_matches_metadata() -> None:
     info = DATASETS["shakespeare"]
-    if missing := info.missing():
+    if missing := info.check():
         pytest.skip(missing)
     data = load_dataset("shakespeare")
-    assert (*data.train_inputs.shape, len(ALPHABET)) == (info.samples, *info.shape, info.classes)
+    assert (*data.train_inputs.shape, len(ALPHABET)) == (info.num_samples, *info.shape, info.classes)
     assert data.train_groups is not None and data.test_groups is not None
     for groups in (data.train_groups, data.test_groups):
-        assert np.array_equal(np.unique(groups), np.arange(info.groups))
+        assert np.array_equal(np.unique(groups), np.arange(info.num_groups))
     assert np.array_equal(data.train_inputs[:, 1:], data.train_labels[:, :-1])
     text = decode(data.train_labels)
     assert "To be, or not to be: that is the question:\nWhether 'tis nobler" in text

@@ -91,12 +91,12 @@ def test_quantity_skew_is_lognormal_with_floor() -> None:
 @pytest.mark.parametrize("name", DATASETS)
 def test_dataset_matches_metadata(name: str) -> None:
     info = DATASETS[name]
-    if info.missing():
-        pytest.skip(info.missing())
+    if info.check():
+        pytest.skip(info.check())
     data = load_dataset(name)
-    assert len(data.train_inputs) == len(data.train_labels) == info.samples
-    if info.rarest:  # classification dataset
+    assert len(data.train_inputs) == len(data.train_labels) == info.num_samples
+    if info.min_class_size:  # classification dataset
         class_sizes = np.bincount(data.train_labels)
-        assert (len(class_sizes), class_sizes.min()) == (info.classes, info.rarest)
-    if info.groups:
-        assert np.array_equal(np.unique(data.train_groups), np.arange(info.groups))
+        assert (len(class_sizes), class_sizes.min()) == (info.classes, info.min_class_size)
+    if info.num_groups:
+        assert np.array_equal(np.unique(data.train_groups), np.arange(info.num_groups))
