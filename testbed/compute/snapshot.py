@@ -58,6 +58,6 @@ def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | 
         yield None
     scores = objective.strata.compute_scores(sums)
     yield Evaluation(
-        snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy, scores.min_accuracy,
-        by_worker=scores.by_worker,
+        snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy,
+        scores.min_accuracy, by_worker=scores.by_worker,
     )  # fmt: skip

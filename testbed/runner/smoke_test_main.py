@@ -52,9 +52,9 @@ class SyntheticObjective(Objective):
         workers = len(run.network.workers)
         self.parts = np.array_split(np.arange(max(workers, get_dataset_info(run.workload.data).num_samples)), workers)
 
-    def gradient(self, model: Vector, rank: int, first: int, batch_size: int | None = None) -> tuple[Vector, float]:
+    def gradient(self, model: Vector, rank: int, start: int, batch_size: int | None = None) -> tuple[Vector, float]:
         """Return the gradient and loss for a mini-batch."""
-        difference = model - np.roll(self._optimum, 7919 * rank + first)
+        difference = model - np.roll(self._optimum, 7919 * rank + start)
         return CURVATURE * difference, float(np.mean(difference * difference)) / 2
 
     raw_gradient = gradient

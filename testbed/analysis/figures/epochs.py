@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from matplotlib.axes import Axes
@@ -59,7 +60,9 @@ def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: 
     return f"{prefix}, and {subject} needs the fewest to reach {summary.goal} ({format_number(counts[fewest])})"
 
 
-def _draw_rows(axes: Axes, ranked: list[AlgorithmSummary], values: list[dict[int, float]], results: Results) -> None:
+def _draw_rows(
+    axes: Axes, ranked: list[AlgorithmSummary], values: Sequence[Mapping[int, float]], results: Results
+) -> None:
     """Draw a row per algorithm, annotated with its median or with a dash if that is censored."""
     styles, x_max = get_styles(results), 0.0
     for row, (result, by_seed) in enumerate(zip(ranked, values, strict=True)):

@@ -37,8 +37,8 @@ SHORT_PERIOD, LONG_PERIOD, MIN_QUOTA = 10_000, 100_000, 1000
 WARMUP_TIMEOUT = 100.0
 """Seconds for one batch of containers to load PyTorch and the dataset."""
 ENVIRONMENT = {
-    **DETERMINISTIC_ENV, "PYTHONPATH": PROJECT_DIR, "XDG_CACHE_HOME": CACHE_DIR, "HOME": "/tmp", "PYTHONDONTWRITEBYTECODE": "1",
-    "PYTHONHASHSEED": "0",
+    **DETERMINISTIC_ENV, "PYTHONPATH": PROJECT_DIR, "XDG_CACHE_HOME": CACHE_DIR, "HOME": "/tmp",
+    "PYTHONDONTWRITEBYTECODE": "1", "PYTHONHASHSEED": "0",
     "PYTHONSAFEPATH": "1",  # keep the image's working directory from shadowing the project
 }  # fmt: skip
 VERSION_SCRIPT = """

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import urllib.request
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -61,7 +62,8 @@ def read_characters(file: Path) -> dict[str, Array]:
 
 def load_tiny_shakespeare() -> Dataset:
     """Load Tiny Shakespeare, a standard corpus of one million characters for small language models."""
-    return Dataset(**TINY_SHAKESPEARE.load())
+    arrays: dict[str, Any] = TINY_SHAKESPEARE.load()
+    return Dataset(**arrays)
 
 
 def _fetch(directory: Path) -> Path:

@@ -26,7 +26,7 @@ DATASETS: dict[str, DatasetInfo] = {
         description="handwritten digits, LeCun et al. 1998",
     ),
     "digits": DatasetInfo(
-        Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, min_class_size=127, description="small handwritten digits, UCI"
+        Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, min_class_size=127, description="handwritten digits, UCI"
     ),
     "cifar10": DatasetInfo(
         Modality.IMAGE, (3, 32, 32), 10, 50_000, load_cifar10, CIFAR10.check, min_class_size=5_000,

@@ -17,6 +17,7 @@ import re
 import string
 import sys
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -38,7 +39,8 @@ _OUT_OF_VOCAB = re.compile(f"[^{re.escape(ALPHABET)}]")
 
 def load_shakespeare() -> Dataset:
     """Load the installed dataset as character IDs."""
-    return Dataset(**SHAKESPEARE.load())
+    arrays: dict[str, Any] = SHAKESPEARE.load()
+    return Dataset(**arrays)
 
 
 def group_by_speaker(play: str) -> dict[str, str]:

@@ -41,8 +41,8 @@ def test_pair_mean_is_independent_of_attraction(attraction: float) -> None:
                 for shift in (-2, -1, 0)
             )
             delta = np.mean(
-                [problem.run_local_sgd(base := history[worker][version - 1].astype(np.float64), int(worker[1]) - 1, 3) - base
-                 for worker in pair], axis=0,
+                [problem.run_local_sgd(base := history[worker][version - 1].astype(np.float64), int(worker[1]) - 1, 3)
+                 - base for worker in pair], axis=0,
             )  # fmt: skip
             np.testing.assert_allclose(after, now + 0.5 * (now - before) + 0.7 * delta, **TOLERANCE)
 
