@@ -23,7 +23,7 @@ from testbed.spec.sweep import Sweep
 TITLE = "# Algorithm rankings by network\n"
 LIMITS = (
     "The rankings hold for these tasks, targets and hyperparameters only. They do not extend to longer training or "
-    "larger models, and a task that the control `local` solves cannot rank communication methods."
+    "larger models, and tasks that the `local` baseline solves are unsuitable for ranking communication methods."
 )
 LEGEND = (
     "A question mark means that the gap to the fastest algorithm is not significant. Time to target depends on "
@@ -47,7 +47,7 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
     axis, *others = sweep.axes
     values = sweep.axes[axis]
     yield f"{fill(_describe_method(sweep, suite.first), WIDTH)}\n\nTo reproduce: `{command}`\n"
-    yield f"## Limits\n\n{fill(LIMITS, WIDTH)}\n"
+    yield f"## Limitations\n\n{fill(LIMITS, WIDTH)}\n"
     if limits.strip():
         yield f"{limits.strip()}\n"
     yield "## Overview\n"
@@ -72,16 +72,15 @@ def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     count, tune = len(experiment.algorithms), experiment.tune
     num_seeds = max(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
     setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(num_seeds, 'seed')}"
-    text = f"{count} algorithms ran on {setup} in each combination."
+    text = f"{count} algorithms ran on {setup} in each configuration."
     if tune is not None:
         rates = [f"{rate:g}" for rate in sorted(tune.lr)]
         grid = f"{'learning rates' if rates[1:] else 'a learning rate'} of {join_names(rates)}"
         finalists = "All" if tune.finalists is None else f"The {tune.finalists} fastest"
-        text = f"{count} algorithms were tuned over {grid} in each combination. {finalists} then ran on {setup}."
+        text = f"{count} algorithms were tuned over {grid} in each configuration. {finalists} then ran on {setup}."
         if rates[1:] and (num_wins := _count_wins_at_lr(sweep, max(tune.lr))):
-            text += (
-                f" In {num_wins} of {len(sweep.configs)}, the fastest used {rates[-1]}; a higher rate may be better."
-            )
+            text += f" In {num_wins} of the {len(sweep.configs)} configurations, the best learning rate was {rates[-1]}"
+            text += ", so a higher rate may be better."
     if num_seeds > 1:
         text += f" Times are medians, with {describe_interval(num_seeds)}."
     if experiment.workload.payload:

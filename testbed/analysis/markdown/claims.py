@@ -35,7 +35,7 @@ The rule is applied both to time to target and to time per epoch, which many pap
 reproduced if the measured score is within {SCORE_TOLERANCE:.0%} of it.
 
 The results compare this project's implementations, on small models and emulated networks, in regimes that we chose.
-A verdict holds only for the stated baseline settings, and is weak evidence if the control `local` also reaches the
+A verdict holds only for the stated baseline settings, and is weak evidence if the `local` baseline also reaches the
 target. It can neither confirm nor refute results that a paper obtained with large models, long training and its
 authors' baselines."""
 
@@ -222,8 +222,8 @@ def render_rank_agreement(pairs: Sequence[tuple[StudySummary, StudySummary]]) ->
         first, order = f"{counts.same_winner} of {counts.num_winners}", f"{counts.same_order} of {counts.num_pairs}"
         rows.append([emulated.sweep.name, first, order, f"{simulated.hours:.1f} h instead of {emulated.hours:.1f} h"])
     yield format_markdown_table(["experiment", "same winner", "same pairwise order", "CPU time"], rows)
-    yield f"The {pairs[0][1].engine} engine is compared with the {pairs[0][0].engine} engine. A pair counts only if"
-    yield "the confidence interval of its emulated speedup excludes one.\n"
+    yield f"The {pairs[0][1].engine} engine is compared with the {pairs[0][0].engine} engine. A pair is included only"
+    yield "if the confidence interval of its emulated speedup excludes one.\n"
 
 
 def _format_times(sweep: SweepSummary) -> str:

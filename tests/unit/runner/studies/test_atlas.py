@@ -82,8 +82,8 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
     page = (suite / "atlas.md").read_text()
     fastest = pd.read_csv(suite / "small.csv").sort_values("time").groupby("network").first()
     highest = (fastest["lr"] == 0.3).sum()
-    assert "rates of 0.05 and 0.3 in each combination. The 2 fastest then ran" in " ".join(page.split())
-    assert highest and f"In {highest} of 2, the fastest used 0.3" in " ".join(page.split())
+    assert "rates of 0.05 and 0.3 in each configuration. The 2 fastest then ran" in " ".join(page.split())
+    assert highest and f"In {highest} of the 2 configurations, the best learning rate was 0.3" in " ".join(page.split())
     row = next(line for line in page.split("## Thin links")[1].splitlines() if line.startswith("| short"))
     first, time, runner_up, explanation = (cell.strip() for cell in row.split("|")[2:6])
     times = pd.read_csv(suite / "small.csv").query("network == 'thin links'").set_index("algorithm")["time"]
@@ -95,7 +95,7 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
     choices = [[cell.strip() for cell in line.split("|")[1:3]] for line in page.splitlines() if line.count("|") == 3]
     links = "3 workers, star, 2 Mbit/s, RTT to the server 20 ms"
     assert ["thin links", links] in choices
-    assert "safest" not in page.lower() and "* Only digits were tried." in page.partition("## Limits")[2]
+    assert "safest" not in page.lower() and "* Only digits were tried." in page.partition("## Limitations")[2]
     assert "* **short:** digits (iid), softmax, batch 16, to 70%" in page
     assert (suite / "atlas" / "winners.png").read_bytes().startswith(b"\x89PNG")
 
@@ -108,7 +108,7 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     result = run_cli(suite, "atlas", "plain.yaml", "--page", "plain.md")
     assert result.returncode == 0, result.stderr
     lines = (suite / "plain.md").read_text().splitlines()
-    assert "3 algorithms ran on a simulated network with 1 seed in each combination. " in " ".join(lines)
+    assert "3 algorithms ran on a simulated network with 1 seed in each configuration. " in " ".join(lines)
     table = [[cell.strip() for cell in line.split("|")[1:3]] for line in lines if line.startswith("|")]
     assert [row[0] for row in table if "--" not in row[0]] == ["Batch", "8", "32"]
     shutil.copy(suite / "results/plain/sweep.csv", suite / "plain.csv")
