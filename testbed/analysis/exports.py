@@ -52,10 +52,10 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     Returns:
         One row per `algorithm`, `target` and `quantity`, with these additional columns.
 
-        * `seeds`, `reached`: number of finished runs, and of those that reached the target.
+        * `seeds`, `reached`: number of finished runs and number of runs that reached the target.
         * `median`, `low`, `high`: median over seeds with the range (up to five seeds) or the 95% confidence interval.
             Censored values are infinite.
-        * `factor`: median of `baseline` divided by that of this algorithm. Infinite if only the baseline missed the
+        * `factor`: baseline median divided by this algorithm's median. Infinite if only the baseline missed the
             target. NaN if both missed it, or if one stopped before the other reached it.
         * `factor_low`, `factor_high`: 95% confidence interval of `factor`. Unknown bounds are 0 or infinity.
         * `left_out`: network settings that the simulator ignored.

@@ -18,7 +18,10 @@ from testbed.record.progress import Progress
 NUM_LINES = 3
 """Number of lines per run, one for each heading."""
 MIN_SPREAD, MAX_SPREAD = 2, 25
-"""Thresholds in percentage points: adjacent workers are always grouped within the first, never beyond the second."""
+"""Lower and upper spread thresholds for grouping adjacent workers, in percentage points.
+
+Workers are always grouped within the lower threshold and never beyond the upper threshold.
+"""
 HEADINGS = {"samples": "samples %", "computing": "computing %", "fullest": "links %"}
 """Line heading for each `Progress` field. Sample counts are relative to the fastest worker."""
 

@@ -110,7 +110,7 @@ def _format_integer(value: float | None) -> str:
 
 
 def _format_legend(summary: Summary) -> str:
-    """Explain the parts of the table that its headings do not."""
+    """Build the table legend."""
     num_seeds = max((row.num_seeds for row in summary.algorithms), default=1)
     has_interval = any(row.speedup and row.speedup.interval for row in summary.algorithms)
     has_replicas = any(row.replicas for row in summary.algorithms)

@@ -68,4 +68,4 @@ class TerminalListener(ProgressListener):
         for file in files:
             echo_unwrapped(str(file))
         if isinstance(comparison, SweepComparison):
-            echo_unwrapped(f"report on a single combination: testbed report {comparison.path}/...")
+            echo_unwrapped(f"report on a single configuration: testbed report {comparison.path}/...")

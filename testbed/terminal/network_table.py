@@ -30,7 +30,7 @@ def render_network(topology: Topology, width: int) -> RenderableType:
     if topology.has_missing_rates:
         parts.append(Text("No link bandwidth is set; add one to the experiment (bandwidth: 100 Mbit/s)."))
     if topology.events:
-        parts.append(Text("Links change during a run; the values below are the initial ones."))
+        parts.append(Text("Links change during a run; initial values are shown below."))
     parts += [Text(), _render_sites(network)]
     num_pairs = len(network.sites) * (len(network.sites) - 1) // 2
     if 0 < len(network.links) <= MAX_ROWS and len(network.links) < max(num_pairs, 4):  # the matrices cover full meshes

@@ -46,7 +46,7 @@ class CommandStatus:
 
     @property
     def progress(self) -> list[Progress]:
-        """Progress of each started run. Orphaned runs count as failed."""
+        """Progress of each started run. Orphaned runs are reported as failed."""
         return [report.progress for report in self.reports]
 
     @property

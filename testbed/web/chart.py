@@ -105,7 +105,7 @@ def plot_curves(
 def _compute_limits(
     scores: Sequence[Sequence[float]], metric: Metric, goals: Sequence[float], controls: Sequence[float] = ()
 ) -> tuple[float, float]:
-    """Return y-axis limits that cover those of the Matplotlib figure for each target."""
+    """Return y-axis limits that cover the Matplotlib figure's range for each target."""
     curves = [finite for curve in scores if (finite := [score for score in curve if math.isfinite(score)])]
     if not curves:
         return 0.0, 1.0

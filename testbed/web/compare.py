@@ -50,7 +50,7 @@ class Experiment:
 
     @property
     def algorithms(self) -> list[str]:
-        """Algorithm labels, fastest first, followed by those without a finished run."""
+        """Algorithm labels, fastest first, followed by algorithms without a finished run."""
         ranked = [result.algorithm for result in self.data.summary.algorithms] if self.data.summary else []
         return list(dict.fromkeys([*ranked, *(run.path.parent.name for run in self.runs)]))
 
@@ -62,8 +62,8 @@ Cell: TypeAlias = tuple[str, str]
 def build_charts(experiments: Sequence[Experiment], algorithm: str = "") -> list[Chart]:
     """Overlay the curves of all algorithms, or of `algorithm` only, in one chart per metric.
 
-    Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify
-    experiments only if these have a single algorithm, or if one is selected and the dash patterns run out.
+    Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify experiments
+    instead if there is only one algorithm, or if an algorithm is selected and the dash patterns run out.
     """
     by_label, by_experiment = _merge_styles(experiments), assign_line_styles(entry.name for entry in experiments)
     labels = {label for label in by_label if algorithm in ("", label)}
@@ -87,16 +87,16 @@ def build_charts(experiments: Sequence[Experiment], algorithm: str = "") -> list
 
 
 def _merge_styles(experiments: Sequence[Experiment]) -> dict[str, LineStyle]:
-    """Give each algorithm its colour from the first experiment that has it, or a free one if that is taken."""
+    """Assign each algorithm the colour from its first experiment, falling back to an unused colour on conflict."""
     assigned: dict[str, LineStyle] = {}
     for experiment in experiments:
-        taken = {style.colour for style in assigned.values()}
+        used_colours = {style.colour for style in assigned.values()}
         styles = assign_line_styles(experiment.algorithms, experiment.data.controls)
         added = {label: style for label, style in styles.items() if label not in assigned}
-        reserved = taken | {style.colour for style in added.values()}
+        reserved = used_colours | {style.colour for style in added.values()}
         free = (colour for colour in COLOURS if colour not in reserved)
         for label, style in added.items():
-            assigned[label] = replace(style, colour=next(free, style.colour)) if style.colour in taken else style
+            assigned[label] = replace(style, colour=next(free, style.colour)) if style.colour in used_colours else style
     return assigned
 
 

@@ -67,7 +67,7 @@ class PageData:
 
     @property
     def controls(self) -> list[str]:
-        """Labels of the control algorithms."""
+        """Labels of the no-communication baselines."""
         return [label for label, spec in self.specs.items() if spec.algorithm.is_control]
 
 
@@ -110,7 +110,7 @@ def _compute_curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
 
 
 def _stat(file: Path) -> tuple[str, int]:
-    """Return the path and modification time of a file, which is 0 if the file is missing."""
+    """Return a file's path and modification time. The time is 0 if the file is missing."""
     return str(file), file.stat().st_mtime_ns if file.exists() else 0
 
 

@@ -156,7 +156,7 @@ def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
 
 
 def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
-    """Draw the right panel: the score against total bytes sent. Each line ends with its shortest run."""
+    """Draw the right panel: the score against total bytes sent. Curves are truncated to the shortest run."""
     bottom, top = sorted(axes.get_ylim())
     x_starts, x_ends = [], []
     size, unit = choose_byte_unit(steps["sent"].max())

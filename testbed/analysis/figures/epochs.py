@@ -63,7 +63,7 @@ def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: 
 def _draw_rows(
     axes: Axes, ranked: list[AlgorithmSummary], values: Sequence[Mapping[int, float]], results: Results
 ) -> None:
-    """Draw a row per algorithm, annotated with its median or with a dash if that is censored."""
+    """Draw a row per algorithm, annotated with its median or with a dash if the median is censored."""
     styles, x_max = get_styles(results), 0.0
     for row, (result, by_seed) in enumerate(zip(ranked, values, strict=True)):
         kwargs: dict[str, Any] = {"color": styles[result.algorithm].colour, "clip_on": False}

@@ -14,7 +14,7 @@ from matplotlib.text import Annotation
 
 FloatArray: TypeAlias = npt.NDArray[np.float64]
 Curve: TypeAlias = tuple[FloatArray, FloatArray]
-"""Step function, given as sorted x values and the y value that starts at each."""
+"""Step function, given as sorted x values and the y value of each step."""
 
 X_OFFSET, OFFSET_ABOVE, OFFSET_BELOW = 4, 3, -10
 """Label offsets in points: from the ends of the line, and from the line to the text baseline."""

@@ -16,7 +16,7 @@ from testbed.spec.run import RunSpec
 
 FloatArray = npt.NDArray[np.float64]
 MIN_SLOWDOWN = 1.5
-"""Minimum ratio of configured to actual bandwidth for a link to count as slow."""
+"""Minimum ratio of configured to actual bandwidth for a link to be considered slow."""
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ def find_impaired_ports(run: Results, spec: RunSpec, start: float, end: float) -
 
     Each port maps to a slowdown of 1.0, because its bandwidth may be unchanged.
     """
-    altered = {}
+    slowdowns = {}
     changes = dict(iter(run.changes.groupby("port")))
     for link in spec.network.links:
         for port, channel in link.ports.items():
@@ -91,8 +91,8 @@ def find_impaired_ports(run: Results, spec: RunSpec, start: float, end: float) -
             times = np.clip(np.append(steps["time"], np.inf), start, end)
             unchanged = np.isclose(steps["delay"], channel.delay) & np.isclose(steps["loss"], channel.loss)
             if np.diff(times)[~unchanged].sum() >= 0.1 * (end - start):
-                altered[port] = 1.0
-    return altered
+                slowdowns[port] = 1.0
+    return slowdowns
 
 
 def get_path_ports(network: Network, source: str, target: str) -> list[str]:

@@ -49,7 +49,7 @@ def plot_bandwidth(sweep: SweepSummary, example: Results, width: float = PAGE_WI
 def _describe_sweep(sweep: SweepSummary, example: Results) -> tuple[Results, str]:
     """Return the results that the caption describes, and the title."""
     title = format_bandwidth_headline(sweep.with_display_names().bandwidth_curves)
-    return replace(example, experiment=f"{sweep.name}, first combination"), title
+    return replace(example, experiment=f"{sweep.name}, first configuration"), title
 
 
 def _list_panels(curves: Sequence[BandwidthCurve]) -> list[str]:

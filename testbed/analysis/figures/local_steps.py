@@ -15,7 +15,7 @@ from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, get_styles
 from testbed.record.results import Results
 
 STEPS_NOTE = "steps"
-"""Name of the per-round note that holds a worker's step count, recorded by the worker or the server."""
+"""Name of the per-round scalar that holds a worker's step count, recorded by the worker or the server."""
 STEPS_PARAM = "local_steps"
 """Hyperparameter of algorithms with a fixed number of local steps."""
 

@@ -22,7 +22,7 @@ X_LABELS = {"rounds": "rounds (algorithm-specific)", "samples": "samples process
 def plot_metric_vs_rounds(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot the mean and range of the score against rounds and samples. Return None if no model was evaluated.
 
-    Each line ends with its shortest run.
+    Curves are truncated to the shortest run.
     """
     if results.metrics.empty or (steps := compute_progress_curves(results)).empty:
         return None

@@ -92,7 +92,7 @@ def draw_curve(axes: Axes, label: str, curve: pd.DataFrame, column: str, style: 
 
 
 def place_markers(axes: Axes, styles: dict[str, Style]) -> None:
-    """Space out the markers of each curve and omit those that the frame would clip.
+    """Space out the markers of each curve and omit markers that the frame would clip.
 
     Markers are staggered so that they do not overlap on nearby curves. The axis limits must be final.
     """

@@ -22,7 +22,7 @@ from testbed.record.results import Results
 Matrix = npt.NDArray[np.float64]
 
 PULL_NOTE, POLICY_NOTE = "weight", "chance"
-"""Names of the notes that NetMax records for each pull and policy update. The note's peer is the pull source."""
+"""Names of the scalars that NetMax logs for each pull and policy update. The `peer` column is the pull source."""
 COLUMNS, PAIRS, MAX_PANELS = 5, 3, 15
 """Page-width layout: periods per row without and with policy panels, and the maximum number of periods."""
 NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS = 3, 1, 6
@@ -78,7 +78,7 @@ def plot_peer_selection(
 
 
 def _select_pulls(notes: pd.DataFrame) -> pd.DataFrame:
-    """Select the notes for pulls between workers, excluding server notes of the same name for update weights."""
+    """Select the logged pulls between workers, excluding update weights that a server logs under the same name."""
     pulls = notes[(notes["name"] == PULL_NOTE) & (notes["peer"] != "")]
     return pulls[pulls["node"].isin(pulls["peer"].unique())]
 
@@ -125,7 +125,7 @@ def trace_outline(cells: npt.NDArray[np.bool_]) -> list[Matrix]:
 
 
 def _format_title(run: Results, matrices: list[Matrix], slow: list[npt.NDArray[np.bool_]]) -> str:
-    """Compare the fraction of pulls over slow links with that of uniform peer selection.
+    """Compare the fraction of pulls over slow links against uniform peer selection.
 
     Only workers with both slow and normal paths are counted.
     """

@@ -1,4 +1,4 @@
-"""Histogram of the staleness of updates at the time the server applies them."""
+"""Histogram of update staleness, measured when the server applies each update."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from testbed.analysis.figures.styles import BLACK, get_styles
 from testbed.record.results import Results
 
 STALENESS_NOTE = "staleness"
-"""Name of the note that counts the model versions published since the worker fetched its copy."""
+"""Name of the logged scalar that counts the model versions published since the worker fetched its copy."""
 MAX_BINS = 40
 CLIP_QUANTILE = 0.99
 """Quantile at which the axis ends. Larger values are counted in the last bin."""

@@ -76,10 +76,10 @@ def _describe_sweep(summary: SweepSummary, example: Results) -> tuple[Results, s
     if summary.winners_only:
         notes = ["Cells show the algorithm with the shortest time to target; white cells have no clear winner."]
     if any(rates != summary.learning_rates[0] for rates in summary.learning_rates):
-        notes.append("Learning rates are those of the first combination; see sweep.csv for the others.")
+        notes.append("Learning rates refer to the first configuration; see sweep.csv for the others.")
     if any(config.ignored_settings != summary.configs[0][1].ignored_settings for _, config in summary.configs):
-        notes.append(f"{summary.sim_caveat}, though not in every combination.")
-    setup = replace(example, experiment=f"{summary.name}, first combination")
+        notes.append(f"{summary.sim_caveat}, though not in every configuration.")
+    setup = replace(example, experiment=f"{summary.name}, first configuration")
     return setup, format_sweep_headline(summary.with_display_names()), notes
 
 

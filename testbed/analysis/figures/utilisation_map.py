@@ -47,8 +47,8 @@ def plot_utilisation_map(
 ) -> PaperFigure | None:
     """Plot link utilisation in the first matching run, per period between link changes or in six equal periods.
 
-    The colour and width of each half of a link encode the mean egress utilisation of the adjacent site. Return None if
-    no link is rate-limited or no link traffic was recorded.
+    Each half-link's colour and width encode the mean egress utilisation of the adjacent site. Return None if no link is
+    rate-limited or no link traffic was recorded.
 
     Raises:
         ValueError: If no finished run matches `algorithm` and `seed`.

@@ -100,7 +100,7 @@ def _list_workloads(suite: Sweep, axes: Sequence[str]) -> Iterator[str]:
     """Yield a list item for each axis value that identifies a workload, such as "convex"."""
     for axis in axes:
         for value in dict.fromkeys(config.values[axis] for config in suite.configs):
-            if text := _describe_common(_describe_training, suite, axis, value):
+            if text := _describe_common(_describe_workload, suite, axis, value):
                 yield fill(f"* **{format_label(value)}:** {text}", WIDTH, subsequent_indent="  ")
     yield ""
 
@@ -111,7 +111,7 @@ def _describe_common(describe: Callable[[Experiment], str], suite: Sweep, axis: 
     return descriptions.pop() if len(descriptions) == 1 else ""
 
 
-def _describe_training(experiment: Experiment) -> str:
+def _describe_workload(experiment: Experiment) -> str:
     horizon = experiment.horizon.to_horizon()
     goal = METRICS[horizon.metric].format_value(horizon.target)
     return f"{describe_task(experiment.workload.to_workload())}, to {goal}"

@@ -25,9 +25,9 @@ from testbed.spec.claim import Claim, QualityClaim, Study
 from testbed.spec.sections.execution import TuneSection
 
 MIN_SPEEDUP_FRACTION = 0.9
-"""Minimum fraction of the smallest claimed speedup that counts as reproduced."""
+"""Minimum fraction of the smallest claimed speedup for a "reproduced" verdict."""
 SCORE_TOLERANCE = 0.02
-"""Maximum relative difference from a published score that counts as reproduced."""
+"""Maximum relative difference from a published score for a "reproduced" verdict."""
 VERDICT_RULE = f"""**Reproduced**: the measured speedup is at least {MIN_SPEEDUP_FRACTION:.0%} of the smallest claimed
 speedup, and its 95% confidence interval is above one. **Partly reproduced**: the speedup is significant but smaller.
 **Not reproduced**: there is no significant speedup. A single seed has no interval, so the observed times are compared.
@@ -153,8 +153,10 @@ def render_claim(claim: Claim, findings: Sequence[ClaimResult], summary: Summary
     heading = f"{claim.algorithm} vs"
     yield format_markdown_table([heading, "claimed", "measured", f"baseline time to {summary.goal}", "verdict"], rows)
     epochs = _format_epochs(summary)
-    if timed := [finding for finding in findings if finding.epoch]:
-        rows = [[row.baseline, format_speedup(row.epoch), epochs[row.baseline], row.epoch_verdict] for row in timed]
+    if epoch_findings := [finding for finding in findings if finding.epoch]:
+        rows = [
+            [row.baseline, format_speedup(row.epoch), epochs[row.baseline], row.epoch_verdict] for row in epoch_findings
+        ]
         yield format_markdown_table([heading, "speedup per epoch", "baseline time per epoch", "verdict"], rows)
     phases = {row.algorithm: row.phase_fractions for row in summary.algorithms}
     utilisation = [f"{label} {fractions['compute']:.0%}" for label, fractions in phases.items() if fractions]

@@ -13,7 +13,7 @@ from testbed.record.results import Results
 WINDOW_ROUNDS = 3
 """Number of rounds in the default window."""
 CONTROL_SIZE_RATIO = 0.02
-"""Messages smaller than this fraction of the largest message count as control traffic."""
+"""Messages smaller than this fraction of the largest message are treated as control traffic."""
 MAX_BARS = 250
 """Maximum number of intervals per node that can be drawn as separate bars."""
 
@@ -24,7 +24,7 @@ class WindowActivity(NamedTuple):
     busy: dict[str, dict[str, Intervals]]
     """Busy intervals by node and phase, with workers last."""
     dense: bool
-    """Whether a node has more than `MAX_BARS` intervals, so that they must be binned."""
+    """Whether a node has more than `MAX_BARS` intervals, which requires binning."""
     messages: pd.DataFrame
     """All messages in flight, with their send and arrival times in the `start` and `end` columns."""
     sampled: pd.DataFrame

@@ -1,7 +1,7 @@
 """Measurement of simulation error by comparing identical runs on the sim and virtual engines.
 
-Workers are compared at the end of the last step that they completed on both engines. Steps take equally long on both,
-so any difference is due to the network.
+Workers are compared at the end of the last step that they completed on both engines. Step times are identical on both
+engines, so any difference is due to the network.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from scipy import special
 CONFIDENCE_LEVEL = 0.95
 TAIL = (1 - CONFIDENCE_LEVEL) / 2
 MAX_RANGE_SEEDS = 5
-"""With at most this many seeds, a median has no distribution-free 95% confidence interval."""
+"""Largest sample size for which the median has no distribution-free 95% confidence interval."""
 RATIO_INTERVAL_NAME = "the 95% confidence interval"
 
 FloatArray = npt.NDArray[np.float64]
@@ -32,7 +32,7 @@ def describe_interval(num_seeds: int) -> str:
 
 
 def median(rows: FloatArray) -> FloatArray:
-    """Return the median of each row, which is infinite if either middle value is."""
+    """Return the median of each row, which is infinite if either middle value is infinite."""
     ordered = np.sort(rows, axis=1)
     low, high = (rows.shape[1] - 1) // 2, rows.shape[1] // 2
     medians: FloatArray = (ordered[:, low] + ordered[:, high]) / 2
@@ -124,7 +124,7 @@ def _lower_ratio_bound(
 def _t_margin(*samples: FloatArray) -> float:
     """Return the half-width of the t interval of a mean, or of the difference between two independent means.
 
-    The degrees of freedom are those of the smaller sample, which is conservative for any ratio of variances.
+    The degrees of freedom are taken from the smaller sample, which is conservative for any ratio of variances.
     """
     error = math.sqrt(sum(sample.var(ddof=1) / len(sample) for sample in samples))
     return float(special.stdtrit(min(map(len, samples)) - 1, 1 - TAIL)) * error

@@ -2,8 +2,8 @@
 
 The score is the value of the target metric, usually accuracy. It is a step function that stays constant after each
 evaluation. Runs with a replica per worker are scored according to `horizon.score`. If several other nodes publish
-models, their scores are averaged, so that more nodes do not mean more chances to reach the target. The initial model
-counts for each node until that node publishes a model.
+models, their scores are averaged, so that more nodes do not mean more chances to reach the target. The initial model is
+used for each node until that node publishes a model.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def compute_scores(
 ) -> pd.DataFrame:
     """Return each run's score as a step function, with columns algorithm, seed, time and score.
 
-    There is one row per evaluation up to `horizon` seconds, sorted by time. NaN counts as the worst possible score.
+    There is one row per evaluation up to `horizon` seconds, sorted by time. NaN is treated as the worst possible score.
     `score` selects how replicas are scored; see `Horizon.score`.
     """
     rows = metrics[metrics["time"] <= horizon]
@@ -97,8 +97,8 @@ def compute_time_to_target(
 ) -> pd.DataFrame:
     """Return each run's time to target, with columns algorithm, seed, time and reached.
 
-    `time` is that of the first of `sustain` consecutive evaluations that meet the target, without interpolation. A run
-    that misses the target is censored: `reached` is False and `time` is the horizon.
+    `time` is the timestamp of the first of `sustain` consecutive evaluations that meet the target, without
+    interpolation. A run that misses the target is censored: `reached` is False and `time` is the horizon.
     """
     rows = []
     for (label, seed), run in steps.groupby(RUN_KEY, sort=False):

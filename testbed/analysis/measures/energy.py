@@ -1,7 +1,7 @@
 """Energy estimates from recorded activity and a per-device power model.
 
-A device draws active power while computing and idle power otherwise, plus a fixed energy per byte sent or received. As
-for bytes to target, a message counts in full when it is sent or delivered, at its size before `scale` is applied. A
+A device draws active power while computing and idle power otherwise, plus a fixed energy per byte sent or received.
+Each message is charged at its full, unscaled size when it is sent or delivered, consistent with bytes to target. A
 failed host draws no power.
 """
 
@@ -80,7 +80,7 @@ def _get_failure_time(run: RunSpec, host: str) -> float:
 
 
 def _sum_durations(spans: pd.DataFrame, times: FloatArray) -> FloatArray:
-    """Return the cumulative duration of the union of `spans` at each of `times`. Open spans never end."""
+    """Return the cumulative time covered by `spans` at each of `times`. Open spans never end."""
     end = float(times.max(initial=0.0))
     started = spans[spans["start"] < end]
     return compute_coverage(merge_intervals(started["start"], started["end"].fillna(end).clip(upper=end)), times)

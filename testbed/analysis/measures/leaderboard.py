@@ -85,7 +85,7 @@ def _is_significant(estimate: Estimate, other: Estimate, resolution: float) -> b
 def compute_ranks(sweep: SweepSummary, reference: ReferenceTimes) -> list[RankEntry]:
     """Rank the single algorithm of `sweep` against the reference times.
 
-    A configuration without a finished run counts as missing the target.
+    A configuration without a finished run is treated as missing the target.
     """
     (label,) = sweep.algorithms
     summaries = {tuple(values.items()): summary for values, summary in sweep.configs}

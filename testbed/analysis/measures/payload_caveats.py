@@ -1,4 +1,4 @@
-"""Warnings about message sizes that differ from those of the payload model."""
+"""Warnings about message sizes that do not match the payload model."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from testbed.spec.engines import ENGINES
 SHAPE_DEPENDENT = ("decoupled_diloco", "demo", "powersgd", "sparseloco")
 """Built-in algorithms whose message sizes are not proportional to the size of the model."""
 MAX_EXCESS = 0.05
-"""The fraction by which traffic may exceed that of the payload model without a warning."""
+"""Warning threshold for excess traffic, as a fraction of the payload model's traffic."""
 
 
 def list_payload_warnings(results: Results) -> list[str]:

@@ -1,6 +1,7 @@
 """Breakdown of worker time into compute, transfer and wait phases.
 
-Overlapping activities count once: an algorithm that fully overlaps communication with computation shows 100% compute.
+Overlapping activities are counted once: an algorithm that fully overlaps communication with computation shows 100%
+compute.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ class ScoreOutcome:
     """Result of a decentralised algorithm under one scoring mode."""
 
     time: float
-    """The median time to target in seconds; infinite if the runs ended before they reached it."""
+    """The median time to target in seconds; infinite if the runs ended before reaching the target."""
     final: float
     """The mean final score."""
 

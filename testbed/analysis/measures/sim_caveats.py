@@ -20,7 +20,8 @@ def format_signed_percent(error: float) -> str:
 def read_ignored_settings(run: RunSpec, run_dir: Path) -> list[str]:
     """Return the network settings that the simulator ignored in a run, such as ["jitter", "red"].
 
-    The list is read from the run directory. Results without it come from a simulator that ignored all such settings.
+    The list is read from the run directory. Results that lack the list were produced by a simulator that ignored all
+    such settings.
     """
     if ENGINES[run.engine].emulated:
         return []

@@ -13,7 +13,7 @@ class Speedup:
 
     factor: float
     bound: str = ""
-    """Either ">" if the baseline missed the target (`factor` is a lower bound), "<" if the algorithm did, or empty."""
+    """Bound type: ">" if the baseline missed the target, "<" if the algorithm missed it, otherwise empty."""
     interval: tuple[float, float] | None = None
     """The 95% confidence interval, with 0 or infinity for an unknown end. None for a single seed or a bound."""
 
@@ -37,7 +37,7 @@ def find_slowest(times: Mapping[str, float], limits: Mapping[str, float]) -> str
 def compare_times(value: float, base: float, limits: tuple[float, float]) -> Speedup | None:
     """Return the speedup `base / value` of two times, which is a bound if one of them is censored.
 
-    `limits` holds the time limit of each. Return None if both are censored, or if the censored run stopped before the
+    `limits` holds the two time limits. Return None if both are censored, or if the censored run stopped before the
     other reached the target.
     """
     bound = ">" if math.isinf(base) else "<" if math.isinf(value) else ""

@@ -1,6 +1,6 @@
 """Per-algorithm summary statistics of an experiment, aggregated over seeds.
 
-A run that misses the target is right-censored at the horizon and counts as infinitely long in medians.
+A run that misses the target is right-censored at the horizon and is treated as infinitely long in medians.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class AlgorithmSummary:
     resolution: float = 0.0
     """Seconds by which a time to target may have been rounded up to the next evaluation."""
     is_control: bool = False
-    """Whether this is the control, which is never ranked."""
+    """Whether this is the no-communication baseline, which is never ranked."""
     scores: Mapping[str, ScoreOutcome] = field(default_factory=dict)
     """The outcome under both values of `horizon.score`; empty unless every worker has its own model."""
 
@@ -126,7 +126,7 @@ class Summary:
     degraded: tuple[str, ...]
     """Descriptions of degraded runs, which are included in the statistics."""
     num_runs: int
-    """Total number of runs, including excluded ones."""
+    """Total number of runs, including excluded runs."""
     end_times: Mapping[str, float] = field(default_factory=dict)
     """End time in seconds of each algorithm's last run. Empty unless runs can stop early."""
     completion_times: Mapping[str, float] = field(default_factory=dict)
@@ -150,7 +150,7 @@ class Summary:
     degraded_counts: Mapping[str, int] = field(default_factory=dict)
     """The number of degraded runs of each algorithm."""
     payload_warnings: tuple[str, ...] = ()
-    """Warnings about message sizes that differ from those of the payload model."""
+    """Warnings about message sizes that do not match the payload model."""
     display_names: Mapping[str, str] = field(default_factory=dict)
     """Display name of each algorithm label."""
 
@@ -171,12 +171,12 @@ class Summary:
 
     @property
     def ranked(self) -> tuple[AlgorithmSummary, ...]:
-        """The algorithms without the controls, fastest first."""
+        """All algorithms except no-communication baselines, fastest first."""
         return tuple(result for result in self.algorithms if not result.is_control)
 
     @property
     def control_reached(self) -> bool:
-        """Whether any run of a control reached the target, in which case the task needs no communication."""
+        """Whether a no-communication baseline reached the target in any run."""
         return any(result.is_control and result.num_reached for result in self.algorithms)
 
     @property
@@ -254,13 +254,13 @@ def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup
 
 
 def compute_speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
-    """Return the 95% confidence interval of the speedup of `result` over `base`, or None for a single seed."""
+    """Return the 95% confidence interval for the speedup of `result` over `base`, or None for a single seed."""
     censored_at = result.censored_at, base.censored_at
     return _compute_ci(result.times, base.times, censored_at, (result.resolution, base.resolution))
 
 
 def compute_energy_ratio(result: EnergyUsage, base: EnergyUsage) -> Speedup:
-    """Return the energy to target of `base` divided by that of `result`. Both medians must be finite."""
+    """Return the energy-to-target ratio `base` / `result`. Both medians must be finite."""
     factor = compute_ratio(result.to_target.value, base.to_target.value)
     resolution = result.resolution, base.resolution
     return Speedup(factor, interval=_compute_ci(result.by_seed, base.by_seed, resolution=resolution))
@@ -279,7 +279,7 @@ def _compute_ci(
     censored_at: tuple[float, float] = (0.0, 0.0),
     resolution: tuple[float, float] = (0.0, 0.0),
 ) -> tuple[float, float] | None:
-    """Return the confidence interval of the ratio of two samples keyed by seed, or None for a single seed."""
+    """Return the confidence interval for the ratio of two samples keyed by seed, or None for a single seed."""
     if min(len(values), len(others)) < 2:
         return None
     if values is others:

@@ -97,7 +97,7 @@ class SweepSummary:
 
     @property
     def controls(self) -> set[str]:
-        """The labels of the controls."""
+        """Labels of the no-communication baselines."""
         return {result.algorithm for _, summary in self.configs for result in summary.algorithms if result.is_control}
 
     @property
@@ -109,7 +109,7 @@ class SweepSummary:
 
     @property
     def caveats(self) -> list[str]:
-        """Warnings about degraded runs and the error of scaling, over all configurations."""
+        """Warnings about degraded runs and scaling error, over all configurations."""
         degraded, errors = [], {}
         for values, summary in self.configs:
             prefix = "".join(f"{axis}={value}, " for axis, value in values.items())
@@ -155,7 +155,7 @@ def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str
 
 
 def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
-    """Return whether the 95% confidence interval of the speedup of `result` over `other` is entirely above 1.
+    """Return whether the 95% confidence interval for the speedup of `result` over `other` is entirely above 1.
 
     The medians must also differ by more than `resolution` seconds. With a single seed there is no interval, so the
     observed times are compared and the caller must report that the variance is unknown.
@@ -168,7 +168,7 @@ def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, r
 
 
 def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
-    """Return the fastest algorithm and those not significantly slower, or an empty list if all miss the target."""
+    """Return the fastest algorithm and any statistically tied with it, or an empty list if all miss the target."""
     if not summary.ranked:
         return []
     first, *others = summary.ranked

@@ -21,7 +21,7 @@ def merge_intervals(starts: npt.ArrayLike, ends: npt.ArrayLike) -> Intervals:
 
 
 def union_length(starts: npt.ArrayLike, ends: npt.ArrayLike) -> float:
-    """Return the length of the union of intervals."""
+    """Return the total length covered by the intervals."""
     begin, end = merge_intervals(starts, ends)
     return float((end - begin).sum())
 

@@ -11,7 +11,7 @@ NOT_ESTIMATED = ScaleEstimate(unknown="run testbed report with the experiment fi
 
 
 def collect_scale_errors(results: Results) -> dict[str, ScaleEstimate]:
-    """Return the estimate for each scaled algorithm that has a finished run and communicates, by label."""
+    """Return scaling error estimates by label, for scaled algorithms that communicate and have a finished run."""
     done = set(results.done["algorithm"]) - set(results.controls)
     return {
         label: results.scale_errors.get(run.algorithm.label, NOT_ESTIMATED)

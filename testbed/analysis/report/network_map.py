@@ -25,7 +25,7 @@ MAX_RADIUS = 125
 """Radius of the outermost site in SVG units, leaving a margin for labels."""
 MAX_SITES = 100
 MAX_LINKS = 300
-"""Maximum number of links. Above this they would overlap, so none are drawn."""
+"""Maximum number of links. Larger networks are drawn without links to avoid clutter."""
 MAX_LABELS = 16
 MIN_OPACITY = 0.12
 """Opacity of an idle link."""

@@ -78,7 +78,7 @@ def build_timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
 def align_windows(defaults: Mapping[str, Window], ends: Mapping[str, float]) -> dict[str, Window]:
     """Give the default windows the same length where possible, so that timelines are comparable.
 
-    The common length is that of the longest window, capped at `MAX_STRETCH` times the shortest. No window shrinks below
+    The common length matches the longest window, capped at `MAX_STRETCH` times the shortest. No window shrinks below
     `MIN_STRETCH` times its default length or extends past its run's end time in `ends`.
     """
     lengths = [end - start for start, end in defaults.values()]
@@ -156,7 +156,7 @@ def _draw_bars(times: Intervals, top: int, row: int, window: Window) -> str:
 
 
 def _draw_histogram(times: Intervals, top: int, row: int, window: Window) -> str:
-    """Draw a histogram of the fraction of each bin covered by the intervals."""
+    """Draw a histogram of interval coverage per time bin."""
     thickness, bin_width = row - max(1, row // 5), WIDTH / NUM_BINS
     fractions = compute_bin_coverage(times, np.linspace(*window, NUM_BINS + 1))
     steps = "".join(f"V{top + thickness * (1 - fraction):.1f}h{bin_width:g}" for fraction in fractions)

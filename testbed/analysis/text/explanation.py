@@ -17,7 +17,7 @@ MIN_COMPUTE_GAP = 0.05
 
 
 def explain_utilisation(leader: str, other: str, fractions: Mapping[str, float], waits: StragglerStats) -> str:
-    """Compare the compute fractions of two algorithms, or return "" unless that of `leader` is clearly higher.
+    """Compare the compute fractions of two algorithms, or return "" unless the leader's fraction is clearly higher.
 
     Args:
         leader: Label of the faster algorithm.

@@ -95,7 +95,7 @@ def format_score_range(metric: Metric, final: Estimate, num_seeds: int) -> list[
 def format_headline(summary: Summary) -> str:
     """Report which algorithm reaches the target first, with its time, speedup and statistical caveats.
 
-    Further sentences cover energy use, the control, and algorithms that never delivered a model.
+    Further sentences cover energy use, the no-communication baseline, and algorithms that never delivered a model.
     """
     undelivered = f"{summary.delivery_warning}." if summary.delivery_warning else ""
     ranked = replace(summary, algorithms=summary.ranked)
@@ -107,7 +107,7 @@ def format_headline(summary: Summary) -> str:
 
 
 def format_control_warning(summary: Summary) -> str:
-    """Return the warning that a control reached the target; empty if none did."""
+    """Return a warning if a no-communication baseline reached the target, otherwise an empty string."""
     for result in summary.algorithms:
         if result.is_control and result.num_reached:
             time = format_seconds(result.time.value, result.limit)

@@ -20,9 +20,9 @@ MAX_TIED = 2
 
 
 def format_sweep_headline(sweep: SweepSummary) -> str:
-    """Summarise a sweep, as in "nbsync reaches 80% first in 7 of 12 combinations, fedavg in 3; 2 are undecided."
+    """Summarise a sweep, as in "nbsync reaches 80% first in 7 of 12 configurations, fedavg in 3; 2 are undecided."
 
-    With many algorithms, most configurations end in a tie, so ties count as wins.
+    With many algorithms, most configurations end in a tie, so ties are treated as wins.
     """
     if sweep.bandwidth_curves:
         return format_bandwidth_headline(sweep.bandwidth_curves)
@@ -32,7 +32,7 @@ def format_sweep_headline(sweep: SweepSummary) -> str:
     if any(result.num_seeds == 1 for _, summary in sweep.configs for result in summary.algorithms):
         ranking += " With one seed, the spread is unknown."
     if num_solved := sum(summary.control_reached for _, summary in sweep.configs):
-        scope = f"in {num_solved} of {len(sweep.configs)} combinations"
+        scope = f"in {num_solved} of {len(sweep.configs)} configurations"
         return f"{ranking} The control reaches {sweep.goal} without communicating {scope}, where {CONTROL_WARNING}."
     return ranking
 
@@ -48,10 +48,10 @@ def _describe_wins(sweep: SweepSummary) -> str:
         counts, rank = wins.most_common(), "first"
         suffix = f"; {undecided} {'is' if undecided == 1 else 'are'} undecided" if undecided else ""
     else:
-        return f"No algorithm clearly reaches {sweep.goal} first in any of {total} combinations."
+        return f"No algorithm clearly reaches {sweep.goal} first in any of {total} configurations."
     (best, num_wins), *rest = counts
     others = "".join(f", {label} in {count}" for label, count in rest)
-    return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} combinations{others}{suffix}."
+    return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} configurations{others}{suffix}."
 
 
 def format_fastest(summary: Summary) -> str:

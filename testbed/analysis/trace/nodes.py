@@ -20,7 +20,7 @@ BATCH_SIZE = 100_000
 
 @dataclass(frozen=True)
 class Endpoints:
-    """Process ID, thread ID and timestamp in microseconds of one endpoint of each message."""
+    """Send or receive endpoints of messages: process IDs, thread IDs and timestamps in microseconds."""
 
     pid: IntArray
     tid: IntArray

@@ -42,30 +42,30 @@ def assign_threads(slices: Slices) -> IntArray:
 
     If computation and communication overlap, compute slices get the lowest indices.
     """
-    assigned = np.zeros(len(slices.starts), np.int64)
+    thread_ids = np.zeros(len(slices.starts), np.int64)
     if slices.disjoint:
-        return assigned
+        return thread_ids
     first = 0
     for mask in (slices.is_compute, ~slices.is_compute):
         if mask.any():
-            assigned[mask] = first + _assign_first_fit(slices.select(mask))
-            first = int(assigned[mask].max()) + 1
-    return assigned
+            thread_ids[mask] = first + _assign_first_fit(slices.select(mask))
+            first = int(thread_ids[mask].max()) + 1
+    return thread_ids
 
 
 def _assign_first_fit(slices: Slices) -> IntArray:
     """Assign each slice to the first free thread, which minimises the number of threads."""
     if slices.disjoint:
         return np.zeros(len(slices.starts), np.int64)
-    assigned: list[int] = []
+    thread_ids: list[int] = []
     free: list[int] = []
     busy: list[tuple[int, int]] = []
     for start, end in zip(slices.starts.tolist(), slices.ends.tolist(), strict=True):
         while busy and busy[0][0] <= start:
             heappush(free, heappop(busy)[1])
-        assigned.append(heappop(free) if free else len(busy))
-        heappush(busy, (end, assigned[-1]))
-    return np.array(assigned, np.int64)
+        thread_ids.append(heappop(free) if free else len(busy))
+        heappush(busy, (end, thread_ids[-1]))
+    return np.array(thread_ids, np.int64)
 
 
 def bind_arrows(by_thread: Sequence[Slices], times: IntArray, outgoing: bool) -> tuple[IntArray, IntArray]:
@@ -77,7 +77,7 @@ def bind_arrows(by_thread: Sequence[Slices], times: IntArray, outgoing: bool) ->
     Returns:
         The thread index (-1 if there is no slice) and the adjusted timestamp of each endpoint.
     """
-    thread, adjusted = np.full(len(times), -1, np.int64), times.copy()
+    thread, adjusted_times = np.full(len(times), -1, np.int64), times.copy()
     for index in reversed(range(len(by_thread))):  # prefer communication threads, which come last
         slices = by_thread[index]
         if not len(slices.starts):
@@ -89,6 +89,6 @@ def bind_arrows(by_thread: Sequence[Slices], times: IntArray, outgoing: bool) ->
         if outgoing:
             ending &= ~(inside & slices.is_send[current])
         matches = (thread < 0) & (ending | inside)
-        adjusted[matches] = np.where(ending, np.minimum(times, slices.ends[previous] - 1), times)[matches]
+        adjusted_times[matches] = np.where(ending, np.minimum(times, slices.ends[previous] - 1), times)[matches]
         thread[matches] = index
-    return thread, adjusted
+    return thread, adjusted_times

@@ -84,7 +84,7 @@ def test_sweep_counts_combinations_solved_by_control(tmp_path):
     """A worker that holds four of ten classes cannot reach 80% alone."""
     matrix = {"workload.partition": {"iid": "iid", "non-iid": {"classes": 4}}}
     results = run(tmp_path, matrix=matrix, horizon=EASY["horizon"] | {"score": "workers"})
-    assert "without communicating in 1 of 2 combinations" in results.answer
+    assert "without communicating in 1 of 2 configurations" in results.answer
     assert "alone" not in results.answer
 
 

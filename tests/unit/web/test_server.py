@@ -176,7 +176,7 @@ def test_sweep_has_one_card_and_a_page_of_combinations(results: Path, base_url: 
             FakeRun(label, 1, [(10.0, 0.4), (reached, 0.81)], experiment=f"sweep/rate={rate}").write(results)
     page = read_loaded(base_url)
     assert page.count("<article") == 1
-    assert "fedavg reaches 80% first in 1 of 2 combinations, ssgd in 1. With one seed, the spread is unknown." in page
+    assert "fedavg reaches 80% first in 1 of 2 configurations, ssgd in 1. With one seed, the spread is unknown." in page
     page = read_loaded(f"{base_url}sweep/")
     assert page.count("<article") == 2
     assert 'href="../sweep/rate%3D5-Mbit-s/"' in page

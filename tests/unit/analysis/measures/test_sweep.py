@@ -115,7 +115,7 @@ def test_reports_winner_counts() -> None:
         ({"rate": "5"}, make_summary(a=10.0, b=10.9)),  # within the 1 s evaluation interval
     ]
     matrix = SweepSummary("x", tuple(parts))
-    wins = "a reaches 80% first in 2 of 5 combinations, b in 1; 2 are undecided."
+    wins = "a reaches 80% first in 2 of 5 configurations, b in 1; 2 are undecided."
     assert format_sweep_headline(matrix) == f"{wins} With one seed, the spread is unknown."
     single = "a reaches 80% first: 10.0 s, 4.00x faster than b; one seed, so the spread is unknown."
     assert format_sweep_headline(SweepSummary("x", tuple(parts[:1]))) == single
