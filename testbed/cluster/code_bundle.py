@@ -66,7 +66,7 @@ def _hash_name(name: str) -> str:
 
 def _extract(bundle: CodeBundle) -> str:
     """Write a bundle's files and return its local reference."""
-    root = get_cache_dir() / "travelled" / bundle.dirname  # name of existing caches
+    root = get_cache_dir() / "bundles" / bundle.dirname
     for name, content in bundle.files.items():
         file = root / name
         if not file.exists() or file.read_bytes() != content:

@@ -1,6 +1,6 @@
 """Dispatch of runs to Dask workers, one task per run.
 
-Only the client writes results, and only complete ones, so a run can be retried safely if its worker is lost.
+Results are written atomically by the client, so a run can be retried safely if its worker is lost.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ log = logging.getLogger(__name__)
 POLL_INTERVAL = 0.3
 """Seconds between polls of the cluster."""
 MAX_ATTEMPTS = 3
-"""Number of lost workers after which a run fails, since it may be the cause."""
+"""Maximum number of attempts per run, in case the run itself is crashing the workers."""
 TRANSFER_TIMEOUT = 120.0
 """Seconds to wait for the transfer of results."""
 GRACE_PERIOD = 300.0
 """Seconds to wait for results after a run's timeout has expired."""
 
-Work = tuple[RunSpec, RunDir]
+WorkItem = tuple[RunSpec, RunDir]
 
 
 @dataclass
@@ -62,11 +62,11 @@ class ClusterEngine:
         self._jobs, self._timeout, self._keep_going = jobs, timeout, keep_going
         self._topic = f"wan-testbed-{client.id}"
         self._events: SimpleQueue[str] = SimpleQueue()
-        self._pending: deque[Work] = deque()
+        self._pending: deque[WorkItem] = deque()
         self._running: dict[tuple[str, int], _RemoteRun] = {}
         self._attempts: Counter[tuple[str, int]] = Counter()
 
-    def run(self, work: Sequence[Work]) -> int:
+    def run(self, work: Sequence[WorkItem]) -> int:
         """Execute all runs and return the number of failures.
 
         Every started run is marked DONE or FAILED, even on interruption.

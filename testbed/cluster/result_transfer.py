@@ -17,7 +17,7 @@ def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> 
     The spec is regenerated, because user files have different paths on the worker.
     """
     files = {**files, **serialise_metadata(run, json.loads(files.get("env.json", b"{}")))}
-    staging_dir = run_dir.path.with_name(f".{run_dir.path.name}.coming")
+    staging_dir = run_dir.path.with_name(f".{run_dir.path.name}.partial")
     shutil.rmtree(staging_dir, ignore_errors=True)  # left by a command that was killed
     try:
         for name, content in files.items():

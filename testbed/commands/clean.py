@@ -62,7 +62,7 @@ def _find_orphans() -> Iterator[Orphan]:
 
 
 def _find_superseded(results: Path) -> Iterator[Orphan]:
-    """Yield superseded runs and unfinished reruns, each while its experiment is locked."""
+    """Yield superseded runs and unfinished reruns while holding the corresponding experiment lock."""
     from testbed.engines.host.cleanup import Orphan
     from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
     from testbed.record.superseded import find_superseded, is_rerun

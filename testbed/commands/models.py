@@ -15,7 +15,7 @@ from rich.text import Text
 from testbed.errors import UserError
 
 _JSON_KEYS = ("name", "data", "parameters", "bytes", "takes", "about")
-"""Stable `--json` keys of the fields of `ModelInfo`."""
+"""Keys for `--json` output, in `ModelInfo` field order. Frozen for backward compatibility."""
 
 
 @dataclass(frozen=True)

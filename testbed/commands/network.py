@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from testbed.spec.network.topology import Topology
 
 MAX_LEGACY_NAMES = 30
-"""Maximum number of legacy site names. Above this, none are printed."""
+"""Maximum number of legacy site names to print. Longer lists are omitted."""
 
 network = typer.Typer(no_args_is_help=True, help="List, describe and validate networks.")
 

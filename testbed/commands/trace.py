@@ -65,9 +65,9 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunDi
     runs = [RunDir(path) for path in paths if RunDir(path).done]
     if runs:
         return sorted(runs, key=lambda run: (run.path.parent.name, _parse_seed(run)))
-    others = sorted({path.parents[2] for path in root.parent.glob(f"{root.name}-*/*/seed=*/DONE")})
-    others += sorted({path.parents[2] for path in root.glob("*/*/seed=*/DONE")})
-    hint = f"try {others[0]}" if others else "run the experiment first: testbed run FILE"
+    alternatives = sorted({path.parents[2] for path in root.parent.glob(f"{root.name}-*/*/seed=*/DONE")})
+    alternatives += sorted({path.parents[2] for path in root.glob("*/*/seed=*/DONE")})
+    hint = f"try {alternatives[0]}" if alternatives else "run the experiment first: testbed run FILE"
     raise UserError(f"{root} contains no finished runs; {hint}")
 
 

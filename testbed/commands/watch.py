@@ -94,7 +94,7 @@ def _may_continue(status: CommandStatus) -> bool:
 
 
 class _Screen:
-    """A live display, or plain lines without a terminal."""
+    """Live status display that falls back to plain lines if stdout is not a terminal."""
 
     def __init__(self) -> None:
         self._live = Live(console=CONSOLE, auto_refresh=False) if CONSOLE.is_terminal else None

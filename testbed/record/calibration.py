@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from testbed.record.legacy import omit_new_defaults, translate_digest
@@ -24,13 +24,13 @@ PROBES_DIR = "calibration"
 
 @dataclass(frozen=True)
 class EventTiming:
-    """Time of an event on both engines, in seconds, or None if it did not occur. Field names are JSON keys."""
+    """Time of an event on each engine, in seconds, or None if the event did not occur."""
 
     kind: str
     """Event type: "target", "worker" or "probe"."""
     label: str
     """Algorithm or probe label."""
-    who: str
+    who: str = field(metadata={"alias": "who"})
     """Node name; empty for a time to target."""
     count: int
     """Number of steps or messages up to the event; 0 for a time to target."""
@@ -49,17 +49,17 @@ class EventTiming:
 
 @dataclass(frozen=True)
 class Calibration:
-    """Comparison of the sim and virtual engines for one seed. Field names are JSON keys."""
+    """Comparison of the sim and virtual engines for one seed, as stored in `calibration.json`."""
 
     experiment: str
     """Name of the simulated experiment."""
     seed: int
-    goal: str
+    goal: str = field(metadata={"alias": "goal"})
     """Formatted target."""
     settings: str
     """Space-separated `hash_settings` digests of the runs, one per distinct learning rate."""
     flow_model: str
-    """Revision of the flow model; a source digest in files of versions up to 0.2.637."""
+    """Flow model revision. Versions up to 0.2.637 stored a source digest instead."""
     rows: tuple[EventTiming, ...]
 
     @property

@@ -57,7 +57,7 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
     """Relabel runs that cannot be pooled, and apply the most recent target to all runs.
 
     Returns:
-        One warning per label whose code or settings differ from those of the latest run.
+        One warning per label whose code or settings differ from the latest run.
     """
     finished = {
         (run.label, run.seed): FinishedRun(run.spec, run.run_dir.read_provenance(run.spec), run.run_dir.end_time)

@@ -1,4 +1,4 @@
-"""Evaluation results of a run's models, as rows of the tables `metrics` and `by_worker`."""
+"""Collection of evaluation results for the `metrics` and `by_worker` tables."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class _TargetTracker:
         self._hits: list[float] = []
 
     def record(self, time: float, hit: bool) -> None:
-        """Record an evaluation, replacing an earlier one of the same time."""
+        """Record an evaluation, replacing any existing entry with the same timestamp."""
         for times in (self._times, self._hits):
             index = bisect_left(times, time)
             if times[index : index + 1] == [time]:
@@ -41,7 +41,7 @@ class _TargetTracker:
 
 
 class Evaluations:
-    """Collector of a run's evaluations that tracks whether the target has been reached."""
+    """Evaluation log for one run, which also tracks whether the target has been reached."""
 
     def __init__(self, run: RunSpec) -> None:
         self._workers, self._horizon, self._metric = run.network.workers, run.horizon, METRICS[run.horizon.metric]
@@ -83,7 +83,7 @@ class Evaluations:
         if not trained:
             return
         self._trackers[node].record(time, bool(self._metric.meets_target(score, self._horizon.target, 0.0)))
-        # A fast worker's replica may have been evaluated before there was a mean.
+        # A fast worker's replica may be evaluated before the averaged model is available.
         primary, *others = [self._trackers[MEAN]] if MEAN in self._trackers else self._trackers.values()
         self.target_reached = not others and primary.is_sustained(self._horizon.sustain)
 

@@ -1,7 +1,7 @@
-"""Translation of the source digests that versions up to 0.2.637 stored in `env.json` into component revisions.
+"""Conversion of legacy source digests (`env.json` up to version 0.2.637) to component revisions.
 
-`legacy_digests.json` holds the digests of version 0.2.637, which defines revision 1. A run with any other digest stays
-readable, but is pooled only with runs that have the same one. The strings below are stored keys: do not reword them.
+`legacy_digests.json` lists the digests for version 0.2.637, which defines revision 1. Runs with other digests can still
+be loaded, but are pooled only if their digests match. The patterns below match stored keys and must not change.
 """
 
 from __future__ import annotations
@@ -46,22 +46,22 @@ def translate_key(key: str) -> str:
 
 
 def translate_digest(component: str, value: str) -> str:
-    """Return "1" for the digest of a component's revision 1; any other value is unchanged."""
+    """Return "1" if `value` is the component's revision 1 digest; otherwise return `value` unchanged."""
     return "1" if _load("legacy_digests.json").get(component) == value else value
 
 
 def omit_new_defaults(value: Any) -> Any:
-    """Convert a spec to plain values, without fields that were added after version 0.2.637 and have their default.
+    """Serialise a spec, omitting default-valued fields that were added after version 0.2.637.
 
-    A digest of the result therefore stays the same when a setting is added. `legacy_fields.json` lists the old fields.
+    This keeps spec digests stable when new settings are added. `legacy_fields.json` lists the original fields.
     """
     if isinstance(value, (list, tuple)):
         return [omit_new_defaults(item) for item in value]
     if not is_dataclass(value):
         return serialise(value)
-    old = _load("legacy_fields.json").get(type(value).__name__, ())
+    legacy_fields = _load("legacy_fields.json").get(type(value).__name__, ())
     values = {field: getattr(value, field.name) for field in fields(value)}
-    names = [field.name for field, item in values.items() if field.name in old or item != _get_default(field)]
+    names = [field.name for field, item in values.items() if field.name in legacy_fields or item != _get_default(field)]
     return {name: omit_new_defaults(getattr(value, name)) for name in names}
 
 

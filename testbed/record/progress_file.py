@@ -10,7 +10,7 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from threading import Lock
@@ -21,6 +21,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import serialise
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
@@ -36,15 +37,15 @@ Curve: TypeAlias = list[tuple[float, float]]
 
 @dataclass(frozen=True)
 class BatchProcess:
-    """The process that executes a batch of runs. Field names are part of the file format."""
+    """The process that executes a batch of runs. Aliases keep the file format backward compatible."""
 
-    process: int
+    process: int = field(metadata={"alias": "process"})
     """Process ID."""
-    born: int
+    born: int = field(metadata={"alias": "born"})
     """Process start time in clock ticks since boot, used to detect PID reuse."""
-    began: float
+    began: float = field(metadata={"alias": "began"})
     """Unix time at which the batch started."""
-    runs: int
+    runs: int = field(metadata={"alias": "runs"})
     """Number of runs in the batch."""
 
     @classmethod
@@ -68,7 +69,7 @@ def _read_start_ticks(pid: int) -> int:
 
 @dataclass(frozen=True)
 class Report:
-    """Contents of `progress.json`. Field names are part of the file format."""
+    """Contents of `progress.json`. Each field is stored under its alias, if it has one."""
 
     progress: Progress
     curve: Curve
@@ -77,10 +78,10 @@ class Report:
     """Maximum duration of the run in virtual seconds."""
     metric: str
     """Name of the target metric; see `testbed.spec.metric`."""
-    command: BatchProcess
-    written: float
+    command: BatchProcess = field(metadata={"alias": "command"})
+    written: float = field(metadata={"alias": "written"})
     """Unix time of this report."""
-    left: float | None = None
+    left: float | None = field(default=None, metadata={"alias": "left"})
     """Estimated wall-clock seconds until the batch finishes; None if unknown."""
 
 
@@ -108,7 +109,7 @@ def find_reports(root: Path) -> Iterator[tuple[Path, Report]]:
 
 
 class Reporter:
-    """Writer of the progress files of a batch.
+    """Progress file writer for a batch of runs.
 
     Args:
         work: Runs and their directories.
@@ -123,7 +124,7 @@ class Reporter:
         eta: Callable[[], float | None] = lambda: None,
     ) -> None:
         self._work = {(run.title, run.seed): (run, run_dir) for run, run_dir in work}
-        self._command, self._clock, self._lock = BatchProcess.from_pid(os.getpid(), len(work)), clock, Lock()
+        self._owner, self._clock, self._lock = BatchProcess.from_pid(os.getpid(), len(work)), clock, Lock()
         self._eta = eta
         self._curves: dict[tuple[str, int], Curve] = {}
         self._last: dict[tuple[str, int], tuple[str, float]] = {}
@@ -155,6 +156,6 @@ class Reporter:
 
     def _write(self, progress: Progress, curve: Curve) -> None:
         run, run_dir = self._work[progress.label, progress.seed]
-        report = Report(progress, curve, run.horizon.time, run.horizon.metric, self._command, time.time(), self._eta())
+        report = Report(progress, curve, run.horizon.time, run.horizon.metric, self._owner, time.time(), self._eta())
         with suppress(OSError):  # must not abort the run; a full disk is reported elsewhere
-            write_atomically(run_dir.path / FILE, json.dumps(asdict(report)))
+            write_atomically(run_dir.path / FILE, json.dumps(serialise(report)))

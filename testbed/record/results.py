@@ -1,6 +1,6 @@
 """Loading of an experiment's runs into pandas DataFrames.
 
-Each DataFrame has the columns `algorithm` and `seed`, followed by those of the table, and contains only finished runs.
+Each DataFrame has the columns `algorithm` and `seed`, followed by the table columns, and contains only finished runs.
 Failed, killed and missing runs are listed in `Results.runs` with a reason, so that none is dropped silently.
 """
 
@@ -32,7 +32,7 @@ SEED_PREFIX = "seed="
 RUN_COLUMNS = ("algorithm", "seed", "state", "reason", "degraded", "path")
 
 Rows: TypeAlias = tuple[str, int, pa.Table]
-"""Algorithm label, seed and one table of that run."""
+"""An (algorithm label, seed, table) tuple for one run."""
 
 
 @dataclass(frozen=True)
@@ -73,14 +73,14 @@ class Results:
     calibration_doubt: str = ""
     """Reason why the calibration is unreadable or does not apply to these runs; empty if it applies."""
     unlike: tuple[str, ...] = ()
-    """Warnings about algorithms whose code or settings differ from those of the latest run.
+    """Warnings about algorithms whose code or settings differ from the latest run.
 
     Runs that cannot be pooled with their algorithm's latest runs are relabelled, e.g. "fedavg (earlier)".
     """
     power: Mapping[str, Power] = field(default_factory=dict)
     """Power parameters by host; empty if the experiment specifies none."""
     scale_errors: Mapping[str, ScaleEstimate] = field(default_factory=dict)
-    """The estimated error of `workload.scale` by algorithm, where one is stored."""
+    """Estimated timing error caused by `workload.scale`, keyed by algorithm."""
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -94,7 +94,7 @@ class Results:
 
     @property
     def controls(self) -> list[str]:
-        """Labels of the no-communication control, which is never ranked."""
+        """Labels of the no-communication baseline, which is never ranked."""
         return list(dict.fromkeys(label for (label, _), run in self.specs.items() if run.algorithm.is_control))
 
     @property

@@ -11,7 +11,7 @@ Components:
     model.NAME, dataset.NAME, optimiser.NAME, partition.NAME: runs that use it. NAME is `custom` for the code that
         loads user-defined models and datasets.
     parser: runs that read bandwidth or step traces. Other parser changes are detected by comparing specs.
-    Each key of `FEATURES`: the runs that its predicate selects.
+    Each key of `FEATURES`: runs that match the predicate.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ INCREMENTS: list[tuple[str, str]] = [
     ("workload.payload.shapes", "compressed messages and fragments have the sizes of the named payload model's"),
     ("engine.virtual.large_payload", "guests are sized for their socket buffers, which used to exhaust TCP memory"),
 ]  # fmt: skip
-"""The component and the reason of every increment, oldest first. Entries are never removed."""
+"""Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
 _AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd", "ssgd")
 
@@ -83,10 +83,10 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "workload.scale": lambda run: run.workload.scale != 1,
     "workload.validation": lambda run: run.workload.validation,
 }
-"""Components that a run uses if the predicate is true for its spec.
+"""Optional components, each with a predicate that tests whether a run uses the component.
 
-Add a narrower one whenever a fix affects only some runs. Stored runs that predate a component count as its revision 1,
-so the predicate must also select their specs, in which newer fields have their defaults.
+If a fix affects only some runs, add a more specific component. Runs stored before a component was added are treated as
+revision 1, so the predicate must also match old specs, where newer fields have default values.
 """
 
 VERSIONED_ALGORITHMS = (

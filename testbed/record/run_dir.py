@@ -16,7 +16,7 @@
         changes.parquet    time, port, rate, delay, queue, loss, jitter, discipline: link changes
         classes.parquet    node, label, samples: class counts of each worker's training data
         notes.parquet      time, node, name, peer, value: values that an algorithm recorded
-        DONE | FAILED      marks the end of the run; FAILED holds the reason
+        DONE | FAILED      marks the end of the run; FAILED contains the reason
 
 `testbed.record.superseded` describes how a finished run is replaced.
 

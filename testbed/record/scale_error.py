@@ -13,7 +13,7 @@ from testbed.spec.serialisation import deserialise, serialise
 
 FILE = "scale_error.json"
 TOLERANCE = 0.1
-"""Relative error above which outputs carry a warning."""
+"""Relative error above which reports include a warning."""
 
 
 @dataclass(frozen=True)
@@ -21,9 +21,9 @@ class ScaleEstimate:
     """Relative timing errors of a scaled run, negative if it is faster than at full size. Field names are JSON keys."""
 
     elapsed: float = 0.0
-    """Error in the elapsed time, including computation, until a fixed number of messages has arrived."""
+    """Error in the total time, including computation, to deliver a fixed number of messages."""
     transfer: float = 0.0
-    """Error of the mean transfer time of these messages."""
+    """Error in the mean message transfer time."""
     unknown: str = ""
     """Reason why there is no reliable estimate; empty if there is one."""
     digest: str = ""
@@ -49,16 +49,16 @@ def write_scale_errors(root: Path, errors: Mapping[str, ScaleEstimate]) -> None:
 
 
 def format_scale_warning(errors: Mapping[str, ScaleEstimate]) -> str:
-    """Return a warning about the named estimates that exceed `TOLERANCE` or are unknown; empty if none does."""
+    """Return a warning about estimates that exceed `TOLERANCE` or are unknown, or an empty string."""
     sentences = []
-    if large := [name for name, error in errors.items() if error.magnitude > TOLERANCE]:
-        name = max(large, key=lambda name: errors[name].magnitude)
-        others = f" (the worst of {len(large)} above {100 * TOLERANCE:g}%)" if large[1:] else ""
+    if outliers := [name for name, error in errors.items() if error.magnitude > TOLERANCE]:
+        name = max(outliers, key=lambda name: errors[name].magnitude)
+        suffix = f" (the worst of {len(outliers)} above {100 * TOLERANCE:g}%)" if outliers[1:] else ""
         sentences.append(
             f"Scaling distorts timings: an estimated {100 * errors[name].transfer:+.0f}% in transfer time and "
-            f"{100 * errors[name].elapsed:+.0f}% in elapsed time for {name}{others}; confirm without workload.scale"
+            f"{100 * errors[name].elapsed:+.0f}% in elapsed time for {name}{suffix}; confirm without workload.scale"
         )
     if unknown := [name for name, error in errors.items() if error.unknown]:
-        others = f" and {len(unknown) - 1} more" if unknown[1:] else ""
-        sentences.append(f"The scaling error is unknown for {unknown[0]}{others}: {errors[unknown[0]].unknown}")
+        suffix = f" and {len(unknown) - 1} more" if unknown[1:] else ""
+        sentences.append(f"The scaling error is unknown for {unknown[0]}{suffix}: {errors[unknown[0]].unknown}")
     return ". ".join(sentences)

@@ -31,9 +31,9 @@ _UNITS = {
     "SIZE": ("queue", "buffer", "payload", "size", "memory"),
     "SHARE": ("loss", "goodput"),
 }  # fmt: skip
-"""Keys by the kind of quantity they hold, as named in `testbed.spec.parsing.units`."""
+"""Spec keys grouped by quantity type; see `testbed.spec.parsing.units`."""
 _SECTIONS = {"tcp": "network.tcp", "events": "network.events", "traffic": "network.traffic", "container": "workers"}
-"""Experiment file key of each `RunSpec` field that is named differently there."""
+"""Mapping from `RunSpec` field names to experiment file keys, where the two differ."""
 _HIDDEN_LEVELS = ("forward", "backward", "numbers", "hyper")
 """Nesting levels of `RunSpec` that do not appear in experiment files."""
 
@@ -70,7 +70,7 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
         del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]
-    if len(old.network.workers) != len(new.network.workers):  # the rest of the network follows from it
+    if len(old.network.workers) != len(new.network.workers):  # implies all other network changes
         before["network"], after["network"] = ({"workers": len(run.network.workers)} for run in (old, new))
     elif old.network.hosts != new.network.hosts:
         before["network"], after["network"] = ({"hosts": list(run.network.hosts)} for run in (old, new))
@@ -89,9 +89,9 @@ def is_data_change(change: Change) -> bool:
 
 def align_site_names(run: RunSpec, reference: RunSpec) -> RunSpec:
     """Return `run` with the site names of `reference`, provided that both group their hosts identically."""
-    sites, others = run.network.sites, reference.network.sites
-    names = {site.name: other.name for site, other in zip(sites, others, strict=False)}
-    if [site.hosts for site in sites] != [site.hosts for site in others] or all(a == b for a, b in names.items()):
+    sites, ref_sites = run.network.sites, reference.network.sites
+    names = {site.name: other.name for site, other in zip(sites, ref_sites, strict=False)}
+    if [site.hosts for site in sites] != [site.hosts for site in ref_sites] or all(a == b for a, b in names.items()):
         return run
     network = replace(
         run.network,
@@ -129,7 +129,7 @@ def _normalise(run: RunSpec) -> RunSpec:
 
 
 def _is_no_stricter(new: RunSpec, old: RunSpec) -> bool:
-    """Return whether meeting the fidelity limits of `old` implies meeting those of `new`."""
+    """Return whether the fidelity tolerances in `new` are at least as loose as in `old`."""
     after, before = new.fidelity, old.fidelity
     return after.round_trip >= before.round_trip and after.goodput >= before.goodput and after.flows <= before.flows
 

@@ -30,7 +30,7 @@ def hash_spec(text: str, run: RunSpec) -> str:
 
 @dataclass(frozen=True)
 class StoredSpec:
-    """The file `spec.yaml` of a run, which may be missing."""
+    """A run's `spec.yaml` file, which may not exist."""
 
     path: Path
     fingerprint: str
@@ -64,7 +64,7 @@ class StoredSpec:
         return self._retarget(horizon) is None
 
     def update_target(self, horizon: Horizon) -> None:
-        """Overwrite the stored target with that of `horizon`, unless the run used `until_target`."""
+        """Set the stored target to `horizon.target`, unless the run used `until_target`."""
         if (text := self._retarget(horizon)) is not None:
             write_atomically(self.path, text)
 
@@ -75,7 +75,7 @@ class StoredSpec:
             return None
         updated = re.sub(r"  target: .*", f"  target: {horizon.target!r}", section[0])
         updated = re.sub(r"  metric: .*", f"  metric: {horizon.metric}", updated)
-        if horizon.sustain != 1 or "  sustain: " in updated:  # specs of earlier versions do not have the key
+        if horizon.sustain != 1 or "  sustain: " in updated:  # older specs lack this key
             updated = re.sub(r"  sustain: .*\n", "", updated) + f"  sustain: {horizon.sustain}\n"
         return None if updated == section[0] else text.replace(section[0], updated)
 

@@ -1,8 +1,8 @@
 """Crash-safe replacement of finished runs.
 
     <label>/seed=1/                              the current run
-    <label>/rerun-seed1/                         its replacement, while it runs or after it has failed
-    <label>/superseded/seed1-20260102T030405Z/   a run that was replaced at that time
+    <label>/rerun-seed1/                         an in-progress or failed rerun
+    <label>/superseded/seed1-20260102T030405Z/   a replaced run, with a timestamp
 
 The swap consists of two renames. If the process is killed before or between them, both runs are intact, and the
 next command finds the finished `rerun-seed1` and completes the swap.
@@ -22,7 +22,7 @@ _CURRENT, _RERUN = "seed=", "rerun-seed"
 
 
 def get_rerun_path(current: Path) -> Path:
-    """Return the directory in which the replacement of a run is written."""
+    """Return the staging directory for a rerun."""
     return current.with_name(current.name.replace(_CURRENT, _RERUN))
 
 
@@ -32,7 +32,7 @@ def get_current_path(rerun: Path) -> Path:
 
 
 def is_rerun(path: Path) -> bool:
-    """Return whether a directory holds the replacement of a run."""
+    """Return whether `path` is a rerun staging directory."""
     return bool(re.fullmatch(rf"{_RERUN}-?\d+", path.name)) and (path / "spec.yaml").exists()
 
 
@@ -46,7 +46,7 @@ def supersede(path: Path) -> Path:
 
 
 def swap_in(rerun: Path) -> None:
-    """Make a rerun the current run, and keep the previous one as superseded."""
+    """Move a rerun into place, archiving the previous run under `superseded`."""
     current = get_current_path(rerun)
     if current.exists():
         supersede(current)

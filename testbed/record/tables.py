@@ -89,14 +89,14 @@ SORT_KEYS: dict[str, tuple[str, ...]] = {
     "classes": ("node", "label"),
     "notes": ("time", "node", "name", "peer"),
 }
-"""Sort keys. The remaining columns follow, so that the order is total."""
+"""Sort keys for each table. The remaining columns break ties."""
 
 COLUMN_DEFAULTS: dict[tuple[str, str], Any] = {
     ("links", "queue"): None,
     ("links", "utilisation"): None,
     ("spans", "peer"): "", ("spans", "bytes"): 0, ("metrics", "worst"): None, ("metrics", "distance"): None,
 }  # fmt: skip
-"""Default values of the columns that a row may leave out."""
+"""Default values for optional columns."""
 
 BATCH_SIZE = 100_000
 """Number of rows converted to Arrow at a time, which bounds memory use."""
@@ -140,9 +140,9 @@ def jsonl_to_parquet(run_dir: Path, table: str) -> ConversionStats:
         import pyarrow.parquet as pq
 
         return ConversionStats(rows=pq.read_metadata(target).num_rows, dropped=0)
-    dropped: list[Path] = []
-    rows = write_rows(target, table, _read_parts(sources, dropped))
-    return ConversionStats(rows=rows, dropped=len(dropped))
+    truncated_parts: list[Path] = []
+    num_rows = write_rows(target, table, _read_parts(sources, truncated_parts))
+    return ConversionStats(rows=num_rows, dropped=len(truncated_parts))
 
 
 def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int:
@@ -171,12 +171,12 @@ def read_rows(path: Path) -> list[dict[str, Any]]:
     return list(pq.read_table(path).to_pylist())
 
 
-def _read_parts(sources: Iterable[Path], dropped: list[Path]) -> Iterator[dict[str, Any]]:
+def _read_parts(sources: Iterable[Path], truncated_parts: list[Path]) -> Iterator[dict[str, Any]]:
     """Yield every row of the parts; a part with an incomplete last line is added to `dropped`."""
     for part in sources:
         lines = part.read_bytes().split(b"\n")
-        # A complete line ends in a newline, so the last piece is empty or was cut off. It still counts
-        # as a row if it parses: no proper prefix of a JSON object is a JSON object itself.
+        # Complete lines end in a newline, so the last element is either empty or truncated. It is safe to keep if it
+        # parses, because a truncated JSON object is never valid JSON.
         for lineno, line in enumerate(lines, start=1):
             if not line.strip():
                 continue
@@ -184,7 +184,7 @@ def _read_parts(sources: Iterable[Path], dropped: list[Path]) -> Iterator[dict[s
                 row = json.loads(line)
             except ValueError as error:
                 if lineno == len(lines):
-                    dropped.append(part)
+                    truncated_parts.append(part)
                     continue
                 raise ValueError(f"{part}, line {lineno}: invalid JSON: {error}") from None
             if not isinstance(row, dict):

@@ -63,18 +63,18 @@ def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, liste
     with ExitStack() as locks:  # locking creates directories, so validate first
         for experiment, _ in experiments.values():
             locks.enter_context(lock_experiment(results / experiment.name))
-        failed = sum(execute_batch(work, executor, listener) for work in batches)
-    return _compare(results, simulated, experiments["virtual"][0].name, failed)
+        num_failed = sum(execute_batch(work, executor, listener) for work in batches)
+    return _compare(results, simulated, experiments["virtual"][0].name, num_failed)
 
 
 def _read_tuned(file: Path, engine: str, results: Path) -> tuple[Experiment, list[RunSpec]]:
-    """Read an experiment without a matrix, and return it and its runs with tuned learning rates."""
+    """Read a single experiment, apply its tuned learning rates, and return the experiment and its runs."""
     sweep = read_experiment(file, engine)
     require_single(sweep, file)
     return require_single(apply_tuning(sweep, results), file)
 
 
-def _compare(results: Path, experiment: Experiment, virtual_name: str, failed: int) -> CalibrationResult:
+def _compare(results: Path, experiment: Experiment, virtual_name: str, num_failed: int) -> CalibrationResult:
     """Compare the two engines' records, store the result, and redraw the simulated figure."""
     from testbed.analysis.figures.comparison import save_comparison
     from testbed.analysis.measures.calibration import compare_engines
@@ -88,8 +88,10 @@ def _compare(results: Path, experiment: Experiment, virtual_name: str, failed: i
     probe_results = [load_results(probe_dir, engine) for engine in ("sim", "virtual") if (probe_dir / engine).is_dir()]
     log_incomplete_runs(*run_results, *probe_results)
     if (run_results[0].done["seed"] != experiment.seeds[0]).all():
-        return CalibrationResult(failed, None, "", ())  # the reason was logged above
+        return CalibrationResult(num_failed, None, "", ())  # the reason was logged above
     calibration = compare_engines(run_results, probe_results, experiment.seeds[0])
     path = write_calibration(root, calibration)
     records = load_results(results, experiment.name).only(list_expected_runs(experiment))
-    return CalibrationResult(failed, calibration, format_sim_caveat(records), (path, *save_comparison(records, root)))
+    return CalibrationResult(
+        num_failed, calibration, format_sim_caveat(records), (path, *save_comparison(records, root))
+    )

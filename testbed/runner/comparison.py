@@ -113,7 +113,7 @@ class SweepComparison:
     configs: ConfigResults
     """Configurations with at least one finished run."""
     warnings: tuple[str, ...] = ()
-    """Warnings about runs whose code differs from that of the latest run."""
+    """Warnings about runs that used different code than the latest run."""
     subdir: str = ""
     """Report subdirectory if the target was overridden; empty otherwise."""
 
@@ -233,7 +233,7 @@ def compare_experiment(root: Path, expected: Sequence[RunSpec] = ()) -> Experime
 
 
 def _load(results: Path, name: str, expected: Sequence[RunSpec] = ()) -> Results:
-    """Load an experiment's results, with warnings about user code that has changed since."""
+    """Load an experiment's results, adding a warning if user code was modified after the runs finished."""
     from testbed.record import load_results
 
     records = load_results(results, name, [(run.algorithm.label, run.seed) for run in expected])

@@ -17,14 +17,14 @@ from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec, Torch
 
 TOLERANCE = 2.0
-"""Ratio of two times above which they disagree."""
+"""Maximum allowed ratio between two timings."""
 TIMEOUT = 1200.0
 """Wall-clock timeout per run, in seconds."""
 
 
 @dataclass(frozen=True)
 class Measurement:
-    """Seconds until the last message of a case arrives, on both engines and in theory."""
+    """Measured and theoretical completion times for one test case, in seconds."""
 
     virtual: float
     sim: float

@@ -24,7 +24,7 @@ from testbed.spec.run import RunSpec
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import Forecast
 
-    Work: TypeAlias = Sequence[tuple[RunSpec, RunDir]]
+    WorkItems: TypeAlias = Sequence[tuple[RunSpec, RunDir]]
     """Runs to execute and their directories."""
 
 event_log = logging.getLogger("testbed.events")
@@ -42,7 +42,7 @@ class Executor(Protocol):
     def longest_first(self) -> bool:
         """Whether runs should always be submitted in order of decreasing duration."""
 
-    def run(self, work: Work, on_progress: ProgressCallback, keep_going: bool) -> int:
+    def run(self, work: WorkItems, on_progress: ProgressCallback, keep_going: bool) -> int:
         """Execute all runs and return the number of failures.
 
         With `keep_going`, training proceeds even if the measured network is outside its tolerance.
@@ -63,7 +63,7 @@ class LocalExecutor:
     def count_slots(self, engine: str) -> int:
         return 1 if ENGINES[engine].real_time else self.jobs or count_cpus()
 
-    def run(self, work: Work, on_progress: ProgressCallback, keep_going: bool) -> int:
+    def run(self, work: WorkItems, on_progress: ProgressCallback, keep_going: bool) -> int:
         """Execute runs that share an engine, and return the number of failures."""
         timeout, num_failed = self.timeout, 0
         if ENGINES[work[0][0].engine].real_time:
@@ -99,7 +99,7 @@ def open_executor(
 
 
 def execute_batch(
-    work: Work,
+    work: WorkItems,
     executor: Executor,
     listener: Listener,
     forecast: Forecast | None = None,
@@ -117,7 +117,7 @@ def execute_batch(
         longest_first: Whether to start the longest runs first, which shortens a large sweep. Otherwise the given order
             is kept, so that comparisons are complete early.
         keep_going: Whether to train even if the measured network is outside its tolerance.
-        has_result: Predicate for a directory with a usable result. Only another such result may replace it.
+        has_result: Tests whether a directory has a usable result, which a failed rerun must not replace.
     """
     from testbed.engines.runtime_estimate import Forecast
 
@@ -128,12 +128,12 @@ def execute_batch(
         work = sorted(work, key=lambda item: forecast.predict(item[0]), reverse=True)
     runs = tuple(run for run, _ in work)
     log.debug("executing %d runs on the %s engine", len(runs), runs[0].engine)
-    countdown = EtaEstimator(runs, forecast, executor.count_slots(runs[0].engine))
+    eta = EtaEstimator(runs, forecast, executor.count_slots(runs[0].engine))
     reruns = RerunManager(work, has_result)
-    reporter = Reporter(reruns.work, eta=countdown.estimate_remaining)
-    with listener.running(Batch(runs, countdown.estimate_remaining)) as on_progress:
+    reporter = Reporter(reruns.work, eta=eta.estimate_remaining)
+    with listener.running(Batch(runs, eta.estimate_remaining)) as on_progress:
         callback = reruns.wrap(_add_logging(on_progress))
-        executor.run(reruns.work, countdown.wrap(reporter.wrap(callback)), keep_going)
+        executor.run(reruns.work, eta.wrap(reporter.wrap(callback)), keep_going)
     return reruns.finish()
 
 

@@ -28,7 +28,7 @@ from testbed.runner.tuning_trials import find_pending_trials, run_trials
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.runner.executor import Work
+    from testbed.runner.executor import WorkItems
     from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
@@ -73,9 +73,9 @@ class Outcome:
 class Plan:
     """The missing and stale runs of an experiment."""
 
-    trials: Work
+    trials: WorkItems
     """Tuning trials, which are executed first."""
-    runs: Work
+    runs: WorkItems
     sweep: Sweep
     """The experiment, with tuned learning rates if no trials are pending."""
 

@@ -33,14 +33,14 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    Work: TypeAlias = list[tuple[RunSpec, RunDir]]
+    WorkItems: TypeAlias = list[tuple[RunSpec, RunDir]]
 
 log = logging.getLogger(__name__)
 
 
 def find_pending_runs(
     runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = False
-) -> Work:
+) -> WorkItems:
     """Check for conflicting results and return the runs to execute.
 
     With `rerun_stale`, all stale runs are included. With `read_only`, every intact run is accepted as it is.
@@ -71,13 +71,13 @@ def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
         )
 
 
-def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False) -> Work:
+def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False) -> WorkItems:
     """Return the runs to execute, without checking for conflicts, and log a warning about stale runs.
 
     A finished run is repeated if its tuned learning rate or its custom algorithm, model, data or image has changed.
     Other stale runs are kept unless `rerun_stale` is set or they would be pooled with new runs.
     """
-    groups: dict[tuple[str, str], Work] = {}
+    groups: dict[tuple[str, str], WorkItems] = {}
     for run, run_dir in _locate_runs(runs, results):
         groups.setdefault(_get_group_key(run), []).append((run, run_dir))
     pending: set[Path] = set()
@@ -111,7 +111,7 @@ def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: b
 
 
 class _StalenessChecker:
-    """Comparison of stored runs with the current code and versions, which are cached."""
+    """Helper that compares stored runs against the current provenance, which it caches."""
 
     def __init__(self) -> None:
         self._current: dict[tuple[object, ...], Provenance] = {}
@@ -172,12 +172,12 @@ def _find_kernel() -> Path | None:
     return None
 
 
-def _locate_runs(runs: Sequence[RunSpec], results: Path) -> Work:
+def _locate_runs(runs: Sequence[RunSpec], results: Path) -> WorkItems:
     return [(run, RunDir.for_run(results, run)) for run in runs]
 
 
 def _get_group_key(run: RunSpec) -> tuple[str, str]:
-    """Return the key of a group of runs that are kept or repeated together: an algorithm's seeds, or its trials."""
+    """Return a run's group key. All seeds or trials of an algorithm are kept or rerun as a group."""
     is_trial = "/trials/" in run.experiment
     return re.sub(r"lr=[^,/]*$", "", run.experiment) if is_trial else run.experiment, run.algorithm.label
 

@@ -18,14 +18,14 @@ log = logging.getLogger(__name__)
 
 
 class RerunManager:
-    """Redirection of the runs in a batch that would overwrite a result.
+    """Manager that redirects reruns to staging directories to protect existing results.
 
     Args:
-        work: The runs, each with its final directory.
-        has_result: Predicate for a directory with a usable result. Only another such result may replace it.
+        work: (run, final directory) pairs.
+        has_result: Tests whether a directory has a usable result, which a failed rerun must not replace.
 
     Attributes:
-        work: The runs, each with the directory that the engine writes to.
+        work: (run, output directory) pairs to pass to the engine.
     """
 
     def __init__(self, work: Sequence[tuple[RunSpec, RunDir]], has_result: Callable[[RunDir], bool]) -> None:
@@ -43,7 +43,7 @@ class RerunManager:
             self.work.append((run, run_dir))
 
     def wrap(self, on_progress: ProgressCallback) -> ProgressCallback:
-        """Wrap a progress callback so that each rerun is swapped in as soon as it ends with a result."""
+        """Wrap a progress callback so that each successful rerun is moved into place immediately."""
 
         def wrapper(progress: Progress) -> None:
             if progress.state in ("done", "failed"):

@@ -52,12 +52,12 @@ def update_scale_errors(sweep: Sweep, results: Path) -> None:
         for (scaled, _), error in zip(batch, _estimate(batch, results), strict=True):
             root, label = results / scaled.experiment, scaled.algorithm.label
             if (stored := read_scale_errors(root)).get(label) != error:
-                with suppress(OSError):  # outputs of read-only results then report the error as unknown
+                with suppress(OSError):  # for read-only results, the error is reported as unknown
                     write_scale_errors(root, {**stored, label: error})
 
 
 def _pair_runs(sweep: Sweep) -> list[tuple[RunSpec, RunSpec]]:
-    """Return the scaled and the full-size run of each communicating algorithm in each scaled configuration."""
+    """Return a (scaled, full-size) run pair per algorithm and scaled configuration, except for the baseline."""
     pairs: list[tuple[RunSpec, RunSpec]] = []
     for config in sweep.configs:
         if sweep.estimate_scaling and config.experiment.workload.scale != 1:

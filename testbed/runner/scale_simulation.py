@@ -1,6 +1,6 @@
 """Estimate the error of `workload.scale` by simulating the first rounds of a run at both sizes.
 
-As a program, this reads pickled (scaled, full-size) pairs of runs from stdin and prints a JSON estimate for each.
+The entry point reads pickled (scaled, full-size) run pairs from stdin and prints a JSON estimate for each.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from testbed.workload.optimiser import Optimiser
 MODELS_PER_WORKER = 6
 """Traffic per worker, in model sizes, after which a simulation ends. Equivalent to three FedAvg rounds."""
 MAX_MESSAGES, MAX_GRADIENTS, MAX_GRADIENT_VALUES = 3000, 10_000, 10**9
-"""Limits on the work of one simulation. They are counts, so that estimates are reproducible."""
+"""Per-simulation limits. Counts are used instead of timeouts to keep estimates reproducible."""
 LARGE_WINDOW = 3e6
 """Window size in bytes above which estimates are unreliable, as CUBIC needs over 10 s to recover from a loss."""
 CPU_TIMEOUT = 30.0
@@ -71,14 +71,14 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
 
 
 def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleEstimate:
-    """Return the error between two `messages` tables, over as many scaled messages as both contain.
+    """Compute the relative timing error between two `messages` tables, truncated to the same length.
 
-    Control messages, which have the same size in both, are excluded.
+    Control messages are excluded, because scaling does not change their size.
     """
     small, large = (
         {row["tag"]: row["bytes"] for row in sorted(rows, key=lambda row: row["bytes"])} for rows in (scaled, full)
     )
-    slack = 64  # bytes by which the numbers in a control message may differ
+    slack = 64  # allowed size difference for control messages, in bytes
     tags = {tag for tag, size in small.items() if large.get(tag, 0) > size + slack}
     tables = [sorted((row["arrived"], row["sent"]) for row in rows if row["tag"] in tags) for rows in (scaled, full)]
     if not (count := min(map(len, tables))):
@@ -93,9 +93,9 @@ def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, 
 def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
     model = run.sim if ENGINES[run.engine].simulated else FlowModel()
     run = replace(run, engine="sim", sim=model, failures=(), compute=replace(run.compute, measured=False))
-    objective, workers = _CountingObjective(run), len(run.network.workers)
-    max_gradients = max(3 * workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
-    remaining = MODELS_PER_WORKER * workers * (run.workload.payload or 0) * run.workload.scale
+    objective, num_workers = _CountingObjective(run), len(run.network.workers)
+    max_gradients = max(3 * num_workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
+    remaining = MODELS_PER_WORKER * num_workers * (run.workload.payload or 0) * run.workload.scale
     messages: list[dict[str, Any]] = []
     num_seen = 0
 

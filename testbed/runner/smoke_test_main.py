@@ -1,7 +1,7 @@
 """Smoke test subprocess: reads pickled runs from stdin and prints one line per failing algorithm.
 
-It uses the experiment's network, workers and hyperparameters. Gradients are synthetic, because real ones would dominate
-the runtime, and failure injection is disabled.
+The test uses the experiment's network, workers and hyperparameters. Gradients are synthetic to keep the test fast,
+and failure injection is disabled.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from testbed.workload.objective import NonFiniteError, Objective
 CPU_BUDGET = 1.0
 """CPU seconds after which an algorithm passes."""
 TIMEOUT = 5.0
-"""Wall-clock seconds after which an algorithm that never yields is killed. This also counts as a pass."""
+"""Wall-clock timeout in seconds for algorithms that never yield. A timeout is not treated as a failure."""
 CURVATURE = 0.01
 """Curvature of the loss, small enough that typical learning rates do not diverge."""
 

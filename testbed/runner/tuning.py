@@ -1,8 +1,9 @@
-"""Selection of each algorithm's learning rate from its tuning trials.
+"""Learning rate selection from tuning trials.
 
-All algorithms try the same learning rates with the same seeds, which are disjoint from those of the main runs. The rate
-with the shortest median time to target wins; if none reaches the target, the best final score wins. Each matrix
-configuration is tuned separately. With `tune.finalists`, only its fastest algorithms advance to the main runs.
+All algorithms are tuned with the same learning rates and seeds. The tuning seeds are not used in the main runs. The
+rate with the shortest median time to target is selected, falling back to the best final score if no rate reaches the
+target. Each matrix configuration is tuned separately. If `tune.finalists` is set, only the fastest algorithms advance
+to the main runs.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def check_sweep_conflicts(sweep: Sweep, results: Path) -> None:
 
 
 def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
-    """Return all runs, giving each finished run of a tuned experiment its stored learning rate."""
+    """Return all run specs, using the stored learning rate for finished runs of tuned experiments."""
     runs, tuned_names = [], {config.experiment.name for config in sweep.configs if config.experiment.tune is not None}
     for run in sweep.runs:
         run_dir = RunDir.for_run(results, run)
@@ -141,5 +142,5 @@ def _select_finalists(
 
 
 def select_best_rate(outcomes: Mapping[float, TrialResult]) -> float:
-    """Return the rate with the shortest median time to target; ties go to more runs that reach it, then the score."""
+    """Return the rate with the shortest median time to target, breaking ties by success count, then score."""
     return min(outcomes, key=lambda rate: outcomes[rate].sort_key)

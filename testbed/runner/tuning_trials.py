@@ -1,7 +1,7 @@
 """Tuning trials: a grid search over `tune.lr` for each algorithm, executed before the main runs.
 
-Trials are evaluated on a validation split of the training data, never on the test set. A trial stops at the target; one
-that diverges counts as not reaching it.
+Trials are evaluated on a validation split of the training data, never on the test set. Each trial stops when it reaches
+the target. Diverged trials are treated as having missed the target.
 
 With `tune.finalists`, trials start with a fraction of the horizon, which grows until enough algorithms reach the
 target. This selects the same finalists as full-length trials, since every other algorithm is known to be slower.
@@ -28,7 +28,7 @@ from testbed.runner.planning import find_pending_runs
 if TYPE_CHECKING:
     from testbed.record.results import Results
     from testbed.runner.events import Listener
-    from testbed.runner.executor import Work
+    from testbed.runner.executor import WorkItems
     from testbed.spec.experiment import Experiment
     from testbed.spec.horizon import Horizon
     from testbed.spec.run import RunSpec
@@ -167,7 +167,7 @@ def _set_validation(run: RunSpec, fraction: float) -> RunSpec:
     return replace(run, workload=replace(run.workload, validation=fraction))
 
 
-def find_pending_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) -> Work:
+def find_pending_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) -> WorkItems:
     """Return the missing and stale trials of the current stage."""
     runs = build_trial_runs(sweep, find_horizon_fractions(sweep, results))
     return filter_pending_trials(runs, results, rerun_stale, read_only=False)
@@ -175,7 +175,7 @@ def find_pending_trials(sweep: Sweep, results: Path, rerun_stale: bool = False) 
 
 def filter_pending_trials(
     runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = True
-) -> Work:
+) -> WorkItems:
     """Return the trials among `runs` that must be executed. An incomplete set of legacy trials is repeated."""
     legacy = [run for run in runs if is_legacy_trial(RunDir.for_run(results, run))]
     changed = find_pending_runs([_set_validation(run, 0.0) for run in legacy], results, rerun_stale, read_only)
@@ -224,7 +224,7 @@ def is_legacy_trial(run_dir: RunDir) -> bool:
         return False
 
 
-def run_trials(trials: Work, results: Path, executor: Executor, listener: Listener, keep_going: bool) -> None:
+def run_trials(trials: WorkItems, results: Path, executor: Executor, listener: Listener, keep_going: bool) -> None:
     """Execute trials, grouped by engine.
 
     Raises:
@@ -266,8 +266,10 @@ def _compute_outcomes(records: Results, horizon: Horizon) -> dict[str, TrialResu
     scores = steps.groupby(["algorithm", "seed"])["score"].last().groupby("algorithm").mean()
     outcomes = {}
     for label, rows in groups:
-        final = float(scores.get(label, math.nan))
-        final = metric.worst_value if math.isnan(final) else final
-        reached = int(rows["reached"].sum())
-        outcomes[str(label)] = TrialResult(median(rows["time"]), reached, final if metric.higher_is_better else -final)
+        score = float(scores.get(label, math.nan))
+        score = metric.worst_value if math.isnan(score) else score
+        num_reached = int(rows["reached"].sum())
+        outcomes[str(label)] = TrialResult(
+            median(rows["time"]), num_reached, score if metric.higher_is_better else -score
+        )
     return outcomes

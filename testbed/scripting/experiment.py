@@ -108,15 +108,15 @@ def build_document(sections: Section) -> Document:
     from testbed.spec.parsing.yaml_loader import Document
 
     try:
-        return Document(str(sections.get("name", "")), _to_plain(sections))
+        return Document(str(sections.get("name", "")), _to_yaml(sections))
     except RecursionError:
         raise UserError("the experiment contains a circular reference") from None
 
 
-def _to_plain(value: Any) -> Any:
+def _to_yaml(value: Any) -> Any:
     """Convert a value to YAML types: strings, numbers, lists and mappings with string keys."""
     if isinstance(value, Mapping):
-        return {key if isinstance(key, str) else str(_to_plain(key)): _to_plain(item) for key, item in value.items()}
+        return {key if isinstance(key, str) else str(_to_yaml(key)): _to_yaml(item) for key, item in value.items()}
     if isinstance(value, (str, bool, int, float)) or value is None:
         return value
     if isinstance(value, Path):
@@ -124,5 +124,5 @@ def _to_plain(value: Any) -> Any:
     if hasattr(value, "tolist"):  # NumPy scalars and arrays
         return value.tolist()
     if isinstance(value, (list, tuple, set, frozenset, range)):
-        return [_to_plain(item) for item in value]
+        return [_to_yaml(item) for item in value]
     return export_definition(value)

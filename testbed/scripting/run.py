@@ -48,7 +48,7 @@ def run(
         again: Alias of `rerun_stale`.
 
     Returns:
-        The results of all finished runs, including those of earlier calls.
+        The results of all finished runs, including runs from earlier calls.
 
     Raises:
         UserError: If the experiment or an argument is invalid, or this machine lacks a requirement.

@@ -1,7 +1,7 @@
 """Export of user-defined classes and functions to source files, which other processes and guests can import.
 
-Definitions in a module are referenced in place. Those in a notebook or script are written to a new file together with
-the imports, constants, functions and classes that they depend on.
+Definitions in a module are referenced in place. Notebook and script definitions are written to a new file, together
+with the imports, constants, functions and classes that they depend on.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class _SourceCollector:
         self._seen: set[str] = set()
 
     def add(self, value: Definition) -> None:
-        """Add the source of a definition after that of its dependencies."""
+        """Add a definition's dependencies, followed by the definition itself."""
         self._seen.add(value.__name__)
         source = _get_source(value)
         namespace = vars(sys.modules[value.__module__])

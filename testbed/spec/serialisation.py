@@ -1,4 +1,7 @@
-"""Conversion between dataclasses and plain values, without pydantic so that guests can use it."""
+"""Conversion between dataclasses and plain values, without pydantic so that guests can use it.
+
+A field declared with `field(metadata={"alias": key})` is stored under `key` instead of its name.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from typing import Any
 def serialise(value: Any) -> Any:
     """Recursively convert dataclasses and collections to dicts, lists and scalars for JSON or YAML."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {f.name: serialise(getattr(value, f.name)) for f in dataclasses.fields(value)}
+        return {key: serialise(getattr(value, name)) for key, name in _get_field_names(value).items()}
     if isinstance(value, (list, tuple)):
         return [serialise(item) for item in value]
     if isinstance(value, (set, frozenset)):
@@ -31,8 +34,9 @@ def deserialise(hint: Any, value: Any) -> Any:
     Values of an ambiguous union type are returned unchanged.
     """
     if dataclasses.is_dataclass(hint):
-        hints = _get_hints(typing.cast(Any, hint))
-        return typing.cast(Any, hint)(**{name: deserialise(hints[name], v) for name, v in value.items()})
+        hints, names = _get_hints(typing.cast(Any, hint)), _get_field_names(hint)
+        kwargs = {names.get(key, key): item for key, item in value.items()}
+        return typing.cast(Any, hint)(**{name: deserialise(hints[name], item) for name, item in kwargs.items()})
     origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
     if origin is typing.Annotated:
         return deserialise(args[0], value)
@@ -43,6 +47,11 @@ def deserialise(hint: Any, value: Any) -> Any:
     if origin is dict and args:
         return {key: deserialise(args[1], item) for key, item in value.items()}
     return float(value) if hint is float and value is not None else value
+
+
+def _get_field_names(obj: Any) -> dict[str, str]:
+    """Map the stored keys of a dataclass or dataclass instance to its field names."""
+    return {field.metadata.get("alias", field.name): field.name for field in dataclasses.fields(obj)}
 
 
 @cache

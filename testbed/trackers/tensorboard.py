@@ -37,8 +37,8 @@ def _write_run(run: TrackedRun, out_dir: Path) -> None:
         results = {f"results/{name}": value for name, value in run.results.items()}
         for tag, value in results.items():
             writer.add_scalar(tag, value, 0, run.end_time)
-        # TensorBoard applies the first schema that it finds to all runs. Without any, it derives one from all of
-        # them, including those of other experiments in the same directory.
+        # Omit the schema: TensorBoard would apply the first schema it finds to every run. If no schema is present,
+        # TensorBoard infers one from all runs in the directory, across experiments.
         _schema, *session = hparams(run.parameters, results)  # type: ignore[no-untyped-call]
         for summary in session:
             writer.file_writer.add_summary(summary, walltime=run.end_time)

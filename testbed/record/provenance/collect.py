@@ -1,6 +1,7 @@
 """Provenance of results: code, custom data, libraries and the guest kernel.
 
-Runs with different provenance are never pooled. It is stored in a run's `env.json`, under `revisions` and `code`.
+Provenance is stored in each run's `env.json`, under `revisions` and `code`. Runs are pooled only if their provenance
+matches.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 
 Provenance: TypeAlias = Mapping[str, str]
-"""Revision, version or digest of each item, by a stable identifier. `format_key` gives its name in messages."""
+"""Mapping from stable identifiers to revisions, versions or digests. `format_key` returns display names."""
 KERNEL = "guest.kernel"
 _BOUNDS_PACKAGE = "annotated_types"
 """Package that only declares hyperparameter bounds, and is therefore not tracked."""
@@ -64,16 +65,16 @@ def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
 
 
 def _deserialise(environment: Mapping[str, Any], run: RunSpec) -> Provenance:
-    """Read provenance from the content of an `env.json`. Components that were defined later count as revision 1."""
+    """Extract provenance from a parsed `env.json`. Unrecorded components default to revision 1."""
     stored = {name: str(revision) for name, revision in dict(environment.get("revisions", {})).items()}
     stored |= translate_code(dict(environment["code"]))
     return dict.fromkeys(_list_all_components(run, stored), "1") | stored
 
 
 def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
-    """Return a run's components, and those that the built-in algorithms among `keys` would use with its settings.
+    """Return a run's components, including components inherited from the built-in algorithms in `keys`.
 
-    A subclass of a built-in algorithm therefore becomes stale when its base class is fixed.
+    This ensures that fixing a built-in algorithm also invalidates runs of its subclasses.
     """
     components = list_components(run)
     for key in keys:
@@ -110,7 +111,7 @@ def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
 
 
 def _read_algorithm_sources(run: RunSpec) -> dict[str, bytes]:
-    """Return the source of the algorithm and of the sibling modules and built-in algorithms that it imports."""
+    """Return the algorithm's source files, including imported sibling modules and built-in algorithms."""
     custom_file, file = Path(run.algorithm.file), ALGORITHMS / f"{run.algorithm.name}.py"
     sources = read_with_imports(custom_file) if custom_file.is_file() else {}
     if not run.algorithm.file and not run.algorithm.programs and file.is_file():
@@ -179,8 +180,8 @@ def _reconstruct(path: Path, run: RunSpec, environment: Mapping[str, Any]) -> Pr
 def find_changed_keys(old: Provenance, new: Provenance) -> list[str]:
     """Return the keys whose values differ.
 
-    Only items recorded for both are compared. A file that is no longer imported shows as a change of the file that
-    imported it.
+    Only keys present in both mappings are compared. A removed import is still detected, because the importing file
+    changes.
     """
     return [key for key in new if old.get(key, new[key]) != new[key]]
 

@@ -60,7 +60,7 @@ def stamp_inputs(run: RunSpec) -> dict[str, dict[str, str]]:
 def drop_outputs(environment: Mapping[str, Any]) -> dict[str, Any]:
     """Return the content of `env.json` without the candidate inputs that were written during the run.
 
-    They are outputs, such as checkpoints and logs, and would otherwise make every run stale.
+    These files are outputs, such as checkpoints and logs, and would otherwise make every run stale.
     """
     code = dict(environment["code"])
     for key, state in environment["input_stamps"].items():

@@ -37,11 +37,11 @@ def find_pooling_conflict(old: FinishedRun, new: FinishedRun) -> str:
 
 
 def can_keep(finished: Sequence[Provenance], incomplete: bool) -> bool:
-    """Return whether the possibly stale runs of a curve can be kept.
+    """Return whether an algorithm's finished runs can be reused, even if they are stale.
 
     Args:
-        finished: Provenance of each finished run. All must be equal.
-        incomplete: Whether runs must be added, which would use the current code.
+        finished: Provenance of each finished run. All entries must match.
+        incomplete: Whether any runs are missing. New runs would use the current code.
     """
     return not incomplete and not any(diff_provenance(provenance, finished[0]) for provenance in finished)
 
@@ -56,11 +56,11 @@ def find_unpoolable(runs: Mapping[Key, FinishedRun]) -> dict[Key, tuple[str, str
         while remaining:
             generation += 1
             name = f"{label} (earlier{f' {generation}' if generation > 1 else ''})"
-            others = _find_conflicts(runs, remaining)
+            conflicts = _find_conflicts(runs, remaining)
             for key in remaining:
-                if key not in others:
+                if key not in conflicts:
                     relabelled[key] = name, find_pooling_conflict(runs[key], runs[latest])
-            remaining = others
+            remaining = conflicts
     return relabelled
 
 
@@ -72,7 +72,7 @@ def _find_conflicts(runs: Mapping[Key, FinishedRun], keys: Sequence[Key]) -> lis
 def list_pooling_warnings(
     runs: Mapping[Key, FinishedRun], relabelled: Mapping[Key, tuple[str, str]]
 ) -> tuple[str, ...]:
-    """Return one warning per label whose provenance differs from that of the latest run.
+    """Return one warning per label whose provenance differs from the latest run.
 
     `relabelled` is the result of `find_unpoolable`. Code and settings specific to one algorithm are ignored.
     """

@@ -1,6 +1,6 @@
 """Discovery of the user code that a run depends on: custom algorithms, datasets, models and programs.
 
-A copy of each file is stored with the results. Its location does not identify a run, so projects can be moved.
+A copy of each file is stored with the results. Paths are ignored when comparing runs, so projects can be moved.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ Each stage is a separate experiment whose results are stored under the following
     race     all algorithms on the sim engine, with a growing horizon until enough reach the target
     steps    the best three, with different learning rates and numbers of local steps
     proof    the best configurations of the top two algorithms on the virtual engine with three seeds, plus the
-             control, which shows whether the task needs communication
+             no-communication baseline, which shows whether the task needs communication
 """
 
 from __future__ import annotations
@@ -223,9 +223,9 @@ def advise(
     return Recommendation(label, {**confirmed[0], "lr": rates[label]}, len(candidates), validation)
 
 
-def _build_control(others: Sequence[Entry]) -> Entry:
-    """Return the entry of the control, under another label if a custom algorithm has its name."""
-    return {"use": CONTROL, "label": "control" if any(entry["label"] == CONTROL for entry in others) else CONTROL}
+def _build_control(entries: Sequence[Entry]) -> Entry:
+    """Return the no-communication baseline entry, relabelled if its name clashes with a custom algorithm."""
+    return {"use": CONTROL, "label": "control" if any(entry["label"] == CONTROL for entry in entries) else CONTROL}
 
 
 def _shorten_horizon(sweep: Sweep, fraction: float) -> Sweep:
@@ -289,5 +289,5 @@ def _list_variants(entry: Entry) -> list[Entry]:
         return True
 
     current = entry.get("local_steps", fields["local_steps"])
-    others = [steps for steps in LOCAL_STEPS if steps != current and is_valid(steps)]
-    return [entry, *({**entry, "label": f"{entry['label']}-{steps}", "local_steps": steps} for steps in others)]
+    step_counts = [steps for steps in LOCAL_STEPS if steps != current and is_valid(steps)]
+    return [entry, *({**entry, "label": f"{entry['label']}-{steps}", "local_steps": steps} for steps in step_counts)]

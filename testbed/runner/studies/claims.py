@@ -129,7 +129,7 @@ def _get_summary(claim: Claim, sweep: SweepSummary) -> Summary:
 def _pair_with_simulated(
     studies: dict[str, StudySummary], root: Path, results: Path
 ) -> list[tuple[StudySummary, StudySummary]]:
-    """Pair each experiment with its simulated version, if that was run too."""
+    """Pair each experiment with its simulated counterpart, if results exist for both."""
     pairs = []
     for name, reference in studies.items():
         try:

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from testbed.record.progress import Progress
-from testbed.record.progress_file import FILE, Reporter, find_reports, read_report
+from testbed.record.progress_file import FILE, BatchProcess, Report, Reporter, find_reports, read_report
 from testbed.record.run_dir import RunDir
+from testbed.spec.serialisation import deserialise, serialise
 from tests.support.result_factory import make_run_spec
 
 
@@ -63,3 +64,12 @@ def test_final_evaluation_replaces_point_at_same_time(tmp_path: Path) -> None:
     reporter.update(Progress("a", 1, "training", score=0.5, scored=2.0))
     reporter.update(Progress("a", 1, "done", score=0.6, scored=2.0))
     assert json.loads((tmp_path / FILE).read_text())["curve"] == [[2.0, 0.6]]
+
+
+def test_stored_keys_are_stable(tmp_path: Path) -> None:
+    report = Report(Progress("fedavg", 1, "done", dead=[]), [], 60.0, "accuracy", BatchProcess(1, 2, 3.0, 4), 5.0, 6.0)
+    stored = serialise(report)
+    assert stored["command"] == {"process": 1, "born": 2, "began": 3.0, "runs": 4}
+    assert (stored["written"], stored["left"]) == (5.0, 6.0)
+    (tmp_path / FILE).write_text(json.dumps(stored))
+    assert read_report(tmp_path / FILE) == deserialise(Report, stored) == report

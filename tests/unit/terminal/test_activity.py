@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import asdict, replace
+from dataclasses import replace
 from io import StringIO
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from testbed.network.model import Channel, Link
 from testbed.network.presets import star
 from testbed.record.progress import Progress
 from testbed.record.progress_file import BatchProcess, Report, read_report
+from testbed.spec.serialisation import serialise
 from testbed.terminal.activity import format_percentages, render_activity
 from testbed.terminal.watch import CommandStatus
 
@@ -72,7 +73,7 @@ def test_port_utilisation_tracks_bandwidth_change() -> None:
 
 def test_activity_round_trips_and_is_shown_if_it_fits(tmp_path: Path) -> None:
     report = Report(RUN, [(30.0, 0.5)], 120.0, "accuracy", BatchProcess(1, 1, 0.0, runs=2), 0.0)
-    (tmp_path / "progress.json").write_text(json.dumps(asdict(report)))
+    (tmp_path / "progress.json").write_text(json.dumps(serialise(report)))
     assert read_report(tmp_path / "progress.json") == report
     status = CommandStatus("demo", report.command, (report,), True, 50.0)
 

@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 import time
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,7 @@ from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, BatchProcess, Report, Reporter, read_report
 from testbed.record.run_dir import RunDir
 from testbed.runner.forecast import EtaEstimator
+from testbed.spec.serialisation import serialise
 from testbed.terminal.sparkline import render_sparkline
 from testbed.terminal.watch import CommandStatus, scan_commands
 from tests.support.result_factory import make_run_spec
@@ -104,7 +105,7 @@ def test_detects_killed_command(tmp_path: Path) -> None:
         for seed, state in ((1, "done"), (2, "training")):
             progress = Progress("ssgd", seed, state, time=60.0)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
-            (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
+            (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(serialise(report)))
         start_run(tmp_path, "damaged").path.joinpath(FILE).write_text("{}")
         (status,) = scan_commands(tmp_path)
         assert (status.experiment, status.active, status.killed) == ("demo", True, False)
@@ -126,7 +127,7 @@ def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
             state, detail = next(events)
             progress = Progress("ssgd", 1, state, detail=detail)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
-            (directory.path / FILE).write_text(json.dumps(asdict(report)))
+            (directory.path / FILE).write_text(json.dumps(serialise(report)))
 
         monkeypatch.setattr("testbed.commands.watch.time.sleep", advance)
         result = CliRunner().invoke(app, ["watch", str(tmp_path)])
@@ -159,7 +160,7 @@ def test_follows_next_batch_of_same_command(tmp_path: Path, monkeypatch: pytest.
         def write(seed: int, state: str, command: BatchProcess) -> None:
             progress = Progress("ssgd", seed, state)  # type: ignore[arg-type]
             report = Report(progress, [], 120.0, "accuracy", command, time.time())
-            (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(asdict(report)))
+            (start_run(tmp_path, seed=seed).path / FILE).write_text(json.dumps(serialise(report)))
 
         write(1001, "training", trials)
         events = iter([(1001, "done", trials), (1, "training", results), (1, "failed", results)])
